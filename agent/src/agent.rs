@@ -40,7 +40,7 @@ use runtime::tls::Credentials;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::{mpsc, watch};
 
-/// So many pending events are handled before the results are reported in one message.
+/// At most this many pending events are handled before their results are reported in one message.
 const EVENTS_AT_ONCE_MAX: usize = 256;
 
 /// Runs the agent until `scope` is stopped. The containers keep running after that.
@@ -58,6 +58,7 @@ pub fn start<C: ContainerEngine>(
     let run_dir = &config.run_dir;
     let (stops, received_stops) = mpsc::channel(1);
     let (disconnects, received_disconnects) = mpsc::channel(1);
+
     let networks = network::start(
         scope,
         containers.docker(),
@@ -65,6 +66,7 @@ pub fn start<C: ContainerEngine>(
         run_dir,
         &config.unresponsive_peers,
     );
+
     // A fake engine has no networks, so it needs no keys.
     let keys = containers.docker().map(|_| network::keys(run_dir));
     let foreign_ports = networks.foreign_ports.subscribe();
@@ -77,6 +79,7 @@ pub fn start<C: ContainerEngine>(
         foreign_ports,
         own_images.clone(),
     );
+
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
     let session = session::start(
         scope,
@@ -110,8 +113,9 @@ pub fn start<C: ContainerEngine>(
     });
     let task_io = containers
         .docker()
-        .map(|it| TaskIo::start(scope, it, run_dir));
+        .map(|docker| TaskIo::start(scope, docker, run_dir));
     let extras = images.clone().zip(task_io.clone());
+
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),
         images,
@@ -138,6 +142,7 @@ pub fn start<C: ContainerEngine>(
         usage: config.usage,
         sampled,
     };
+
     let handle = AgentHandle {
         networks: agent.networks.clone(),
         membership: agent.membership.subscribe(),
@@ -150,7 +155,8 @@ pub fn start<C: ContainerEngine>(
     handle
 }
 
-/// A fake engine has nothing to sample.
+/// Returns the sender for what to sample, and the receiver of the measured loads. A fake engine has
+/// nothing to sample, so no sampler runs for it.
 fn start_sampler(
     scope: &Scope,
     docker: Option<&Docker>,
@@ -171,7 +177,7 @@ fn start_sampler(
 enum Event {
     Engine(EngineWatchEvent),
     Session(SessionEvent),
-    /// Results of operations and probes. Empty if only the lease has changed.
+    /// The results of operations and probes. The list is empty if only the lease has changed.
     Tasks(Vec<Input>),
     StopAll(Done),
 }
@@ -181,7 +187,7 @@ struct Agent<C> {
     executor: TaskExecutor<C>,
     outbox: Outbox,
     membership: watch::Sender<Membership>,
-    /// True once a manager has removed this node.
+    /// Becomes true once a manager has removed this node.
     is_removed: watch::Sender<bool>,
     /// Is `Some` while all containers are being removed, and lists who waits for that.
     leaving: Option<Vec<Done>>,
@@ -205,6 +211,8 @@ impl<C: ContainerEngine> Agent<C> {
         loop {
             let event = self.next().await;
             self.handle(event);
+
+            // Events that are already pending share the report with the first one.
             for _ in 1..EVENTS_AT_ONCE_MAX {
                 tokio::select! {
                     biased;
@@ -212,6 +220,7 @@ impl<C: ContainerEngine> Agent<C> {
                     () = std::future::ready(()) => break,
                 }
             }
+
             self.report();
             self.update_sampler();
         }
@@ -227,8 +236,9 @@ impl<C: ContainerEngine> Agent<C> {
     }
 
     fn handle(&mut self, event: Event) {
-        // First, so that no event is handled with an expired lease.
+        // The lease is checked first, so that no event is handled with an expired one.
         self.decide(Input::Lease(self.executor.watchdog.lease_status()));
+
         match event {
             Event::Engine(event) => self.on_engine(event),
             Event::Session(event) => self.on_session(event),
@@ -239,9 +249,13 @@ impl<C: ContainerEngine> Agent<C> {
             }
             Event::StopAll(done) => self.leave(Some(done)),
         }
+
         self.executor.retain(&self.worker);
+
+        // A node that leaves clears its networks after its last container is gone.
         if self.worker.is_empty()
-            && let Some(done) = self.leaving.as_mut().filter(|it| !it.is_empty())
+            && let Some(done) = &mut self.leaving
+            && !done.is_empty()
         {
             self.networks.clear(std::mem::take(done));
         }
@@ -263,12 +277,17 @@ impl<C: ContainerEngine> Agent<C> {
                     .filter(|it| it.phase.has_ended())
                     .map(|it| it.task);
                 self.networks.tasks_ended(ended);
-                let running = seen.iter().filter(|it| it.phase.is_running());
-                self.networks
-                    .tasks_started(running.map(|it| (it.task, it.id.clone())).collect());
+
+                let running = seen
+                    .iter()
+                    .filter(|it| it.phase.is_running())
+                    .map(|it| (it.task, it.id.clone()));
+                self.networks.tasks_started(running.collect());
+
                 self.networks.engine_listed();
                 self.decide(Input::Listed(seen));
                 self.mark_boot();
+
                 for request in self.streams.take_postponed() {
                     self.open_stream(request);
                 }
@@ -324,9 +343,10 @@ impl<C: ContainerEngine> Agent<C> {
             Action::Report(report) => self.outbox.push(report),
             Action::WaitForPort { task, id, ports } => {
                 let service = self.worker.assignment(task).map(|it| it.service);
-                let of_other_tasks = service.and_then(|it| self.networks.listening_ports(it));
-                self.executor
-                    .wait_for_port(task, id, ports, of_other_tasks.unwrap_or_default());
+                let of_other_tasks = service
+                    .and_then(|it| self.networks.listening_ports(it))
+                    .unwrap_or_default();
+                self.executor.wait_for_port(task, id, ports, of_other_tasks);
             }
             Action::WatchPorts { task, id, known } => self.executor.watch_ports(task, id, known),
             Action::Probe(probe) => self.executor.probe(probe),
@@ -349,17 +369,21 @@ impl<C: ContainerEngine> Agent<C> {
     fn update_sampler(&self) {
         self.sampled.send_if_modified(|targets| {
             let running = self.worker.running().map(|(it, _)| it.task);
-            let has_changed = !running.eq(targets.running.iter().map(|(it, _)| it.task));
-            if has_changed {
-                let running = self.worker.running();
-                targets.running = running
-                    .map(|(it, id)| (Arc::clone(it), id.clone()))
-                    .collect();
+            let sampled = targets.running.iter().map(|(it, _)| it.task);
+            if running.eq(sampled) {
+                return false;
             }
-            has_changed
+
+            targets.running = self
+                .worker
+                .running()
+                .map(|(assignment, id)| (Arc::clone(assignment), id.clone()))
+                .collect();
+            true
         });
     }
 
+    /// Begins to remove all containers, unless that has begun already.
     fn leave(&mut self, done: Option<Done>) {
         if self.leaving.is_none() {
             self.decide(Input::Assignments(AssignmentSet::Complete(Vec::new())));
@@ -367,7 +391,8 @@ impl<C: ContainerEngine> Agent<C> {
         self.leaving.get_or_insert_default().extend(done);
     }
 
-    /// Called after the first listing: containers that stop later were not stopped by a reboot.
+    /// Writes the boot mark after the first listing, because containers that stop later were not
+    /// stopped by a reboot.
     fn mark_boot(&mut self) {
         if let Some(run_dir) = self.unmarked_run_dir.take()
             && let Err(error) = host::write_boot_mark(&run_dir)
@@ -407,26 +432,27 @@ impl<C: ContainerEngine> Agent<C> {
                     request: request.clone(),
                     container: self.container_of(request),
                 });
-                self.task_io
-                    .clone()
-                    .map_or(Answer::Unsupported, |it| Answer::TaskIo(it, request))
+                match &self.task_io {
+                    Some(task_io) => Answer::TaskIo(task_io.clone(), request),
+                    None => Answer::Unsupported,
+                }
             }
             Some(Request::Usage(request)) => Answer::Usage(self.usage.clone(), request.clone()),
             Some(Request::LoadHistory(service)) => {
                 Answer::LoadHistory(self.usage.history(common::ServiceId(*service)))
             }
-            Some(Request::CreateVolume(request)) => {
-                let answer = |docker| Answer::CreateVolume(docker, Box::new(request.clone()));
-                self.containers
-                    .docker()
-                    .cloned()
-                    .map_or(Answer::Unsupported, answer)
-            }
-            Some(request) => self.images.clone().map_or(Answer::Unsupported, |images| {
-                Answer::Images(Box::new(images), Box::new(request.clone()))
-            }),
+            Some(Request::CreateVolume(request)) => match self.containers.docker() {
+                Some(docker) => Answer::CreateVolume(docker.clone(), Box::new(request.clone())),
+                None => Answer::Unsupported,
+            },
+            // All other requests concern images.
+            Some(request) => match &self.images {
+                Some(images) => Answer::Images(Box::new(images.clone()), Box::new(request.clone())),
+                None => Answer::Unsupported,
+            },
             None => Answer::Unsupported,
         };
+
         self.streams.open(requested.manager, requested.id, answer);
     }
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 /// This node's membership, as the managers report it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
-    /// Empty until a manager has sent it.
+    /// The name is empty until a manager has sent it.
     pub node_name: String,
     /// The address that the agent has reported.
     pub address: SocketAddr,
@@ -15,7 +15,7 @@ pub struct Membership {
     pub role: Role,
     /// A certificate with a lower serial number must be renewed, because the CA is rotated.
     pub first_serial: u64,
-    /// Only for managers, if autolock is on.
+    /// Only managers get the key, and only if autolock is on.
     pub unlock_key: Option<Secret>,
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn sleep_until(time: Option<Instant>) {
     }
 }
 
-/// Sends a request with a `done`, and waits until the receiver has dropped it.
+/// Sends a request that contains a one-shot sender, and waits until the receiver has dropped it.
 pub(crate) async fn send_and_wait<T>(
     requests: &mpsc::Sender<T>,
     request: impl FnOnce(oneshot::Sender<Infallible>) -> T,
@@ -56,12 +56,12 @@ pub(crate) fn send_if_new<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     });
 }
 
-/// What to do when. Entries with the same time are in the order of `K`.
+/// The time at which each key is due. Keys with the same time are due in the order of `K`.
 #[derive(Debug)]
 pub(crate) struct Schedule<K>(pub(crate) BTreeMap<K, Instant>);
 
 impl<K: Copy + Ord> Schedule<K> {
-    /// Changes nothing if the entry is due earlier.
+    /// Makes `key` due at the given time, unless it is already due earlier.
     pub(crate) fn request(&mut self, key: K, at: Instant) {
         let due = self.0.entry(key).or_insert(at);
         *due = at.min(*due);
@@ -73,8 +73,11 @@ impl<K: Copy + Ord> Schedule<K> {
 
     /// Removes and returns the entry that has been due for the longest time.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<K> {
-        let first = self.0.iter().map(|(key, at)| (*at, *key)).min();
-        let (_, key) = first.filter(|(at, _)| *at <= now)?;
+        let (at, key) = self.0.iter().map(|(key, at)| (*at, *key)).min()?;
+        if at > now {
+            return None;
+        }
+
         self.0.remove(&key);
         Some(key)
     }

@@ -16,6 +16,15 @@ use tokio::net::TcpStream;
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const SMALL_BYTES: usize = 64;
 
+/// How a peer has answered the pings through one tunnel.
+#[derive(Clone, Default)]
+struct PingResult {
+    /// `None` means that the peer has not answered a small packet.
+    round_trip: Option<Duration>,
+    /// Whether the peer has answered the largest packet that fits into the tunnel.
+    has_full_size: bool,
+}
+
 pub(crate) async fn check(networks: &Networks, managers: &[String]) -> v1::NetworkReport {
     let peer_checks = async {
         let diagnostics = networks.diagnose().await?;
@@ -24,6 +33,7 @@ pub(crate) async fn check(networks: &Networks, managers: &[String]) -> v1::Netwo
     };
     let manager_checks = join_all(managers.iter().map(|it| check_manager(it)));
     let (managers, peer_checks) = tokio::join!(manager_checks, peer_checks);
+
     let mut report = v1::NetworkReport {
         managers,
         ..v1::NetworkReport::default()
@@ -55,13 +65,14 @@ async fn check_manager(manager: &str) -> ManagerCheck {
 }
 
 async fn check_peers(diagnostics: &NetworkDiagnostics) -> Vec<PeerCheck> {
-    let peers = diagnostics
-        .view
+    let view = &diagnostics.view;
+    let peers: Vec<(NodeId, &Peer)> = view
         .map
         .peers
         .iter()
-        .filter(|(id, _)| **id != diagnostics.view.own);
-    let peers: Vec<(NodeId, &Peer)> = peers.map(|(id, it)| (*id, &**it)).collect();
+        .filter(|(id, _)| **id != view.own)
+        .map(|(id, peer)| (*id, &**peer))
+        .collect();
 
     let (plain, encrypted) = tokio::join!(
         ping_peers(Tunnel::Plain, &peers),
@@ -70,46 +81,57 @@ async fn check_peers(diagnostics: &NetworkDiagnostics) -> Vec<PeerCheck> {
 
     let micros = |it: Duration| u32::try_from(it.as_micros()).unwrap_or(u32::MAX);
     let results = peers.iter().zip(plain).zip(encrypted);
-    let checks = results.map(
-        |(((id, _), (plain, has_full_size)), (encrypted, _))| PeerCheck {
+    results
+        .map(|(((id, _), plain), encrypted)| PeerCheck {
             node: id.0,
             watch: watch(diagnostics, *id).into(),
-            tunnel_micros: plain.map(micros),
-            has_full_size,
-            encrypted_micros: encrypted.map(micros),
+            tunnel_micros: plain.round_trip.map(micros),
+            has_full_size: plain.has_full_size,
+            encrypted_micros: encrypted.round_trip.map(micros),
             ..PeerCheck::default()
-        },
-    );
-    checks.collect()
+        })
+        .collect()
 }
 
-/// The round-trip time to each peer, and whether it also answers packets of full size. `None` for
-/// all if this node has no such tunnel.
-async fn ping_peers(tunnel: Tunnel, peers: &[(NodeId, &Peer)]) -> Vec<(Option<Duration>, bool)> {
-    let Some(full) = tunnel_mtu(tunnel) else {
-        return vec![(None, false); peers.len()];
+/// Returns one result per peer. If this node has no such tunnel, no peer has answered.
+async fn ping_peers(tunnel: Tunnel, peers: &[(NodeId, &Peer)]) -> Vec<PingResult> {
+    let Some(mtu) = tunnel_mtu(tunnel) else {
+        return vec![PingResult::default(); peers.len()];
     };
-    let to = |(_, peer): &(NodeId, &Peer)| match (tunnel, peer.inner) {
+
+    let address_of = |peer: &Peer| match (tunnel, peer.inner) {
         (Tunnel::Plain, IpAddr::V4(inner)) => inner,
         (Tunnel::Encrypted, _) => encrypted_tunnel_address(peer.number),
         (Tunnel::Plain, IpAddr::V6(_)) => unreachable!("the tunnel has IPv4 addresses only"),
     };
-    let probes = |bytes| peers.iter().map(move |it| Ping { to: to(it), bytes });
-    let probes: Vec<Ping> = probes(SMALL_BYTES).chain(probes(full)).collect();
-    let echoes = ping::all(&probes)
+    let mut pings = Vec::new();
+    for bytes in [SMALL_BYTES, mtu] {
+        for (_, peer) in peers {
+            let to = address_of(peer);
+            pings.push(Ping { to, bytes });
+        }
+    }
+
+    let echoes = ping::all(&pings)
         .await
-        .unwrap_or_else(|_| vec![None; probes.len()]);
+        .unwrap_or_else(|_| vec![None; pings.len()]);
+
     let (small, full) = echoes.split_at(peers.len());
     small
         .iter()
         .zip(full)
-        .map(|(small, full)| (*small, full.is_some()))
+        .map(|(small, full)| PingResult {
+            round_trip: *small,
+            has_full_size: full.is_some(),
+        })
         .collect()
 }
 
-/// The largest packets that fit into the tunnel. `None`: this node has no such tunnel.
+/// Returns the size of the largest packet that fits into the tunnel, or `None` if this node has no
+/// such tunnel.
 fn tunnel_mtu(tunnel: Tunnel) -> Option<usize> {
-    let text = std::fs::read_to_string(format!("/sys/class/net/{}/mtu", tunnel.device())).ok()?;
+    let path = format!("/sys/class/net/{}/mtu", tunnel.device());
+    let text = std::fs::read_to_string(path).ok()?;
     text.trim().parse().ok()
 }
 

@@ -18,14 +18,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
-/// After so long without a response, the engine is reported as unhealthy.
+/// After this long without a response, the engine is reported as unhealthy.
 const HANG_LIMIT: Duration = Duration::from_secs(30);
-/// A stop that takes so much longer than its grace period is tried again later, so that others can
-/// run. For example, the container may wait for a dead NFS server.
+/// A stop that takes this much longer than its grace period is tried again later, so that others
+/// can run. For example, the container may wait for a dead NFS server.
 const STOP_LIMIT: Duration = Duration::from_secs(70);
 const PROGRESS_MAX: usize = 64;
 
-/// The concurrent operations of each [`Lane`].
+/// The limit of concurrent operations in each [`Lane`], in the order of its variants.
 const RUNNING_MAX: [usize; 4] = [4, 16, 3, 8];
 
 #[derive(Clone, Copy)]
@@ -41,7 +41,7 @@ pub(crate) struct Job {
     pub(crate) task: TaskId,
     pub(crate) operation: Operation,
     pub(crate) config_mounts: Option<ConfigMounts>,
-    /// For at-most-one tasks only.
+    /// Only at-most-one tasks have a guard.
     pub(crate) guard: Option<LeaseGuard>,
     pub(crate) placeholder_context: PlaceholderContext,
     pub(crate) is_one_off: bool,
@@ -63,7 +63,7 @@ struct ImageKey {
     share: ImageShare,
 }
 
-/// What a fake engine does not have.
+/// The parts of the agent that need Docker Engine. A fake engine does not have them.
 pub(crate) type DockerExtras = (Images, TaskIo);
 
 struct Finished {
@@ -76,7 +76,7 @@ struct Finished {
 pub(crate) struct Operations<C> {
     executor: Arc<Executor<C>>,
     progress: mpsc::Receiver<PullProgress>,
-    /// One per lane.
+    /// Each lane has its own queue.
     queues: [Queue; 4],
     /// The tasks that wait for an image.
     pulling: BTreeMap<ImageKey, Vec<TaskId>>,
@@ -102,6 +102,7 @@ impl<C: ContainerEngine> Operations<C> {
             progress: sender,
             engine,
         };
+
         let queue = |running_max| Queue {
             waiting: VecDeque::new(),
             running: 0,
@@ -125,18 +126,21 @@ impl<C: ContainerEngine> Operations<C> {
                 return;
             }
         }
+
         let waits_for_client = job.is_one_off && matches!(job.operation, Operation::Start(_));
         let lane = if waits_for_client {
             Lane::OneOff
         } else {
             lane(&job.operation)
         };
+
         let waiting = &mut self.queues[lane as usize].waiting;
         // Start a created container before creating the next one. A quick stop is urgent.
-        if matches!(
+        let goes_first = matches!(
             job.operation,
             Operation::Start(_) | Operation::StopQuickly(_)
-        ) {
+        );
+        if goes_first {
             waiting.push_front(job);
         } else {
             waiting.push_back(job);
@@ -151,16 +155,15 @@ impl<C: ContainerEngine> Operations<C> {
         }
     }
 
-    fn progress(&self, PullProgress { image, message }: &PullProgress) -> Vec<Input> {
-        let of_image = self
-            .pulling
+    /// Passes the progress of a pull to all tasks that wait for the image.
+    fn progress(&self, progress: &PullProgress) -> Vec<Input> {
+        self.pulling
             .iter()
-            .filter(|(key, _)| key.full_name == *image);
-        let tasks = of_image.flat_map(|(_, tasks)| tasks);
-        tasks
+            .filter(|(key, _)| key.full_name == progress.image)
+            .flat_map(|(_, tasks)| tasks)
             .map(|task| Input::Progress {
                 task: *task,
-                message: message.clone(),
+                message: progress.message.clone(),
             })
             .collect()
     }
@@ -175,11 +178,13 @@ impl<C: ContainerEngine> Operations<C> {
 
         self.queues[lane as usize].running -= 1;
         self.fill(lane);
+
         let tasks = if let Operation::Pull(request) = operation {
             self.pulling.remove(&key(&request)).unwrap_or_default()
         } else {
             vec![task]
         };
+
         let finished = |task| Input::Finished {
             task,
             outcome: outcome.clone(),
@@ -187,6 +192,7 @@ impl<C: ContainerEngine> Operations<C> {
         tasks.into_iter().map(finished).collect()
     }
 
+    /// Starts waiting jobs until the lane has reached its limit.
     fn fill(&mut self, lane: Lane) {
         let queue = &mut self.queues[lane as usize];
         while queue.running < queue.running_max
@@ -228,7 +234,7 @@ fn lane(operation: &Operation) -> Lane {
 
 struct Executor<C> {
     containers: Arc<C>,
-    /// `None`: a fake engine, which exchanges no images with other nodes.
+    /// This is `None` for a fake engine, which exchanges no images with other nodes.
     images: Option<Images>,
     task_io: Option<TaskIo>,
     networks: Networks,
@@ -239,35 +245,32 @@ struct Executor<C> {
 
 impl<C: ContainerEngine> Executor<C> {
     async fn execute(&self, job: &Job) -> Outcome {
-        let Executor {
-            containers,
-            networks,
-            ..
-        } = self;
         match &job.operation {
             Operation::Pull(request) => {
                 let progress = self.progress.clone();
-                Outcome::Pulled(match &self.images {
+                let pulled = match &self.images {
                     Some(images) => Box::pin(images.get(request, None, progress)).await,
-                    None => containers.pull(request, progress).await,
-                })
+                    None => self.containers.pull(request, progress).await,
+                };
+                Outcome::Pulled(pulled)
             }
             Operation::Create(assignment) => Outcome::Created(self.create(assignment, job).await),
             Operation::Start(id) => Outcome::Started(self.start(id, job).await),
             Operation::Stop(id) => {
-                networks.remove_from_load_balancing(job.task).await;
+                self.networks.remove_from_load_balancing(job.task).await;
                 Outcome::Stopped(self.stop(id, None, job).await)
             }
             Operation::StopQuickly(id) => {
                 let grace = job.guard.as_ref().map_or(GRACE, LeaseGuard::grace);
                 Outcome::Stopped(self.stop(id, Some(grace), job).await)
             }
-            Operation::Remove(id) => Outcome::Removed(containers.remove(id).await),
+            Operation::Remove(id) => Outcome::Removed(self.containers.remove(id).await),
         }
     }
 
     async fn create(&self, assignment: &Assignment, job: &Job) -> OperationResult<ContainerId> {
         let attachments = self.networks.attachments_for(&job.addresses).await?;
+
         let expanded = assignment.expand_placeholders(&job.placeholder_context);
         let mut assignment = expanded.map_err(|it| OperationFailure::Refused {
             detail: it.to_string(),
@@ -275,6 +278,7 @@ impl<C: ContainerEngine> Executor<C> {
         if let Some(config_mounts) = &job.config_mounts {
             assignment = config_mounts.write_files(&assignment)?;
         }
+
         if let Some(images) = &self.images {
             Box::pin(images.add_digest_tag(&assignment.spec.container.image)).await;
         }
@@ -284,18 +288,12 @@ impl<C: ContainerEngine> Executor<C> {
     }
 
     async fn start(&self, id: &ContainerId, job: &Job) -> OperationResult<Health> {
-        let Executor {
-            containers,
-            networks,
-            ..
-        } = self;
         let addresses = &job.addresses;
 
         // The container was created with its first network only.
         if addresses.len() > 1 {
-            containers
-                .connect_networks(id, &networks.attachments_for(addresses).await?)
-                .await?;
+            let attachments = self.networks.attachments_for(addresses).await?;
+            self.containers.connect_networks(id, &attachments).await?;
         }
 
         if job.is_one_off
@@ -308,31 +306,28 @@ impl<C: ContainerEngine> Executor<C> {
                     detail: error.to_string(),
                 })?;
         }
+
         let started = match &job.guard {
-            Some(guard) => guard.start(&**containers, id).await,
-            None => containers.start(id).await,
+            Some(guard) => guard.start(&*self.containers, id).await,
+            None => self.containers.start(id).await,
         };
         if started.is_ok() && !addresses.is_empty() {
-            networks.tasks_started(vec![(job.task, id.clone())]);
+            self.networks.tasks_started(vec![(job.task, id.clone())]);
         }
         started
     }
 
     async fn stop(&self, id: &ContainerId, grace: Option<Duration>, job: &Job) -> OperationResult {
-        let limit = grace
-            .or(job.stop_grace)
-            .unwrap_or_default()
-            .saturating_add(STOP_LIMIT);
-        tokio::time::timeout(limit, self.containers.stop(id, grace))
-            .await
-            .unwrap_or_else(|_| {
-                let detail = format!(
-                    "the container {id:.12} has not stopped within {} s",
-                    limit.as_secs()
-                );
-                tracing::warn!("{detail}");
-                Err(OperationFailure::Refused { detail })
-            })
+        let expected = grace.or(job.stop_grace).unwrap_or_default();
+        let limit = expected.saturating_add(STOP_LIMIT);
+        if let Ok(stopped) = tokio::time::timeout(limit, self.containers.stop(id, grace)).await {
+            return stopped;
+        }
+
+        let seconds = limit.as_secs();
+        let detail = format!("the container {id:.12} has not stopped within {seconds} s");
+        tracing::warn!("{detail}");
+        Err(OperationFailure::Refused { detail })
     }
 
     /// Creates or starts a container. Reports a hanging engine, and its recovery when the response
@@ -343,17 +338,20 @@ impl<C: ContainerEngine> Executor<C> {
         if let Ok(outcome) = tokio::time::timeout(HANG_LIMIT, &mut done).await {
             return outcome;
         }
+
         let what = if let Operation::Create(assignment) = &job.operation {
             format!("creating {}", assignment.container_name())
         } else {
             "starting a container".to_owned()
         };
         let detail = format!("{what}: no response for {} s", HANG_LIMIT.as_secs());
+
         // If the queue is full, other operations have reported the same.
         let is_reported = self
             .engine
             .try_send(EngineRequest::Hangs(detail.clone()))
             .is_ok();
+
         let outcome = done.await;
         if is_reported {
             // This fails only if the agent has stopped.
@@ -373,13 +371,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn hanging_stops_do_not_block_other_operations_for_ever() {
-        let (engine, owner) = (
-            FakeEngine::new(),
-            Owner {
-                node: NodeId(1),
-                cluster: ClusterId(1),
-            },
-        );
+        let engine = FakeEngine::new();
+        let owner = Owner {
+            node: NodeId(1),
+            cluster: ClusterId(1),
+        };
         engine.set_delays(Delays {
             stop: 1_000 * STOP_LIMIT,
             ..Delays::default()
@@ -393,7 +389,9 @@ mod tests {
         );
         let mut operations =
             Operations::new(Arc::new(engine), None, networks, owner, mpsc::channel(1).0);
-        let (id, started) = (ContainerId("c".to_owned()), tokio::time::Instant::now());
+
+        let id = ContainerId("c".to_owned());
+        let started = tokio::time::Instant::now();
         let stops = vec![Operation::Stop(id.clone()); RUNNING_MAX[Lane::Stop as usize]];
         for (task, operation) in (0..)
             .map(TaskId)
@@ -414,6 +412,7 @@ mod tests {
                 addresses: BTreeMap::new(),
             });
         }
+
         let is_removal = |it: &Input| {
             matches!(
                 it,

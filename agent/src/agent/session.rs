@@ -41,9 +41,9 @@ const REPORTS_MAX: usize = 16;
 pub(crate) enum SessionEvent {
     /// A new session has begun. This leader may have no reports of this node's tasks yet.
     Opened,
-    /// Arrive before the assignments that need them.
+    /// Configs arrive before the assignments that need them.
     Configs(ConfigSet),
-    /// Arrives before the assignments that need it.
+    /// The network map arrives before the assignments that need it.
     Map(MapUpdate),
     Assignments(AssignmentSet),
     /// All volumes that this node must remove.
@@ -61,7 +61,7 @@ pub(crate) enum SessionEvent {
 #[derive(Debug)]
 pub(crate) struct Disconnect {
     pub(crate) reason: DisconnectReason,
-    /// Dropped when the leader has received it, or when there is no session.
+    /// This is dropped when the leader has received it, or when there is no session.
     pub(crate) sent: oneshot::Sender<Infallible>,
 }
 
@@ -88,9 +88,9 @@ pub(crate) struct Session {
     pub(crate) rng: IdGen,
     /// The address of a leader whose node has stopped responding, and since when.
     lost_leader: Option<(String, Instant)>,
-    /// Of the network map that the agent has.
+    /// The digest of the peers in the network map that the agent has.
     peers_digest: Option<u64>,
-    /// `None` before the first assignments.
+    /// This is `None` until the first assignments arrive.
     assigned: Option<AssignedTasks>,
 }
 
@@ -152,6 +152,7 @@ pub(crate) fn start(
         rng: IdGen::from_seed(runtime::clock::seed()),
     };
     scope.spawn_until_cancelled("session", OnFailure::StopScope, session.run(disconnects));
+
     SessionHandle {
         events: received_events,
         reports,
@@ -167,6 +168,7 @@ impl Session {
                 disconnect = disconnects.recv() => return drop(disconnect),
             };
             let Some(stream) = stream else { return };
+
             let manager = stream.manager.clone();
             tracing::info!(%manager, "connected to the leader");
             match self.run_session(stream, &mut disconnects).await {
@@ -180,9 +182,12 @@ impl Session {
         }
     }
 
+    /// Tries the managers until the leader accepts a session. Returns `None` if the agent must not
+    /// open another one.
     async fn open(&mut self) -> Option<Stream> {
         // The first message describes the node.
         self.node_report.wait_for(Option::is_some).await.ok()?;
+
         let mut searched = Instant::now();
         let mut is_logged = false;
         loop {
@@ -193,14 +198,15 @@ impl Session {
             if let Some(delay) = self.manager_selector.retry_delay(self.rng.next_u64()) {
                 tokio::time::sleep(delay).await;
             }
-            let manager = self
-                .manager_selector
-                .address()
-                .filter(|it| !self.is_skipped(it));
-            let Some(manager) = manager.map(str::to_owned) else {
-                self.manager_selector.failed();
-                continue;
+
+            let manager = match self.manager_selector.address() {
+                Some(address) if !self.is_skipped(address) => address.to_owned(),
+                Some(_) | None => {
+                    self.manager_selector.failed();
+                    continue;
+                }
             };
+
             match self.try_open(&manager).await {
                 Ok(stream) => {
                     self.manager_selector.opened(&manager);
@@ -209,8 +215,9 @@ impl Session {
                 Err(SessionEnd::Final) => return None,
                 Err(SessionEnd::Leader(leader)) => self.manager_selector.redirected(leader),
                 Err(SessionEnd::Denied(reason)) => {
-                    if !std::mem::replace(&mut is_logged, true) {
+                    if !is_logged {
                         tracing::error!(%manager, "{reason}");
+                        is_logged = true;
                     }
                     self.manager_selector.failed();
                 }
@@ -223,11 +230,13 @@ impl Session {
     }
 
     fn is_skipped(&self, manager: &str) -> bool {
-        let lost = self.lost_leader.as_ref();
-        lost.is_some_and(|(it, since)| it == manager && since.elapsed() < LOST_LEADER_SKIPPED_FOR)
+        let Some((lost, since)) = &self.lost_leader else {
+            return false;
+        };
+        lost == manager && since.elapsed() < LOST_LEADER_SKIPPED_FOR
     }
 
-    /// The managers may have new addresses.
+    /// Searches the network for the managers, because they may have new addresses.
     async fn search_managers(&mut self) {
         let identity = self.credentials.current();
         let known = &self.membership.managers;
@@ -235,8 +244,9 @@ impl Session {
         if identity.role == Role::Manager && address::is_gone(self.address) {
             found.insert(address::own_manager(self.address.port()));
         }
-        self.manager_selector
-            .discovered(found.iter().map(ToString::to_string).collect());
+
+        let addresses = found.iter().map(ToString::to_string).collect();
+        self.manager_selector.discovered(addresses);
     }
 
     /// Whether the machine has its original address again, or any address after it had none.
@@ -244,9 +254,11 @@ impl Session {
         if self.membership.address != self.address {
             return !address::is_gone(self.address);
         }
-        manager
+
+        let is_over_loopback = manager
             .parse::<SocketAddr>()
-            .is_ok_and(|it| it.ip().is_loopback())
+            .is_ok_and(|it| it.ip().is_loopback());
+        is_over_loopback
             && address::is_gone(self.address)
             && !address::own_manager(self.address.port()).ip().is_loopback()
     }
@@ -259,11 +271,15 @@ impl Session {
         let channel = connect
             .await
             .map_err(|error| SessionEnd::Failed(error.to_string()))?;
+
         let new_address = address::changed_address(self.address, manager).await;
-        if let Some(address) = new_address.filter(|it| *it != self.membership.address) {
+        if let Some(address) = new_address
+            && address != self.membership.address
+        {
             tracing::info!(previous = %self.address, %address, "this machine has a new address");
         }
         self.membership.address = new_address.unwrap_or(self.address);
+
         let hello = self.hello(self.membership.address);
         let open = Stream::open(manager, channel, hello);
         let limit = OPEN_LIMIT.max(limit);
@@ -274,6 +290,7 @@ impl Session {
     fn hello(&mut self, address: SocketAddr) -> v1::Hello {
         self.reported
             .clone_from(&self.node_report.borrow_and_update());
+
         let node_report = self.reported.as_ref();
         v1::Hello {
             description: node_report.map(|it| v1::NodeDescription::from(&it.description)),
@@ -287,7 +304,7 @@ impl Session {
     }
 }
 
-/// The membership until a manager has sent one.
+/// Returns the membership that applies until a manager has sent one.
 pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Membership {
     Membership {
         node_name: String::new(),

@@ -11,11 +11,11 @@ pub struct AgentConfig {
     pub node: NodeId,
     pub cluster: ClusterId,
     pub kind: NodeKind,
-    /// Where other nodes reach this node.
+    /// The address at which other nodes reach this node.
     pub address: SocketAddr,
-    /// Must be on a tmpfs, so that a reboot empties it.
+    /// This directory must be on a tmpfs, so that a reboot empties it.
     pub run_dir: PathBuf,
-    /// Survives a reboot.
+    /// This directory survives a reboot.
     pub data_dir: PathBuf,
     pub managers: Vec<String>,
     pub images: ImageOptions,

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// Frames queued for the manager. If the queue is full, the answer waits.
+/// At most this many frames are queued for the manager. If the queue is full, the answer waits.
 const FRAMES_MAX: usize = 2;
 const POSTPONED_MAX: usize = 32;
 const UNSUPPORTED: &str =
@@ -27,7 +27,7 @@ const UNSUPPORTED: &str =
 pub(crate) struct StreamRequest {
     pub(crate) manager: String,
     pub(crate) id: u64,
-    /// `None`: a newer manager has sent a request that this version does not support.
+    /// `None` means that a newer manager has sent a request that this version does not support.
     pub(crate) request: Option<open_stream::Request>,
 }
 
@@ -74,6 +74,7 @@ impl Streams {
     pub(crate) fn open<C: ContainerEngine>(&self, manager: String, id: u64, answer: Answer<C>) {
         let credentials = self.credentials.clone();
         let token = self.scope.token();
+
         self.scope.spawn("stream", OnFailure::Log, async move {
             let answered = tokio::select! {
                 () = token.cancelled() => Ok(()),
@@ -105,8 +106,8 @@ async fn attach<C: ContainerEngine>(
     answer: Answer<C>,
 ) -> Result<(), AttachError> {
     let channel =
-        runtime::net::connect(manager, Expect::Manager, Some(credentials), CONNECT_LIMIT).await;
-    let mut client = DispatcherClient::new(channel?);
+        runtime::net::connect(manager, Expect::Manager, Some(credentials), CONNECT_LIMIT).await?;
+    let mut client = DispatcherClient::new(channel);
 
     let (to_manager, queue) = mpsc::channel(FRAMES_MAX);
     let mut request = Request::new(ReceiverStream::new(queue));
@@ -118,12 +119,14 @@ async fn attach<C: ContainerEngine>(
         // The manager has ended the stream, or the connection is lost.
         () = to_manager.closed() => return Ok(()),
     }
+
     drop(to_manager);
     // The manager ends the stream after it has read the last frame.
     while let Ok(Some(_)) = from_manager.message().await {}
     Ok(())
 }
 
+/// Does what the manager has requested, and sends the result as the last frame.
 async fn run<C: ContainerEngine>(
     answer: Answer<C>,
     from_manager: &mut Streaming<v1::Frame>,
@@ -153,11 +156,12 @@ async fn run<C: ContainerEngine>(
         }
         Answer::Unsupported => frame::Of::Failure(UNSUPPORTED.to_owned()),
     };
+
     // This fails only if the stream is closed.
     drop(to_manager.send(v1::Frame { of: Some(last) }).await);
 }
 
-/// Returns the last frame.
+/// Answers a request that concerns images, and returns the last frame.
 async fn with_images(
     images: &Images,
     request: open_stream::Request,

@@ -37,6 +37,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         let containers = Arc::clone(containers);
         let requests = engine.requests.clone();
         let socket = containers.docker().map(|it| it.socket().to_owned());
+
         TaskExecutor {
             watchdog: WatchdogHandle::open(run_dir, owner.node, socket),
             operations: Operations::new(Arc::clone(&containers), extras, networks, owner, requests),
@@ -47,8 +48,10 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         }
     }
 
-    /// `node_name` is complete before the first assignment, because managers send it first. The
-    /// node report is complete too, because they need it.
+    /// Queues an operation for the task.
+    ///
+    /// The values for placeholders are known before the first assignment: managers send the node's
+    /// name first, and they assign nothing without the node report.
     pub(super) fn begin(
         &mut self,
         worker: &Worker,
@@ -62,6 +65,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             .as_ref()
             .map(|it| it.description.platform.clone());
         let assignment = worker.assignment(task);
+
         let job = Job {
             task,
             config_mounts: self.configs.mounts_for(&operation),
@@ -81,11 +85,20 @@ impl<C: ContainerEngine> TaskExecutor<C> {
     }
 
     /// At-most-one tasks need a guard to start, and to stop before the lease expires.
-    fn guard(&mut self, worker: &Worker, task: TaskId, of: &Operation) -> Option<LeaseGuard> {
-        let (Operation::Start(id) | Operation::StopQuickly(id)) = of else {
+    fn guard(
+        &mut self,
+        worker: &Worker,
+        task: TaskId,
+        operation: &Operation,
+    ) -> Option<LeaseGuard> {
+        let (Operation::Start(id) | Operation::StopQuickly(id)) = operation else {
             return None;
         };
-        worker.is_at_most_one(task).then(|| self.watchdog.guard(id))
+        if !worker.is_at_most_one(task) {
+            return None;
+        }
+
+        Some(self.watchdog.guard(id))
     }
 
     pub(super) fn probe(&mut self, probe: Probe) {
@@ -95,13 +108,15 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             number,
             after,
         } = probe;
+
         let containers = Arc::clone(&self.containers);
         self.probes.push(async move {
             tokio::time::sleep(after).await;
+            let found = containers.probe(&id).await;
             Input::Probed {
                 task,
                 number,
-                found: containers.probe(&id).await,
+                found,
             }
         });
     }
@@ -114,12 +129,13 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         of_other_tasks: ListeningPorts,
     ) {
         let docker = self.containers.docker().cloned();
-        let remark = async move { docker?.wait_for_port(&id, &published, of_other_tasks).await };
+
         self.probes.push(async move {
-            Input::PortChecked {
-                task,
-                remark: remark.await,
-            }
+            let remark = match docker {
+                Some(docker) => docker.wait_for_port(&id, &published, of_other_tasks).await,
+                None => None,
+            };
+            Input::PortChecked { task, remark }
         });
     }
 
@@ -132,6 +148,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         let Some(docker) = self.containers.docker().cloned() else {
             return;
         };
+
         self.probes.push(async move {
             let changed = docker.wait_for_other_ports(&id, known.as_ref()).await;
             Input::PortsWatched {
@@ -141,7 +158,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         });
     }
 
-    /// Waits for the next results. Returns none when the lease allows less than before.
+    /// Waits for the next results. Returns an empty list when the lease allows less than before.
     pub(super) async fn next(&mut self, worker: &Worker) -> Vec<Input> {
         let status_change = if worker.has_at_most_one() {
             self.watchdog.next_status_change_in()
@@ -162,24 +179,25 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         let state_of = |id: &ContainerId| self.watchdog.state_of(id);
         match input {
             Input::Container(event) => {
-                vec![Input::Container(leased_state::correct_event(
-                    state_of(&event.id),
-                    event,
-                ))]
+                let corrected = leased_state::correct_event(state_of(&event.id), event);
+                vec![Input::Container(corrected)]
             }
             Input::Listed(listed) => {
-                let listed = listed.into_iter();
-                let corrected = listed.map(|it| leased_state::correct_listed(state_of(&it.id), it));
-                vec![Input::Listed(corrected.collect())]
+                let corrected = listed
+                    .into_iter()
+                    .map(|it| leased_state::correct_listed(state_of(&it.id), it))
+                    .collect();
+                vec![Input::Listed(corrected)]
             }
             Input::Finished { task, ref outcome } => {
-                let container = worker.container(task);
-                let prevented =
-                    container.filter(|id| leased_state::was_start_prevented(state_of(id), outcome));
-                let Some(id) = prevented.cloned() else {
+                let Some(id) = worker.container(task) else {
                     return vec![input];
                 };
+                if !leased_state::was_start_prevented(state_of(id), outcome) {
+                    return vec![input];
+                }
 
+                let id = id.clone();
                 let kind = ContainerEventKind::KilledByWatchdog;
                 vec![Input::Container(ContainerEvent { task, id, kind }), input]
             }

@@ -40,8 +40,8 @@ pub struct JoinResult {
     pub unlock_key: Option<Secret>,
 }
 
-/// Verifies the cluster by the authority digest in the token, before the secret is sent. `request`
-/// describes the node.
+/// Joins the cluster as the node that `request` describes. The authority digest in the token
+/// verifies the cluster before the secret is sent.
 pub async fn join(
     token: &JoinToken,
     manager: String,
@@ -49,15 +49,15 @@ pub async fn join(
 ) -> Result<JoinResult, JoinError> {
     let expect = Expect::AuthorityDigest(token.authority_digest);
     let channel = runtime::net::connect(&manager, expect, None, CONNECT_LIMIT).await?;
+
     let certificate = runtime::identity::request_certificate()?;
-    let secret = token.secret.to_vec();
-    let csr_der = certificate.csr_der;
     let request = v1::JoinRequest {
-        secret,
-        csr_der,
+        secret: token.secret.to_vec(),
+        csr_der: certificate.csr_der,
         ..request
     };
     let answer = call(CaClient::new(channel).join(request)).await?;
+
     let identity = Identity {
         node: NodeId(answer.node),
         cluster: ClusterId(answer.cluster),
@@ -66,10 +66,12 @@ pub async fn join(
         key_pem: certificate.key_pem,
         authority_pem: answer.authority_pem,
     };
+
     let mut managers = answer.managers;
     if managers.is_empty() {
         managers.push(manager);
     }
+
     Ok(JoinResult {
         identity,
         name: answer.name,
@@ -78,7 +80,8 @@ pub async fn join(
     })
 }
 
-/// Works with any manager: a follower forwards the request to the leader.
+/// Sends the request to one manager after the other, until it succeeds. Any manager will do,
+/// because a follower forwards the request to the leader.
 async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
     credentials: &Credentials,
     known: &[String],
@@ -86,18 +89,18 @@ async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
 ) -> Result<T, JoinError> {
     let discovered = discovery::search(credentials.current().cluster, known).await;
     let mut managers = known.to_vec();
-    managers.extend(
-        discovered
-            .iter()
-            .map(ToString::to_string)
-            .filter(|it| !known.contains(it)),
-    );
+    for address in discovered.iter().map(ToString::to_string) {
+        if !known.contains(&address) {
+            managers.push(address);
+        }
+    }
+
     let mut refusal = None;
     let mut unreachable = "no address is known".to_owned();
     for manager in managers {
-        match runtime::net::connect(&manager, Expect::Manager, Some(credentials), CONNECT_LIMIT)
-            .await
-        {
+        let connecting =
+            runtime::net::connect(&manager, Expect::Manager, Some(credentials), CONNECT_LIMIT);
+        match connecting.await {
             Ok(channel) => match request(channel).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => refusal = Some(error),
@@ -105,6 +108,8 @@ async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
             Err(error) => unreachable = error.to_string(),
         }
     }
+
+    // A refusal says more than a failed connection.
     Err(refusal.unwrap_or(JoinError::NoManager(unreachable)))
 }
 
@@ -113,12 +118,12 @@ pub async fn leave_raft(credentials: &Credentials, managers: &[String]) -> Resul
     let request = |channel| async {
         call(RaftClient::new(channel).remove_member(v1::RemoveMemberRequest {})).await
     };
-    with_any_manager(credentials, managers, request)
-        .await
-        .map(drop)
+    with_any_manager(credentials, managers, request).await?;
+    Ok(())
 }
 
-/// A certificate below `first_serial` comes from a replaced leader, and is not accepted.
+/// Requests a new certificate. One with a serial number below `first_serial` comes from a replaced
+/// leader, and is not accepted.
 pub async fn renew(
     credentials: &Credentials,
     managers: &[String],
@@ -142,6 +147,7 @@ async fn renew_at(channel: Channel, credentials: &Credentials) -> Result<Identit
         csr_der: certificate.csr_der,
     };
     let answer = call(CaClient::new(channel).renew(request)).await?;
+
     let current = credentials.current();
     Ok(Identity {
         node: current.node,

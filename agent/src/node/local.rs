@@ -11,6 +11,10 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request, Response, Status, service::Routes};
 
 const BACKUP_BYTES_MAX: usize = 256 << 20;
+/// If this group exists, its members may use the socket.
+const GROUP: &str = "skep";
+
+type Answer<T> = Result<Response<T>, Status>;
 
 #[derive(Debug)]
 struct LocalService {
@@ -18,21 +22,21 @@ struct LocalService {
 }
 
 impl LocalService {
+    /// Passes a command to the node, and waits for its reply.
     async fn send<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Answer<T> {
-        let stopping = |_| Status::unavailable("the daemon is stopping");
+        let stopping = || Status::unavailable("the daemon is stopping");
         let (reply, answer) = oneshot::channel();
-        self.node
-            .send(command(reply))
-            .await
-            .map_err(|_| stopping(()))?;
-        let answer = answer.await.map_err(|_| stopping(()))?;
-        answer
-            .map(Response::new)
-            .map_err(|error| Status::new(code(&error), error.to_string()))
+        if self.node.send(command(reply)).await.is_err() {
+            return Err(stopping());
+        }
+
+        match answer.await {
+            Ok(Ok(response)) => Ok(Response::new(response)),
+            Ok(Err(error)) => Err(Status::new(code(&error), error.to_string())),
+            Err(_) => Err(stopping()),
+        }
     }
 }
-
-type Answer<T> = Result<Response<T>, Status>;
 
 /// Distinguishes wrong input from failures.
 fn code(error: &NodeError) -> Code {
@@ -100,9 +104,10 @@ impl Local for LocalService {
     }
 }
 
-/// The routes of the local socket. A full node adds the API for users.
+/// Returns the routes of the local socket. A full node adds the API for users.
 pub fn routes(node: mpsc::Sender<Command>) -> Routes {
-    Routes::new(LocalServer::new(LocalService { node }).max_decoding_message_size(BACKUP_BYTES_MAX))
+    let service = LocalServer::new(LocalService { node });
+    Routes::new(service.max_decoding_message_size(BACKUP_BYTES_MAX))
 }
 
 pub fn serve<L>(scope: &Scope, socket: &Path, routes: Routes, layer: L) -> Result<(), ListenError>
@@ -121,6 +126,7 @@ where
     if let Err(error) = share_with_group(socket) {
         tracing::warn!(%error, "only root can use the socket, not the group {GROUP}");
     }
+
     let token = scope.token();
     scope.spawn("local socket", OnFailure::StopScope, async move {
         runtime::net::server()
@@ -132,14 +138,13 @@ where
     Ok(())
 }
 
-/// If this group exists, its members may use the socket.
-const GROUP: &str = "skep";
-
 fn share_with_group(socket: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::{PermissionsExt as _, chown};
+
     let Some(group) = nix::unistd::Group::from_name(GROUP)? else {
         return Ok(());
     };
+
     chown(socket, None, Some(group.gid.as_raw()))?;
     std::fs::set_permissions(socket, std::fs::Permissions::from_mode(0o660))
 }

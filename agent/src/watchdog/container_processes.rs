@@ -10,6 +10,7 @@ pub(super) enum Killed {
     Gone,
     /// Processes were killed and may take a moment to exit.
     Signalled,
+    /// The watchdog may not kill the processes, or cannot list them.
     Forbidden,
 }
 
@@ -30,6 +31,7 @@ pub(super) fn kill_all(containers: &[ContainerId]) -> Vec<Killed> {
     let Ok(processes) = std::fs::read_dir("/proc") else {
         return vec![Killed::Forbidden; containers.len()];
     };
+
     for entry in processes.flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|it| it.parse().ok()) else {
             continue;
@@ -38,16 +40,20 @@ pub(super) fn kill_all(containers: &[ContainerId]) -> Vec<Killed> {
         let Ok(groups) = std::fs::read_to_string(entry.path().join("cgroup")) else {
             continue;
         };
+
         for (container, killed) in containers.iter().zip(&mut killed) {
             if groups.contains(&container.0) {
-                let result = match kill(Pid::from_raw(pid), Signal::SIGKILL) {
-                    Err(Errno::EPERM) => Killed::Forbidden,
-                    Err(Errno::ESRCH) => Killed::Gone,
-                    Ok(()) | Err(_) => Killed::Signalled,
-                };
-                *killed = killed.worse(result);
+                *killed = killed.worse(kill_process(Pid::from_raw(pid)));
             }
         }
     }
     killed
+}
+
+fn kill_process(pid: Pid) -> Killed {
+    match kill(pid, Signal::SIGKILL) {
+        Err(Errno::EPERM) => Killed::Forbidden,
+        Err(Errno::ESRCH) => Killed::Gone,
+        Ok(()) | Err(_) => Killed::Signalled,
+    }
 }

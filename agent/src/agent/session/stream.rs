@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
 
 const QUEUE_MAX: usize = 16;
-/// Places in the queue that task reports leave free for heartbeats.
+/// Task reports leave this many places in the queue free for heartbeats.
 const ROOM_FOR_HEARTBEATS: usize = 4;
 const HEARTBEATS_REMEMBERED: usize = 16;
 const DISCONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -37,10 +37,11 @@ impl Stream {
     ) -> Result<Stream, SessionEnd> {
         let (to_manager, queue) = mpsc::channel(QUEUE_MAX);
         // The manager answers the call only once it has read the hello.
-        let hello = to_manager
+        to_manager
             .send(message(agent_message::Of::Hello(hello)))
-            .await;
-        hello.expect("the receiver is used below");
+            .await
+            .expect("the receiver is used below");
+
         let mut client =
             DispatcherClient::new(channel).max_decoding_message_size(ASSIGNMENTS_BYTES_MAX);
         let answer = client
@@ -58,7 +59,8 @@ impl Stream {
         self.to_manager.capacity() > ROOM_FOR_HEARTBEATS
     }
 
-    /// Drops the message if the queue is full. The caller sends it again, or the session times out.
+    /// Returns false and drops the message if the queue is full. Then the caller sends it again, or
+    /// the session times out.
     fn send(&self, of: agent_message::Of) -> bool {
         let sent = self.to_manager.try_send(message(of));
         if let Err(error) = &sent {
@@ -77,6 +79,7 @@ impl Stream {
             drop(self.to_manager);
             while let Ok(Some(_)) = self.incoming.message().await {}
         };
+
         // The session ends in any case.
         drop(tokio::time::timeout(DISCONNECT_LIMIT, finished).await);
     }
@@ -85,12 +88,13 @@ impl Stream {
 /// When to send the next heartbeat, and when the leader last responded to one.
 #[derive(Debug)]
 struct Heartbeat {
-    /// `None` until the leader has sent it.
+    /// This is `None` until the leader's welcome has arrived.
     leader: Option<NodeId>,
     number: u64,
     period: Duration,
     next: Instant,
     last_answer: Instant,
+    /// The numbers of the latest heartbeats, and when they were sent.
     sent: VecDeque<(u64, BootTime)>,
 }
 
@@ -106,6 +110,7 @@ impl Heartbeat {
         }
     }
 
+    /// Records that a heartbeat is sent now, and returns its number.
     fn send(&mut self) -> u64 {
         self.number += 1;
         self.sent.push_back((self.number, host::boot_time()));
@@ -119,10 +124,11 @@ impl Heartbeat {
     fn answered(&mut self, number: u64, now: Instant) -> Option<BootTime> {
         self.last_answer = now;
         self.sent.retain(|(it, _)| *it >= number);
-        self.sent
-            .front()
-            .filter(|(it, _)| *it == number)
-            .map(|(_, at)| *at)
+
+        match self.sent.front() {
+            Some((oldest, sent_at)) if *oldest == number => Some(*sent_at),
+            Some(_) | None => None,
+        }
     }
 
     /// One missing answer is enough if the leader's node sends no heartbeats to this one either.
@@ -149,6 +155,7 @@ impl Session {
         if self.events.send(SessionEvent::Opened).await.is_err() {
             return SessionEnd::Final;
         }
+
         // The leader asks again for the paths that it needs, and must not get an old answer.
         self.inspected_paths.send_replace(BTreeSet::new());
         self.path_states.mark_unchanged();
@@ -161,6 +168,7 @@ impl Session {
                 ..Default::default()
             }));
         }
+
         let mut heartbeat = Heartbeat::begin(Instant::now());
         while !heartbeat.is_leader_lost(&self.unresponsive_peers.borrow()) {
             tokio::select! {
@@ -182,6 +190,7 @@ impl Session {
                     if self.has_network_again(&stream.manager) {
                         return SessionEnd::Failed("this machine has a new address".to_owned());
                     }
+
                     self.send_heartbeat(&stream, &mut heartbeat);
                     heartbeat.advance(now, &mut self.rng);
                     self.send_changes(&stream);
@@ -209,6 +218,7 @@ impl Session {
                 }
             }
         }
+
         self.lost_leader = Some((stream.manager, Instant::now()));
         SessionEnd::Failed("the leader's node does not respond".to_owned())
     }
@@ -217,18 +227,24 @@ impl Session {
     fn send_changes(&mut self, stream: &Stream) {
         let node_report = self.node_report.borrow();
         let reported = self.reported.as_ref();
-        let Some(now) = node_report.as_ref().filter(|it| reported != Some(*it)) else {
+        let Some(now) = node_report.as_ref() else {
             return;
         };
+        if reported == Some(now) {
+            return;
+        }
+
         let is_reported = |same: fn(&NodeReport, &NodeReport) -> bool| {
             reported.is_some_and(|before| same(before, now))
         };
+        // A part is only sent if it differs from what the leader has.
         let is_described = is_reported(|a, b| a.description == b.description)
             || stream.send(agent_message::Of::Description((&now.description).into()));
         let has_images = is_reported(|a, b| a.images == b.images)
             || stream.send(agent_message::Of::Images(images(now)));
         let has_volumes = is_reported(|a, b| a.volumes == b.volumes)
             || volumes(now).is_none_or(|it| stream.send(agent_message::Of::Volumes(it)));
+
         if is_described && has_images && has_volumes {
             self.reported = Some(now.clone());
         }
@@ -243,6 +259,7 @@ impl Session {
             .iter()
             .map(|it| it.0)
             .collect();
+
         stream.send(agent_message::Of::Heartbeat(v1::Heartbeat {
             number,
             wall_millis: runtime::clock::wall().0,
@@ -259,10 +276,12 @@ impl Session {
     ) -> Result<(), SessionEnd> {
         let closed = || SessionEnd::Failed("the manager has closed the session".to_owned());
         let message = received.map_err(refusal)?.ok_or_else(closed)?;
+
         let event = self
             .read(message, heartbeat, manager)
             .map_err(|malformed| SessionEnd::Failed(format!("malformed message: {malformed}")))?;
         let Some(event) = event else { return Ok(()) };
+
         let is_removed = matches!(event, SessionEvent::NodeRemoved);
         let sent = self.events.send(event).await;
         if is_removed || sent.is_err() {
@@ -272,6 +291,7 @@ impl Session {
         }
     }
 
+    /// Applies a message to the session. Returns the event for the agent, if there is one.
     fn read(
         &mut self,
         message: v1::ManagerMessage,
@@ -279,11 +299,13 @@ impl Session {
         manager: &str,
     ) -> Result<Option<SessionEvent>, Malformed> {
         use manager_message::Of;
-        // `None`: a newer manager has sent a message that this agent does not support.
+
+        // A newer manager may send a message that this agent does not support.
         let Some(of) = message.of else {
             return Ok(None);
         };
-        Ok(Some(match of {
+
+        let event = match of {
             Of::Welcome(welcome) => {
                 heartbeat.period = Duration::from_millis(welcome.heartbeat_period_millis.max(1));
                 heartbeat.leader = welcome.leader.map(NodeId);
@@ -291,6 +313,7 @@ impl Session {
                 if heartbeat.leader != Some(self.credentials.current().node) {
                     self.manager_selector.set_heartbeat_period(heartbeat.period);
                 }
+
                 self.membership.node_name = welcome.node_name;
                 match welcome.membership {
                     Some(membership) => self.read_membership(membership)?,
@@ -338,13 +361,15 @@ impl Session {
                 })
             }
             Of::Removed(v1::Empty {}) => SessionEvent::NodeRemoved,
-        }))
+        };
+        Ok(Some(event))
     }
 
     fn read_membership(&mut self, wire: v1::Membership) -> Result<SessionEvent, Malformed> {
         self.membership.role = Role::try_from(wire.role())?;
         self.membership.first_serial = wire.first_serial;
         self.membership.unlock_key = wire.unlock_key.map(common::secret::Secret::new);
+
         // Keep the known managers if this one sends none.
         if !wire.managers.is_empty() {
             self.membership.managers = wire.managers;
@@ -359,14 +384,16 @@ fn message(of: agent_message::Of) -> v1::AgentMessage {
     v1::AgentMessage { of: Some(of) }
 }
 
+/// Translates the status with which a manager has refused or ended the session.
 fn refusal(status: Status) -> SessionEnd {
+    if status.code() == tonic::Code::PermissionDenied {
+        return SessionEnd::Denied(status.message().to_owned());
+    }
+
     let leader = status
         .metadata()
         .get(LEADER)
         .and_then(|it| it.to_str().ok());
-    if status.code() == tonic::Code::PermissionDenied {
-        return SessionEnd::Denied(status.message().to_owned());
-    }
     match leader {
         Some(leader) => SessionEnd::Leader(leader.to_owned()),
         None => SessionEnd::Failed(format!("{}: {}", status.code(), status.message())),
