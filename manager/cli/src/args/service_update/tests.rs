@@ -96,10 +96,10 @@ fn single_values() {
     check(
         "--entrypoint '' --args ''",
         expect![[r#"
-        - task.container.args = ["echo hi"]
-        - task.container.entrypoint = ["/bin/sh","-c"]
-        + task.container.args = []
-        + task.container.entrypoint = []"#]],
+            - task.container.args = ["echo hi"]
+            - task.container.entrypoint = ["/bin/sh","-c"]
+            + task.container.args = null
+            + task.container.entrypoint = null"#]],
     );
     check(
         "--user '' --workdir /w --hostname '' --stop-signal '' --stop-grace-period 1s",
