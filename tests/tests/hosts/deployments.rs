@@ -178,7 +178,7 @@ fn with_client<T>(host: &Host, calls: impl AsyncFnOnce(&Client) -> T) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .unwrap();
+        .expect("a runtime can be created");
 
     runtime.block_on(calls(&Client::new(Address::Socket(socket.into()))))
 }
