@@ -27,8 +27,8 @@ pub use services::{
     CreatedService, Rollback, create_service, remove_services, roll_back, scale, update_service,
 };
 
-use crate::state::change::Conflict;
 use crate::state::lookup::NotFound;
+use crate::state::outcome::Conflict;
 use common::Name;
 
 /// Why a request changes nothing.

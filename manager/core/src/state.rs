@@ -17,6 +17,7 @@ pub mod networks;
 mod node_tasks;
 pub mod obstacles;
 pub mod operators;
+pub mod outcome;
 pub(crate) mod ports;
 pub mod rebalancing;
 pub mod registries;

@@ -1,7 +1,7 @@
 //! Why a commit or a query of the leader has failed.
 
 use crate::raft::ProposeError;
-use manager_core::state::change::Conflict;
+use manager_core::state::outcome::Conflict;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {

@@ -3,7 +3,7 @@
 
 use super::error::{OperationError, OperationResult};
 use crate::cluster::ClusterError;
-use manager_core::state::change::Conflict;
+use manager_core::state::outcome::Conflict;
 
 const ATTEMPTS_MAX: u32 = 5;
 

@@ -2,7 +2,8 @@
 
 use super::types::{Command, Peer, Raft};
 use common::{NodeId, Version};
-use manager_core::state::change::{Batch, Conflict};
+use manager_core::state::change::Batch;
+use manager_core::state::outcome::Conflict;
 use openraft::error::{ClientWriteError, RaftError};
 use runtime::supervisor::{OnFailure, Scope};
 use tokio::sync::{mpsc, oneshot};

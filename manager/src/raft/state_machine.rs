@@ -8,7 +8,8 @@
 use super::snapshot_store::SnapshotStore;
 use super::types::{ApplyResult, Command, Peer, StorageResult, TypeConfig, unreadable};
 use common::{NodeId, Version};
-use manager_core::state::change::{Batch, Event};
+use manager_core::state::change::Batch;
+use manager_core::state::outcome::Event;
 use manager_core::state::{State, Tables};
 use openraft::storage::RaftStateMachine;
 use openraft::{

@@ -2,7 +2,7 @@
 
 use super::async_runtime::Runtime;
 use common::NodeId;
-use manager_core::state::change::Conflict;
+use manager_core::state::outcome::Conflict;
 use openraft::{StorageError, StorageIOError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;

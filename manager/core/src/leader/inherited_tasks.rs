@@ -5,7 +5,7 @@
 
 use super::assignments;
 use crate::state::State;
-use crate::state::change::Event;
+use crate::state::outcome::Event;
 use common::task::assignment::AssignedTasks;
 use common::task::{DesiredState, Observation, TaskState};
 use common::{NodeId, TaskId};

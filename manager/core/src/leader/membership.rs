@@ -222,7 +222,7 @@ mod tests {
         let applied = state.apply(Version(2), &batch(vec![demote(1), demote(2)]));
         assert_eq!(
             applied.refused,
-            [(1, crate::state::change::Conflict::LastManager)]
+            [(1, crate::state::outcome::Conflict::LastManager)]
         );
     }
 }

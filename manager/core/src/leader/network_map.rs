@@ -4,8 +4,8 @@
 //! how they differ from the last map.
 
 use crate::state::State;
-use crate::state::change::Event;
 use crate::state::networks;
+use crate::state::outcome::Event;
 use common::network::map::{
     Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, NetworkMap, Peer, PublishedPort,
     Segment,

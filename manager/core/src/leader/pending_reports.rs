@@ -4,7 +4,7 @@
 
 use super::{Leader, SessionId};
 use crate::planner::draft::Draft;
-use crate::state::change::Event;
+use crate::state::outcome::Event;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeState};
 use common::task::{Observation, TaskState};
 use common::time::backoff::doubled;

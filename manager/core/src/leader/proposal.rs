@@ -2,7 +2,7 @@
 
 use super::pending_reports::PendingReports;
 use super::{Leader, RETRY_AFTER};
-use crate::state::change::Event;
+use crate::state::outcome::Event;
 use common::{NodeId, Stamp, Version};
 
 /// At most one proposal is in progress. Reports that arrive meanwhile go into the next one.

@@ -1,7 +1,7 @@
 //! The services with autoscaling, and what the agents must sample for them.
 
 use crate::state::State;
-use crate::state::change::Event;
+use crate::state::outcome::Event;
 use common::ServiceId;
 use common::node::load::ScalingMetrics;
 use std::collections::BTreeMap;

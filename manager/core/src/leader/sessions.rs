@@ -11,7 +11,7 @@ use crate::leader::assignments::{self, DirtyTask};
 use crate::leader::config_assignments::{self, SentConfigs};
 use crate::leader::network_map::NetworkMapBuilder;
 use crate::state::State;
-use crate::state::change::Event;
+use crate::state::outcome::Event;
 use crate::state::volumes;
 use common::ServiceId;
 use common::config::ConfigSet;

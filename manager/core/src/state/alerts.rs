@@ -2,7 +2,7 @@
 //! it is replicated, so a new leader neither repeats nor loses an alert.
 
 use super::State;
-use super::change::{Conflict, Event, Outcome};
+use super::outcome::{Conflict, Event, Outcome};
 use common::cluster::alert::{AlertStatus, Notification, ProblemKind, Receiver};
 use common::service::Service;
 use common::{Name, Stamp};

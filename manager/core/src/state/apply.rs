@@ -4,7 +4,8 @@
 
 mod services;
 
-use crate::state::change::{Applied, Atomicity, Batch, Change, Conflict, Event, Outcome};
+use crate::state::change::{Atomicity, Batch, Change};
+use crate::state::outcome::{Applied, Conflict, Event, Outcome};
 use crate::state::{State, event_log, ports};
 use common::cluster::Cluster;
 use common::node::{Node, NodeStatus, Role};

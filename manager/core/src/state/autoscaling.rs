@@ -1,7 +1,7 @@
 //! Applies the changes of autoscaling. They do not raise the service's version, so they do not
 //! conflict with users' updates.
 
-use super::change::{Conflict, Event, Outcome};
+use super::outcome::{Conflict, Event, Outcome};
 use super::{REPLICAS_MAX, State};
 use common::ServiceId;
 use common::service::{Mode, Service, ServiceSpec};

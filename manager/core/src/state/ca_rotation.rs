@@ -5,7 +5,7 @@
 //! have used a certificate with a high enough serial number.
 
 use crate::state::State;
-use crate::state::change::{Conflict, Event, Outcome};
+use crate::state::outcome::{Conflict, Event, Outcome};
 use common::NodeId;
 use common::cluster::CertificateAuthority;
 use common::node::Node;

@@ -1,7 +1,8 @@
 //! Configs and secrets in the cluster state: create, update and remove.
 
 use crate::state::State;
-use crate::state::change::{Batch, Change, ConfigChange, Conflict, Event, Outcome};
+use crate::state::change::{Batch, Change, ConfigChange};
+use crate::state::outcome::{Conflict, Event, Outcome};
 use common::config::{ConfigKind, ConfigObject};
 use common::service::ServiceSpec;
 use common::{ConfigId, Version};
@@ -53,7 +54,9 @@ impl State {
             .map(|it| it.content.blob().bytes().len());
         let total = sizes.sum::<usize>() + new;
         if total > CONFIGS_BYTES_MAX {
-            Err(Conflict::ConfigsTooLarge)
+            Err(Conflict::ConfigsTooLarge {
+                bytes_max: CONFIGS_BYTES_MAX,
+            })
         } else {
             Ok(())
         }

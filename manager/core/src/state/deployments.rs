@@ -5,7 +5,7 @@
 //! `requests::stacks` plans the steps, and `features::deployments` decides when the next is due.
 
 use crate::state::State;
-use crate::state::change::{Conflict, Event, Outcome};
+use crate::state::outcome::{Conflict, Event, Outcome};
 use common::network::NetworkSpec;
 use common::service::{Service, ServicePhase, ServiceSpec};
 use common::stack::ServiceRevision;

@@ -2,7 +2,7 @@
 //! other changes do not conflict with users' updates.
 
 use super::State;
-use super::change::{Conflict, Event, Outcome};
+use super::outcome::{Conflict, Event, Outcome};
 use common::image::ImageRef;
 use common::service::{Service, ServiceSpec};
 use common::{ServiceId, WallTime};

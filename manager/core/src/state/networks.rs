@@ -5,7 +5,8 @@
 
 use crate::state::State;
 use crate::state::addresses::ingress::INGRESS;
-use crate::state::change::{Conflict, Event, NetworkChange, Outcome};
+use crate::state::change::NetworkChange;
+use crate::state::outcome::{Conflict, Event, Outcome};
 use common::container::ContainerNetwork;
 use common::network::{Attachment, Network, NetworkSpec, Subnet};
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};

@@ -1,7 +1,7 @@
 //! Operators: users that connect to the managers with a certificate instead of SSH.
 
 use crate::state::State;
-use crate::state::change::{Conflict, Event, Outcome};
+use crate::state::outcome::{Conflict, Event, Outcome};
 use common::{Name, OperatorId, Stamp};
 use serde::{Deserialize, Serialize};
 

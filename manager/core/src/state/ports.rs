@@ -1,7 +1,7 @@
 //! Conflicts between published ports: two services cannot publish the same ingress port.
 
 use crate::state::State;
-use crate::state::change::{Conflict, Event};
+use crate::state::outcome::{Conflict, Event};
 use common::network::Protocol;
 use common::service::{Service, ServicePhase};
 

@@ -2,7 +2,7 @@
 //! conflict with users' updates.
 
 use super::State;
-use super::change::{Conflict, Event, Outcome};
+use super::outcome::{Conflict, Event, Outcome};
 use common::ServiceId;
 use common::service::rebalancing::{FailedMove, TaskMove};
 use serde::{Deserialize, Serialize};

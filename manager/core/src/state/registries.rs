@@ -1,7 +1,7 @@
 //! Logins to registries.
 
 use crate::state::State;
-use crate::state::change::{Conflict, Event, Outcome};
+use crate::state::outcome::{Conflict, Event, Outcome};
 use common::NodeId;
 use common::image::ImageRef;
 use common::image::registry::{Registry, RegistryLogin};

@@ -2,7 +2,7 @@
 //! raise the service's version, so they do not conflict with users' updates.
 
 use super::State;
-use super::change::{Conflict, Event, Outcome};
+use super::outcome::{Conflict, Event, Outcome};
 use common::service::schedule::{Gap, Overlap, Run, RunState, ScheduleState};
 use common::service::{Service, ServiceSpec};
 use common::{ServiceId, Stamp, WallTime};

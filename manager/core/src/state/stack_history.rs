@@ -1,7 +1,7 @@
 //! The previous versions of stacks. They keep their configs, secrets and networks in use.
 
 use crate::state::State;
-use crate::state::change::{Event, Outcome};
+use crate::state::outcome::{Event, Outcome};
 use common::service::Mode;
 use common::service::ServiceSpec;
 use common::{Name, Stamp};

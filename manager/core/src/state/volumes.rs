@@ -5,8 +5,9 @@
 //! is a home whose node has rejected all its tasks, because nothing was written there.
 
 use crate::state::State;
-use crate::state::change::{Conflict, Event, Outcome, VolumeChange};
+use crate::state::change::VolumeChange;
 use crate::state::homes::{self, TaskVolume, Tie};
+use crate::state::outcome::{Conflict, Event, Outcome};
 use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
 use common::service::{Service, ServiceSpec};

@@ -20,8 +20,9 @@ use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
 use manager_core::requests;
 use manager_core::requests::networks;
 use manager_core::state::State;
-use manager_core::state::change::{Atomicity, Batch, Change, Conflict, Event};
+use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::state::obstacles;
+use manager_core::state::outcome::{Conflict, Event};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -16,8 +16,9 @@ use manager_core::leader::config_assignments;
 use manager_core::requests::configs::{self, set_labels};
 use manager_core::requests::{self, RequestError, stacks};
 use manager_core::state::State;
-use manager_core::state::change::{Atomicity, Batch, Change, ConfigChange, Conflict};
+use manager_core::state::change::{Atomicity, Batch, Change, ConfigChange};
 use manager_core::state::lookup;
+use manager_core::state::outcome::Conflict;
 use std::collections::BTreeMap;
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
@@ -193,7 +194,12 @@ fn the_total_size_is_limited() {
     };
     let (one, other) = (create(&mut world, "x"), create(&mut world, "y"));
     world.must(one);
-    assert_eq!(world.apply(other), [Conflict::ConfigsTooLarge]);
+    assert_eq!(
+        world.apply(other),
+        [Conflict::ConfigsTooLarge {
+            bytes_max: manager_core::state::configs::CONFIGS_BYTES_MAX
+        }]
+    );
 }
 
 #[test]

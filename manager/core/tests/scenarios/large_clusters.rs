@@ -12,7 +12,8 @@ use manager_core::leader::{AgentCommand, Digests, Hello, Input, Leader, Output, 
 use manager_core::planner::draft::Draft;
 use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
 use manager_core::state::State;
-use manager_core::state::change::{Applied, Atomicity, Batch, Change, Event};
+use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::state::outcome::{Applied, Event};
 use std::sync::Arc;
 
 fn at(millis: u64) -> Stamp {

@@ -6,7 +6,8 @@ use manager_core::leader::{
     AgentCommand, Disconnect, Heartbeat, Hello, Input, Leader, Output, SessionId,
 };
 use manager_core::state::State;
-use manager_core::state::change::{Atomicity, Batch, Change, Event};
+use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::state::outcome::Event;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;

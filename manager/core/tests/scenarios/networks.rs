@@ -16,8 +16,9 @@ use manager_core::requests;
 use manager_core::requests::networks;
 use manager_core::requests::stacks::{self, StackPlan};
 use manager_core::state::State;
-use manager_core::state::change::{Atomicity, Batch, Change, Conflict, NetworkChange};
+use manager_core::state::change::{Atomicity, Batch, Change, NetworkChange};
 use manager_core::state::lookup;
+use manager_core::state::outcome::Conflict;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -116,7 +117,7 @@ impl World {
     fn settle(&mut self) {
         let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
         for _ in 0..20 {
-            planner.on_event(&self.state, manager_core::state::change::Event::Resync);
+            planner.on_event(&self.state, manager_core::state::outcome::Event::Resync);
             let reported = ReportedState::default();
             let draft = Draft::new(&self.state, &reported, Stamp::default(), &mut self.ids);
             let plan = planner.plan(draft);

@@ -5,7 +5,8 @@ use crate::world::{LastLeader, SimEvent, World};
 use common::image::NodeImage;
 use common::{IdGen, NodeId, Stamp, Timestamp, Version};
 use manager_core::leader::{Heartbeat, Input, Leader, Output, PreviousLeader, SessionId, Uplink};
-use manager_core::state::change::{Batch, Event};
+use manager_core::state::change::Batch;
+use manager_core::state::outcome::Event;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

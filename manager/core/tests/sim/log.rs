@@ -5,7 +5,8 @@ use crate::checks;
 use crate::world::{SimEvent, World};
 use common::Version;
 use manager_core::state::State;
-use manager_core::state::change::{Applied, Batch, Change};
+use manager_core::state::change::{Batch, Change};
+use manager_core::state::outcome::Applied;
 use std::sync::Arc;
 
 #[derive(Debug, Default)]

@@ -17,7 +17,8 @@ use crate::watchdog;
 use common::task::Slot;
 use common::{IdGen, NodeId, TaskId, WallTime};
 use manager_core::leader::{AgentCommand, Input, SessionId};
-use manager_core::state::change::{Atomicity, Batch, Change, Event};
+use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::state::outcome::Event;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long there are faults and user requests.

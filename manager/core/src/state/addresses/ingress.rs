@@ -6,8 +6,8 @@
 pub(crate) use common::network::INGRESS;
 
 use crate::state::State;
-use crate::state::change::Conflict;
 use crate::state::networks::discoverable_networks;
+use crate::state::outcome::Conflict;
 use common::container::ContainerNetwork;
 use common::network::{Attachment, NetworkSpec, PortMode};
 use common::service::ServiceSpec;

@@ -1,6 +1,6 @@
 //! Applies changes to services: specs, the history of previous specs, and updates.
 
-use crate::state::change::{Conflict, Event, Outcome};
+use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{REPLICAS_MAX, State};
 use crate::state::{autoscaling, image_updates, schedule};
 use common::service::update::{Update, UpdateFailure, UpdateState};

@@ -14,7 +14,8 @@ use common::{IdGen, NodeId, Stamp, Version};
 use manager_core::planner::{Planner, draft::Draft, reported_state::ReportedState};
 use manager_core::requests;
 use manager_core::state::State;
-use manager_core::state::change::{Atomicity, Batch, Change, Event};
+use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::state::outcome::Event;
 use std::sync::Arc;
 use std::time::Duration;
 

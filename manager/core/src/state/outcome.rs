@@ -1,0 +1,109 @@
+//! The outcome of applying a change: an event that names what has changed, or why it was refused.
+
+use crate::state::addresses::AllocationError;
+use common::config::ConfigKind;
+use common::formats::units::display_bytes;
+use common::network::{Protocol, Subnet};
+use common::task::InvalidTransition;
+use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, TaskId};
+
+/// IDs of changed objects. Receivers read the new values from the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Event {
+    ServiceChanged(ServiceId),
+    TaskChanged {
+        service: ServiceId,
+        task: TaskId,
+        node: Option<NodeId>,
+    },
+    NodeChanged(NodeId),
+    ClusterChanged,
+    ConfigChanged(ConfigId),
+    VolumesChanged,
+    NetworkChanged(NetworkId),
+    LoginsChanged,
+    AlertsChanged,
+    DeploymentChanged,
+    /// Anything may have changed: a snapshot was installed, or events were lost.
+    Resync,
+}
+
+/// The result of applying one change.
+pub(crate) type Outcome = Result<Event, Conflict>;
+
+/// Why a change was refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Conflict {
+    #[error("there is no cluster yet")]
+    NoCluster,
+    #[error("node {0} is not a member of this cluster")]
+    NoSuchNode(NodeId),
+    #[error("the node is the only manager: promote another node first (skep node promote NODE)")]
+    LastManager,
+    #[error("there is no {0} {1}")]
+    NotFound(&'static str, String),
+    #[error("the ID {0} is in use")]
+    IdTaken(String),
+    #[error("the name `{name}` is in use by another {kind}")]
+    NameTaken { kind: &'static str, name: Name },
+    #[error("the object was changed by another request: read it again and retry")]
+    Outdated,
+    #[error(transparent)]
+    InvalidTransition(#[from] InvalidTransition),
+    #[error("{what} is in use by {services}: remove it from the service first")]
+    InUse { what: String, services: String },
+    #[error("{kind} {name} does not exist: create it with `skep {kind} create` first")]
+    MissingConfig { kind: ConfigKind, name: Name },
+    #[error("network {name}: network {owner} already uses {subnet}; choose another subnet")]
+    SubnetTaken {
+        name: Name,
+        subnet: Subnet,
+        owner: Name,
+    },
+    #[error(
+        "{name}: port {port}/{} is already published by {owner}; publish another port, or remove \
+         this one from {owner} first",
+        protocol.as_str()
+    )]
+    PortTaken {
+        name: Name,
+        port: u16,
+        protocol: Protocol,
+        owner: Name,
+    },
+    #[error(
+        "the configs and secrets of the cluster would exceed {} in total (every manager keeps them \
+         in memory): remove some (`skep config rm`, `skep secret rm`), or put large files into a \
+         volume or an image",
+        display_bytes(*bytes_max as u64)
+    )]
+    ConfigsTooLarge { bytes_max: usize },
+    #[error(transparent)]
+    Address(#[from] AllocationError),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Conflict {
+    pub(crate) fn not_found(kind: &'static str, id: impl ToString) -> Conflict {
+        Conflict::NotFound(kind, id.to_string())
+    }
+
+    /// Refuses to remove an object that services still use.
+    pub(crate) fn check_unused(what: String, services: Vec<String>) -> Result<(), Conflict> {
+        let services = services.join(", ");
+        if services.is_empty() {
+            Ok(())
+        } else {
+            Err(Conflict::InUse { what, services })
+        }
+    }
+}
+
+/// The result of applying a batch.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Applied {
+    /// Positions of refused changes in the batch, with the reason.
+    pub refused: Vec<(usize, Conflict)>,
+    pub events: Vec<Event>,
+}
