@@ -41,7 +41,8 @@ impl Node {
         id: NodeId,
         name: Name,
         spec: NodeSpec,
-        (address, kind): (SocketAddr, NodeKind),
+        address: SocketAddr,
+        kind: NodeKind,
     ) -> Node {
         Node {
             id,

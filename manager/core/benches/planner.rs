@@ -65,12 +65,13 @@ fn run(tasks: u32, nodes: u64, services: u32) -> u64 {
 
 fn node(id: u64) -> Change {
     let name = format!("node{id}").parse().expect("a valid name");
-    let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
+    let address = ([10, 0, 0, 1], 7373).into();
     let mut node = Node::joining(
         NodeId(id),
         name,
         NodeSpec::of_role(Role::Worker),
-        address_and_kind,
+        address,
+        NodeKind::Full,
     );
     node.description.resources = Resources {
         cpu_nanos: 4_000_000_000,

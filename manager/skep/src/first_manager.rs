@@ -90,7 +90,8 @@ fn new_node(id: NodeId, parameters: &InitParameters) -> Result<Node, LifecycleEr
         id,
         name,
         spec,
-        (parameters.advertise, NodeKind::Full),
+        parameters.advertise,
+        NodeKind::Full,
     ))
 }
 

@@ -160,8 +160,8 @@ mod tests {
     #[test]
     fn serial_numbers_grow_even_with_a_wrong_clock() {
         let (node, spec) = (NodeId(1), NodeSpec::of_role(Role::Worker));
-        let address_and_kind = (([127, 0, 0, 1], 7373).into(), NodeKind::Full);
-        let added = Node::joining(node, "n1".parse().unwrap(), spec, address_and_kind);
+        let address = ([127, 0, 0, 1], 7373).into();
+        let added = Node::joining(node, "n1".parse().unwrap(), spec, address, NodeKind::Full);
         let revoked = Change::RevokeCertificates {
             node,
             below: u64::MAX - 1,

@@ -164,7 +164,7 @@ fn new_node(id: NodeId, role: Role, applicant: &Applicant) -> Node {
         ..NodeSpec::of_role(role)
     };
 
-    let mut node = Node::joining(id, placeholder, spec, (applicant.address, applicant.kind));
+    let mut node = Node::joining(id, placeholder, spec, applicant.address, applicant.kind);
     let description = &mut node.description;
     description.hostname.clone_from(&applicant.hostname);
     description

@@ -250,7 +250,7 @@ pub(crate) fn node(number: u8, role: Role) -> Node {
     let name = format!("node{number}").parse().expect("the name is valid");
     let address = ([192, 168, 0, number], 7373).into();
 
-    let mut node = Node::joining(id, name, NodeSpec::of_role(role), (address, NodeKind::Full));
+    let mut node = Node::joining(id, name, NodeSpec::of_role(role), address, NodeKind::Full);
     node.status.state = NodeState::Ready;
     node.description.feature_level = FEATURE_LEVEL;
     node.description.platform = Platform::from_machine("linux", "aarch64");

@@ -190,7 +190,8 @@ mod tests {
             NodeId(1),
             "a".parse().unwrap(),
             spec,
-            (address, NodeKind::Full),
+            address,
+            NodeKind::Full,
         );
         for (of_source, wanted, expected) in [
             ("linux/arm/v7", "linux/arm64", true),

@@ -91,8 +91,14 @@ mod tests {
 
     fn node(id: u64, role: Role) -> Change {
         let name = format!("node{id}").parse().expect("a valid name");
-        let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
-        let node = Node::joining(NodeId(id), name, NodeSpec::of_role(role), address_and_kind);
+        let address = ([10, 0, 0, 1], 7373).into();
+        let node = Node::joining(
+            NodeId(id),
+            name,
+            NodeSpec::of_role(role),
+            address,
+            NodeKind::Full,
+        );
         Change::AddNode(Box::new(node))
     }
 

@@ -153,12 +153,12 @@ mod tests {
     use common::{Stamp, Version};
 
     fn machine(id: u64, last: u8, hostname: &str) -> Node {
-        let address_and_kind = (([10, 0, 0, last], 7373).into(), NodeKind::Full);
+        let address = ([10, 0, 0, last], 7373).into();
         let (name, spec) = (
             "joining".parse().expect("a name"),
             NodeSpec::of_role(Role::Worker),
         );
-        let mut node = Node::joining(NodeId(id), name, spec, address_and_kind);
+        let mut node = Node::joining(NodeId(id), name, spec, address, NodeKind::Full);
         node.description.hostname = hostname.to_owned();
         node
     }

@@ -180,13 +180,14 @@ impl World {
 }
 
 fn node(id: u8) -> Change {
-    let address_and_kind = (([192, 168, 1, id], 7373).into(), NodeKind::Full);
+    let address = ([192, 168, 1, id], 7373).into();
     let spec = NodeSpec::of_role(Role::Worker);
     let mut node = Node::joining(
         NodeId(id.into()),
         name(&format!("n{id}")),
         spec,
-        address_and_kind,
+        address,
+        NodeKind::Full,
     );
     node.status.state = NodeState::Ready;
     Change::AddNode(Box::new(node))

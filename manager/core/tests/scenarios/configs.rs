@@ -37,9 +37,15 @@ impl World {
             version: 0,
         };
         for id in NODES {
-            let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
+            let address = ([10, 0, 0, 1], 7373).into();
             let name = format!("n{}", id.0).parse().expect("a name");
-            let node = Node::joining(id, name, NodeSpec::of_role(Role::Worker), address_and_kind);
+            let node = Node::joining(
+                id,
+                name,
+                NodeSpec::of_role(Role::Worker),
+                address,
+                NodeKind::Full,
+            );
             world.must(vec![Change::AddNode(Box::new(node))]);
         }
         world

@@ -36,7 +36,7 @@ pub(crate) fn node(id: NodeId, name: &str, platform: &str) -> Node {
         name.parse().expect("a name"),
         NodeSpec::of_role(Role::Worker),
     );
-    let mut node = Node::joining(id, name, spec, (address, NodeKind::Full));
+    let mut node = Node::joining(id, name, spec, address, NodeKind::Full);
     node.status.state = NodeState::Ready;
     node.description.platform = platform.parse().expect("a platform");
     node

@@ -18,7 +18,7 @@ pub(crate) fn nodes() -> State {
     let mut state = State::default();
     for (id, name, role) in [(A, "a", Role::Worker), (B, "b", Role::Manager)] {
         let (name, address) = (name.parse().expect("a name"), ([10, 0, 0, 1], 7373).into());
-        let mut node = Node::joining(id, name, NodeSpec::of_role(role), (address, NodeKind::Full));
+        let mut node = Node::joining(id, name, NodeSpec::of_role(role), address, NodeKind::Full);
         node.status.state = NodeState::Ready;
         commit(&mut state, vec![Change::AddNode(Box::new(node))]);
     }

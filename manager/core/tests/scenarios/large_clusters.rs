@@ -31,12 +31,13 @@ fn apply(state: &mut State, changes: Vec<Change>) -> Applied {
 /// The first one is the manager.
 fn node(id: u64) -> Change {
     let spec = NodeSpec::of_role(if id == 1 { Role::Manager } else { Role::Worker });
-    let address = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
+    let address = ([10, 0, 0, 1], 7373).into();
     let mut node = Node::joining(
         NodeId(id),
         format!("n{id}").parse().expect("it is valid"),
         spec,
         address,
+        NodeKind::Full,
     );
     node.status.state = NodeState::Ready;
     node.description.feature_level = FEATURE_LEVEL;

@@ -29,7 +29,7 @@ fn state() -> State {
         "a".parse().expect("a name"),
         NodeSpec::of_role(Role::Worker),
     );
-    let mut node = Node::joining(NODE, name, spec, (ADDRESS, NodeKind::AgentOnly));
+    let mut node = Node::joining(NODE, name, spec, ADDRESS, NodeKind::AgentOnly);
     node.status.state = NodeState::Ready;
     let changes = vec![Change::AddNode(Box::new(node))];
     state.apply(

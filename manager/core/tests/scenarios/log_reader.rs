@@ -47,9 +47,15 @@ impl World {
             connected: [A, B].into(),
         };
         for (id, name) in [(A, "a"), (B, "b")] {
-            let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
+            let address = ([10, 0, 0, 1], 7373).into();
             let spec = NodeSpec::of_role(Role::Worker);
-            let mut node = Node::joining(id, name.parse().expect("a name"), spec, address_and_kind);
+            let mut node = Node::joining(
+                id,
+                name.parse().expect("a name"),
+                spec,
+                address,
+                NodeKind::Full,
+            );
             node.status.state = NodeState::Ready;
             world.commit(Change::AddNode(Box::new(node)));
         }

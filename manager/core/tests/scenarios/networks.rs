@@ -36,12 +36,13 @@ impl World {
             version: 0,
         };
         world.must(vec![Change::InitCluster(Box::new(cluster()))]);
-        let address_and_kind = (([192, 168, 1, 10], 7373).into(), NodeKind::Full);
+        let address = ([192, 168, 1, 10], 7373).into();
         let mut node = Node::joining(
             NodeId(1),
             name("n1"),
             NodeSpec::of_role(Role::Worker),
-            address_and_kind,
+            address,
+            NodeKind::Full,
         );
         let subnets = ["192.168.1.0/24", "172.18.0.0/16", "172.16.0.0/12"];
         node.description.subnets = subnets.map(|it| it.parse().expect("a subnet")).into();

@@ -126,6 +126,7 @@ fn node(id: NodeId, role: Role) -> Node {
         id,
         name,
         NodeSpec::of_role(role),
-        (([10, 0, 0, 1], 7373).into(), NodeKind::Full),
+        ([10, 0, 0, 1], 7373).into(),
+        NodeKind::Full,
     )
 }

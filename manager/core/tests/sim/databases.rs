@@ -159,8 +159,14 @@ pub(crate) fn join_again(world: &mut World, removed: NodeId) {
     }
     let id = NodeId(world.machines.len() as u64 + 1);
     let name = "joining".parse().expect("a valid name");
-    let address = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
-    let mut node = Node::joining(id, name, NodeSpec::of_role(Role::Worker), address);
+    let address = ([10, 0, 0, 1], 7373).into();
+    let mut node = Node::joining(
+        id,
+        name,
+        NodeSpec::of_role(Role::Worker),
+        address,
+        NodeKind::Full,
+    );
     node.description.hostname = old.hostname.clone();
 
     let (_, changes) = joining::admit(world.log.state(), &node, None).expect("a name is free");

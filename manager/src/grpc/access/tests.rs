@@ -135,8 +135,14 @@ fn a_demoted_manager_that_still_votes_may_call_raft_only() {
 
 fn with_node(role: Role) -> State {
     let spec = NodeSpec::of_role(role);
-    let address_and_kind = (([127, 0, 0, 1], 7373).into(), NodeKind::Full);
-    let node = Node::joining(NodeId(1), "n1".parse().unwrap(), spec, address_and_kind);
+    let address = ([127, 0, 0, 1], 7373).into();
+    let node = Node::joining(
+        NodeId(1),
+        "n1".parse().unwrap(),
+        spec,
+        address,
+        NodeKind::Full,
+    );
     State::default()
         .dry_run(vec![Change::AddNode(Box::new(node))])
         .unwrap()

@@ -111,7 +111,7 @@ impl Cluster {
         };
 
         let spec = NodeSpec::of_role(role);
-        let node = Node::joining(NodeId(number), name, spec, (ADDRESS, NodeKind::Full));
+        let node = Node::joining(NodeId(number), name, spec, ADDRESS, NodeKind::Full);
         self.request(vec![Change::AddNode(Box::new(node))]);
     }
 

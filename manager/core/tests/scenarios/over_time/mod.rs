@@ -60,8 +60,14 @@ impl Cluster {
         };
         for id in 1..=3 {
             let name = format!("rasp{id}").parse().expect("a name");
-            let place = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
-            let mut node = Node::joining(NodeId(id), name, NodeSpec::of_role(Role::Worker), place);
+            let address = ([10, 0, 0, 1], 7373).into();
+            let mut node = Node::joining(
+                NodeId(id),
+                name,
+                NodeSpec::of_role(Role::Worker),
+                address,
+                NodeKind::Full,
+            );
             node.description.resources = Resources {
                 cpu_nanos: 4 << 30,
                 memory_bytes: 2 << 30,

@@ -378,8 +378,14 @@ impl World {
             .map(|(k, v)| (k.to_owned(), v.to_owned()))
             .into_iter()
             .collect();
-        let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
-        let mut node = Node::joining(id, name.parse().expect("a name"), spec, address_and_kind);
+        let address = ([10, 0, 0, 1], 7373).into();
+        let mut node = Node::joining(
+            id,
+            name.parse().expect("a name"),
+            spec,
+            address,
+            NodeKind::Full,
+        );
         node.description.resources = Resources {
             cpu_nanos: parse_cpus(get("cpus", "4")).expect("cpus"),
             memory_bytes: parse_bytes(get("memory", "1g")).expect("memory"),
