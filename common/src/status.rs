@@ -57,6 +57,8 @@ pub struct TaskView {
     pub failure: Option<Failure>,
     /// An error, what the task waits for, or the current activity. It is often empty.
     pub remark: String,
+    /// The task waits for a node, and a node has refused it because it cannot get the image.
+    pub lacks_image: bool,
     /// The node to which the task is tied, and by what, as in `rasp2 (volume shop_data)`. It is
     /// often empty.
     pub home: String,

@@ -378,6 +378,7 @@ const STATES: [TaskState; 13] = [
 fn tasks() {
     let task = |slot, node, state, failure| TaskView {
         id: TaskId(1),
+        lacks_image: true,
         service: ServiceId(2),
         service_name: "web".to_owned(),
         slot,

@@ -114,6 +114,20 @@ impl PendingReason {
         self.to_string()
     }
 
+    /// Whether a node has refused the task because it cannot get the image.
+    pub fn lacks_image(&self) -> bool {
+        let PendingReason::NoSuitableNode { refusals } = self else {
+            return false;
+        };
+
+        refusals.iter().any(|(_, refusal)| {
+            matches!(
+                refusal,
+                Refusal::ImageMissing { .. } | Refusal::ImageForOtherPlatform(_)
+            )
+        })
+    }
+
     /// When to try again, even if no event arrives.
     pub fn retry_at(&self) -> Option<Timestamp> {
         match self {

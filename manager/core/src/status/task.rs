@@ -2,6 +2,7 @@
 
 use super::{ClusterView, failover};
 use crate::planner::crash_loop;
+use crate::planner::pending_reason::PendingReason;
 use crate::state::homes;
 use crate::state::lookup;
 use crate::state::obstacles;
@@ -35,6 +36,10 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
         since,
         created: task.created,
         remark: with_back_off(view, task, remark(view, task, &observed)),
+        lacks_image: view
+            .waiting
+            .get(&task.id)
+            .is_some_and(PendingReason::lacks_image),
         failure: observed.failure,
         home: super::volumes::home_of_task(state, task),
     }

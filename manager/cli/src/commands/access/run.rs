@@ -126,8 +126,9 @@ fn failure<'a>(
     waited: Duration,
 ) -> Option<&'a str> {
     // All nodes have tried to get the image, and the previous task has the registry's reason.
-    let no_node_has_image = task.node.is_none() && task.remark.contains("without the image");
-    if no_node_has_image && let Some(rejected) = previous {
+    if task.lacks_image
+        && let Some(rejected) = previous
+    {
         return Some(&rejected.remark);
     }
 
