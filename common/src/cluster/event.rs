@@ -16,6 +16,8 @@ pub struct ClusterEvent {
     /// The user who made the change. It is empty if skep has made the change.
     pub author: String,
     pub detail: String,
+    /// The name of a task's node. It is empty for other objects.
+    pub node: String,
 }
 
 string_enum! {

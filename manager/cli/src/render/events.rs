@@ -12,11 +12,7 @@ const PRINTED_MAX: usize = 1_000;
 
 pub(crate) fn matches(event: &ClusterEvent, filters: &[EventFilter]) -> bool {
     let ClusterEvent {
-        kind,
-        name,
-        author,
-        detail,
-        ..
+        kind, name, author, ..
     } = event;
     let is_task = *kind == ObjectKind::Task;
     passes(filters, |filter| match filter {
@@ -25,7 +21,7 @@ pub(crate) fn matches(event: &ClusterEvent, filters: &[EventFilter]) -> bool {
         EventFilter::Name(it) => name.starts_with(it),
         EventFilter::Service(it) if is_task => name.rsplit_once('.').is_some_and(|of| of.0 == it),
         EventFilter::Service(it) => *kind == ObjectKind::Service && name == it,
-        EventFilter::Node(it) if is_task => detail.starts_with(&format!("on {it}:")),
+        EventFilter::Node(it) if is_task => event.node == *it,
         EventFilter::Node(it) => *kind == ObjectKind::Node && name == it,
         EventFilter::Author(it) => author == it || author.split('@').next() == Some(it),
     })

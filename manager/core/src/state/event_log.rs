@@ -41,6 +41,7 @@ pub(super) struct Entry {
     action: &'static str,
     name: String,
     detail: String,
+    node: String,
     /// The event can repeat without a user's command. It is kept with the events of tasks, where it
     /// cannot displace the changes of users.
     is_frequent: bool,
@@ -81,6 +82,7 @@ impl State {
             name: entry.name,
             author: author.to_owned(),
             detail,
+            node: entry.node,
         };
 
         let log = &mut self.tables.events;
@@ -104,6 +106,7 @@ fn entry(kind: ObjectKind, action: &'static str, name: impl ToString) -> Entry {
         action,
         name: name.to_string(),
         detail: String::new(),
+        node: String::new(),
         is_frequent: kind == ObjectKind::Task,
         replaces: None,
     }
@@ -460,8 +463,12 @@ fn of_failure(state: &State, task: TaskId, node: NodeId, failure: &Failure) -> O
     }
 
     let name = lookup::slot_name(state, task);
-    let detail = format!("on {}: {failure}", lookup::node_name(state, node));
-    Some(entry(ObjectKind::Task, "fail", name).with(detail))
+    let node = lookup::node_name(state, node);
+    let detail = format!("on {node}: {failure}");
+    Some(Entry {
+        node,
+        ..entry(ObjectKind::Task, "fail", name).with(detail)
+    })
 }
 
 #[cfg(test)]
