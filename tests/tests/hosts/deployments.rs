@@ -4,7 +4,7 @@ use client::stack::{ComposeFiles, DeployOptions, Deployment, Purpose, StackBuild
 use client::{Address, Client, Error, Risks};
 use nix::sys::signal::Signal;
 use std::path::Path;
-use tests::cluster::{WAIT_LIMIT, boot, form, leader, running};
+use tests::cluster::{WAIT_LIMIT, boot, form, leader, running, tasks, text};
 use tests::hosts::{Host, Lab};
 
 const JOB: &str = "shop_web-before-update";
@@ -55,9 +55,7 @@ fn a_deployment_survives_its_client_and_its_leader() {
         deploy(client, project.path()).await
     })
     .unwrap();
-    lab.wait_for("the migration", WAIT_LIMIT, || {
-        running(survivor, JOB).len() == 1
-    });
+    lab.wait_for("the migration", WAIT_LIMIT, || is_migrating(survivor));
     assert!(running(survivor, "shop_web").is_empty());
     lab.host(1).kill_daemon(Signal::SIGKILL);
 
@@ -107,28 +105,22 @@ fn an_interrupted_deployment_can_be_watched_or_cancelled() {
         sh -c 'echo $$ >pid; exec skep stack deploy' >out 2>&1 || echo exit code $?; cat out",
     );
     let interrupted = interrupted.ok();
-    for text in [
+    for part in [
         "exit code 130",
         "skep stack watch shop",
         "skep stack cancel shop",
     ] {
-        assert!(interrupted.contains(text), "{interrupted}");
+        assert!(interrupted.contains(part), "{interrupted}");
     }
 
-    lab.wait_for("the migration", WAIT_LIMIT, || {
-        running(host, JOB).len() == 1
-    });
+    lab.wait_for("the migration", WAIT_LIMIT, || is_migrating(host));
     for command in ["VERSION=3 skep stack deploy", "skep stack rollback shop"] {
         let refusal = host.shell(command).refused();
         assert!(refusal.contains("another deployment of shop"), "{refusal}");
     }
 
     host.shell("skep stack cancel shop").ok();
-    assert_eq!(
-        running(host, JOB).len(),
-        1,
-        "a migration is not interrupted"
-    );
+    assert!(is_migrating(host), "a migration is not interrupted");
     assert!(
         host.shell("skep stack watch shop")
             .refused()
@@ -181,6 +173,13 @@ fn with_client<T>(host: &Host, calls: impl AsyncFnOnce(&Client) -> T) -> T {
         .expect("a runtime can be created");
 
     runtime.block_on(calls(&Client::new(Address::Socket(socket.into()))))
+}
+
+fn is_migrating(host: &Host) -> bool {
+    let tasks = tasks(host, JOB);
+    tasks
+        .iter()
+        .any(|task| text(task, "CurrentState").starts_with("Running"))
 }
 
 /// Asks the engines, which do not depend on skep's own records.
