@@ -107,6 +107,20 @@ fn a_migration_waits_for_the_end_of_the_previous_rollout() {
 }
 
 #[test]
+fn a_rollback_after_a_cancelled_deployment_keeps_the_running_version() {
+    let mut case = Case::migrating(0);
+    case.recover();
+    case.deploy(3);
+    let cancelled = stacks::cancel(case.state(), &name("shop")).unwrap();
+    case.world.commit_unconditionally(cancelled);
+
+    let rollback = stacks::roll_back(case.state(), &name("shop"), None, &mut IdGen::from_seed(1));
+    case.world.commit_unconditionally(rollback.unwrap().changes);
+
+    assert_eq!(case.version(), Some(2));
+}
+
+#[test]
 fn a_stack_can_be_deployed_again_after_a_cancelled_deployment() {
     let mut case = Case::migrating(0);
     let cancelled = stacks::cancel(case.state(), &name("shop")).expect("it migrates");

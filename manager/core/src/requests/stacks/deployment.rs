@@ -86,7 +86,8 @@ pub fn roll_back(
 
     let version = match to {
         Some(number) => versions.iter().find(|it| it.number == number),
-        None if is_changed_by_hand(state, stack) => versions.last(),
+        // Neither has made a version, so going back one more would skip the one that worked.
+        None if has_stopped(state, stack) || is_changed_by_hand(state, stack) => versions.last(),
         None => versions.iter().nth_back(1),
     };
     let Some(version) = version else {
@@ -264,10 +265,7 @@ fn start_migration(
 /// Completes the plan of a deployment that needs no migration.
 fn start_rollout(state: &State, stack: &Name, plan: &mut StackPlan) -> Answer<()> {
     // A deployment that changes nothing writes nothing, unless it follows one that has stopped.
-    let has_stopped = state
-        .deployment(stack)
-        .is_some_and(|it| matches!(it.step, DeploymentStep::Stopped(_)));
-    if plan.changes.is_empty() && !has_stopped {
+    if plan.changes.is_empty() && !has_stopped(state, stack) {
         return Ok(());
     }
 
@@ -361,6 +359,13 @@ impl StackPlan {
         }
         Ok(revisions)
     }
+}
+
+/// Whether the latest deployment has ended before its rollout.
+fn has_stopped(state: &State, stack: &Name) -> bool {
+    state
+        .deployment(stack)
+        .is_some_and(|it| matches!(it.step, DeploymentStep::Stopped(_)))
 }
 
 /// Whether a user has updated one of the services since the last version of the stack.
