@@ -12,7 +12,12 @@ fn start(lab: &Lab, host: &Host, offset_days: i64) {
     host.start_daemon_through(&["env", &preload], Daemon::Full, &[]);
 }
 
-fn year_in_log(host: &Host) -> i32 {
+fn year_in_log(lab: &Lab, host: &Host) -> i32 {
+    // The daemon opens its socket before it writes its first line.
+    lab.wait_for("a line in the log", WAIT_LIMIT, || {
+        !host.daemon_log(1).is_empty()
+    });
+
     let log = host.daemon_log(1);
     log.get(..4)
         .and_then(|it| it.parse().ok())
@@ -35,11 +40,11 @@ fn a_node_with_a_wrong_clock_joins_or_reports_the_cause() {
     manager
         .skep(&["init", "--advertise-addr", manager.address()])
         .ok();
-    let today = year_in_log(manager);
+    let today = year_in_log(&lab, manager);
 
     start(&lab, slow, -20 * 365);
     assert!(
-        year_in_log(slow) < today - 10,
+        year_in_log(&lab, slow) < today - 10,
         "the clock is not slow: {}",
         slow.daemon_log(1)
     );
