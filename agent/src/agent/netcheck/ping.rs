@@ -110,6 +110,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs root for a raw socket: run deploy/test"]
     async fn loopback_replies_unless_a_packet_is_too_large() {
         let probe = |to: [u8; 4], bytes| Ping {
             to: to.into(),
