@@ -39,14 +39,6 @@ pub struct Watch {
 }
 
 impl Watched {
-    /// Waits for services with their current specs. Jobs must run to completion.
-    pub fn services(names: &[String]) -> Watched {
-        Watched(v1::WatchRequest {
-            services: names.to_vec(),
-            ..Default::default()
-        })
-    }
-
     /// Waits for a service that was just created.
     pub fn created(service: ServiceId) -> Watched {
         let first = v1::ServiceRevision {
