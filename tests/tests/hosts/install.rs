@@ -1,4 +1,4 @@
-//! Packages, `deploy/install`, `skep add` and `skep upgrade`, all from a laptop with SSH. The hosts
+//! Packages, `deploy/install.sh`, `skep add` and `skep upgrade`, all from a laptop with SSH. The hosts
 //! have a real dpkg, but a script stands in for systemd.
 
 use tests::calls::{under_load, wait_answering};
@@ -29,7 +29,7 @@ fn prepare(lab: &Lab, host: &Host, key: &str) {
 /// Returns the folder of the packages.
 fn package(lab: &Lab) -> String {
     let output = lab.folder().join("packages").display().to_string();
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/package");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/release");
     let mut command = std::process::Command::new(script);
     command.env("DPKG_DEB_COMPRESSOR_TYPE", "none");
     let done = command

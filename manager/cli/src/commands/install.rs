@@ -1,4 +1,4 @@
-//! `skep add` and `skep upgrade`: copy skep to machines over SSH, and run `deploy/install` there.
+//! `skep add` and `skep upgrade`: log in to machines with SSH, and run `deploy/install.sh` there.
 
 mod add;
 mod health;

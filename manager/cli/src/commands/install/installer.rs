@@ -1,4 +1,4 @@
-//! Examines machines over SSH, and installs skep there with `deploy/install`.
+//! Examines machines over SSH, and installs skep there with `deploy/install.sh`.
 
 use super::machine::Machine;
 use crate::error::CliError;
@@ -7,7 +7,10 @@ use std::path::Path;
 
 const PROBE: &str = include_str!("probe.sh");
 const INSTALLER: [(&str, &[u8]); 3] = [
-    ("install", include_bytes!("../../../../../deploy/install")),
+    (
+        "install",
+        include_bytes!("../../../../../deploy/install.sh"),
+    ),
     (
         "systemd/skep.service",
         include_bytes!("../../../../../deploy/systemd/skep.service"),

@@ -4,7 +4,7 @@ use super::machine::{Machine, debian_architecture};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A file of `deploy/package`, named `PROGRAM_VERSION_ARCHITECTURE.deb`.
+/// A file of `deploy/release`, named `PROGRAM_VERSION_ARCHITECTURE.deb`.
 #[derive(Debug, Clone)]
 pub(super) struct Package {
     pub(super) path: PathBuf,
@@ -16,7 +16,7 @@ pub(super) struct Package {
 /// Why there is nothing to install on a machine. The messages follow the name of the machine.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoPackage {
-    #[error("it cannot install Debian packages: use deploy/install there")]
+    #[error("it cannot install Debian packages: use deploy/install.sh there")]
     NoDpkg,
     #[error("several packages are {program} for {architecture}: name one")]
     Ambiguous {
@@ -51,7 +51,7 @@ pub(super) fn parse_package(path: &str) -> Result<Package, &'static str> {
     let (program, version, architecture) = match stem.split('_').collect::<Vec<_>>()[..] {
         ["skep", version, architecture] => ("skep", version, architecture),
         ["skep-agent", version, architecture] => ("skep-agent", version, architecture),
-        _ => return Err("expected a file of deploy/package, such as skep_0.1.0-1_arm64.deb"),
+        _ => return Err("expected a file of deploy/release, such as skep_0.1.0-1_arm64.deb"),
     };
     if !Path::new(path).is_file() {
         return Err("the file does not exist");

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs or upgrades skep on this machine, and starts it. Running containers are not touched.
 #
-# usage: sudo deploy/install [PACKAGE.deb | FOLDER]
+# usage: sudo deploy/install.sh [PACKAGE.deb | FOLDER]
 # FOLDER has the program `skep`, or else `skep-agent` (default: target/release).
 # Installs Docker Engine with apt if it is missing.
 set -eu
@@ -29,7 +29,7 @@ main() {
 }
 
 die() {
-	echo "deploy/install: $1" >&2
+	echo "deploy/install.sh: $1" >&2
 	exit 1
 }
 
