@@ -30,10 +30,9 @@ fn prepare(lab: &Lab, host: &Host, key: &str) {
 fn package(lab: &Lab) -> String {
     let output = lab.folder().join("packages").display().to_string();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/release");
-    let mut command = std::process::Command::new(script);
-    command.env("DPKG_DEB_COMPRESSOR_TYPE", "none");
-    let done = command
-        .args(["-o", &output])
+
+    let done = std::process::Command::new(script)
+        .args(["--fast", "--output", &output, "--programs"])
         .arg(binary("skep").with_file_name(""))
         .output()
         .expect("the script runs");
@@ -61,8 +60,9 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
             .is_ok()
     });
 
-    let install =
-        format!("cd {packages}; sha256sum -c SHA256SUMS; ssh rasp1 $PWD/install $PWD/skep_*.deb");
+    let install = format!(
+        "cd {packages}; sha256sum -c SHA256SUMS; ssh rasp1 $PWD/install.sh $PWD/skep_*.deb"
+    );
     assert!(
         laptop
             .shell(&install)
