@@ -206,7 +206,7 @@ fn check_reports(lab: &Lab) {
 }
 
 /// Whether the command was acknowledged. It may take effect even if not.
-fn run(host: &Host, line: &str) -> bool {
+pub(crate) fn run(host: &Host, line: &str) -> bool {
     if !host.is_on() {
         return false;
     }

@@ -4,6 +4,7 @@
 mod checks;
 mod data;
 mod faults;
+mod migrations;
 mod replacements;
 mod report;
 mod workload;
@@ -12,6 +13,7 @@ use clap::Parser;
 use common::IdGen;
 use data::Data;
 use faults::{Fault, Machines};
+use migrations::Migrations;
 use replacements::IdleTasks;
 use report::Round;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -89,7 +91,9 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 fn create_cluster(lab: &Lab, program: &Path) {
-    lab.load_image(&data::with_sqlite(testbox("box:1")).archive());
+    let image = data::with_sqlite(testbox("box:1")).file("/shop.sh", migrations::SCRIPT);
+    lab.load_image(&image.archive());
+
     // The shell replaces the first word of the daemon's command.
     let wrapper = [
         "sh",
@@ -107,6 +111,7 @@ struct Chaos<'a> {
     machines: Machines<'a>,
     workload: Workload,
     data: Data,
+    migrations: Migrations,
     history: checks::History,
 }
 
@@ -121,6 +126,7 @@ fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
         machines,
         workload,
         data,
+        migrations: Migrations::prepare(lab),
         history: checks::History::default(),
     };
     chaos.wait_converged();
@@ -189,6 +195,8 @@ impl Chaos<'_> {
             .expect("a host has no fault");
         let idle_tasks = IdleTasks::now(lab);
 
+        self.migrations.deploy(lab);
+
         let duration = Duration::from_secs(FAULT_SECONDS[below(random, FAULT_SECONDS.len())]);
         let started = Instant::now();
         let (calls, (broken, recovery)) = under_load(lab, &[client], PORT, PER_SECOND, || {
@@ -206,6 +214,7 @@ impl Chaos<'_> {
             self.machines.end_all(&faults);
             let broken = started.elapsed();
             self.wait_converged();
+            self.migrations.wait_finished(lab, &faults);
             (broken, started.elapsed() - broken)
         });
         let (failed, requests) = (calls.failed, calls.failed + calls.answered());
