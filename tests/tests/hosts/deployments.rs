@@ -3,11 +3,14 @@
 use client::stack::{ComposeFiles, DeployOptions, Deployment, Purpose, StackBuildOptions};
 use client::{Address, Client, Error, Risks};
 use nix::sys::signal::Signal;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
 use tests::cluster::{WAIT_LIMIT, boot, form, leader, running, tasks, text};
 use tests::hosts::{Host, Lab};
 
 const JOB: &str = "shop_web-before-update";
+/// The environment variable that makes a test act as the client of this socket.
+const CLIENT_SOCKET: &str = "SKEP_TEST_CLIENT_SOCKET";
 
 /// The tasks avoid the first leader, because a migration waits for a node that has failed.
 const BUILT_SHOP: &str = r#"
@@ -35,6 +38,10 @@ services:
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_deployment_survives_its_client_and_its_leader() {
+    if let Some(socket) = std::env::var_os(CLIENT_SOCKET) {
+        return act_as_client(socket.into());
+    }
+
     let lab = boot("deployment", 3);
     form(&lab, 3);
     let survivor = lab.host(2);
@@ -50,12 +57,9 @@ fn a_deployment_survives_its_client_and_its_leader() {
         std::fs::write(project.path().join(name), content).unwrap();
     }
 
-    // The end of the runtime closes all connections of the client, as its death would.
-    with_client(survivor, async |client| {
-        deploy(client, project.path()).await
-    })
-    .unwrap();
+    let client = ClientProcess::start(survivor, project.path());
     lab.wait_for("the migration", WAIT_LIMIT, || is_migrating(survivor));
+    drop(client);
     assert!(running(survivor, "shop_web").is_empty());
     lab.host(1).kill_daemon(Signal::SIGKILL);
 
@@ -63,7 +67,7 @@ fn a_deployment_survives_its_client_and_its_leader() {
     lab.wait_for("the rollout", WAIT_LIMIT, || {
         running(survivor, "shop_web").len() == 1
     });
-    with_client(survivor, async |client| {
+    with_client(socket_of(survivor), async |client| {
         let deployment = client.deployment(&"shop".parse().unwrap()).await?;
         client.finish_deployment(&deployment).await
     })
@@ -164,15 +168,56 @@ async fn deploy(client: &Client, project: &Path) -> Result<Deployment, Error> {
     Ok(stack.deploy(Risks::Refuse).await?.deployment)
 }
 
-/// Runs calls with a client in this process, which uses the socket of the host's daemon.
-fn with_client<T>(host: &Host, calls: impl AsyncFnOnce(&Client) -> T) -> T {
-    let socket = format!("/proc/{}/root/run/skep/skep.sock", host.daemon_process());
+/// A second process of the current test, which acts as the client. Dropping it sends SIGKILL.
+struct ClientProcess(Child);
+
+impl ClientProcess {
+    fn start(host: &Host, project: &Path) -> ClientProcess {
+        let program = std::env::current_exe().expect("the test program has a path");
+        let thread = std::thread::current();
+        let test = thread.name().expect("the thread has the name of its test");
+
+        let child = Command::new(program)
+            .args(["--exact", "--ignored", test])
+            .env(CLIENT_SOCKET, socket_of(host))
+            .current_dir(project)
+            .spawn()
+            .expect("the test program can be started again");
+        ClientProcess(child)
+    }
+}
+
+impl Drop for ClientProcess {
+    fn drop(&mut self) {
+        // Both fail only if the process has ended already.
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+/// Deploys the project in the current directory, and watches it until the process is killed.
+fn act_as_client(socket: PathBuf) {
+    let project = std::env::current_dir().expect("the project exists");
+
+    with_client(socket, async |client| {
+        let deployment = deploy(client, &project).await?;
+        client.finish_deployment(&deployment).await
+    })
+    .expect("the deployment is accepted");
+}
+
+fn socket_of(host: &Host) -> PathBuf {
+    format!("/proc/{}/root/run/skep/skep.sock", host.daemon_process()).into()
+}
+
+/// Runs calls with a client in this process.
+fn with_client<T>(socket: PathBuf, calls: impl AsyncFnOnce(&Client) -> T) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime can be created");
 
-    runtime.block_on(calls(&Client::new(Address::Socket(socket.into()))))
+    runtime.block_on(calls(&Client::new(Address::Socket(socket))))
 }
 
 fn is_migrating(host: &Host) -> bool {
