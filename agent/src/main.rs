@@ -124,19 +124,13 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 "This node joined the cluster as a worker named {name}."
             ))
         }
-        Command::Rejoin(RejoinOptions {
-            token,
-            replace_state,
-            name,
-            advertise_addr,
-            manager,
-        }) => {
+        Command::Rejoin(given) => {
             let request = v1::LocalJoinRequest {
-                token,
-                manager,
-                advertise_addr,
-                name,
-                replace_state,
+                token: given.token.unwrap_or_default(),
+                manager: given.manager.unwrap_or_default(),
+                advertise_addr: given.advertise_addr.unwrap_or_default(),
+                name: given.name.unwrap_or_default(),
+                replace_state: given.replace_state,
                 ..Default::default()
             };
 

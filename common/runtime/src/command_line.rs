@@ -74,34 +74,19 @@ pub struct RejoinOptions {
     /// Token from `skep join-token manager`; only needed if the data directory is lost. Use the
     /// manager token even if this node is a worker; it stays a worker
     #[arg(long = "manager-token", value_name = "TOKEN", requires = "manager")]
-    #[arg(default_value = "", hide_default_value = true)]
-    pub token: String,
+    pub token: Option<String>,
     /// Replace this manager's damaged cluster state with a copy from the other managers
     #[arg(long, conflicts_with = "token")]
     pub replace_state: bool,
     /// Name of the existing node to rejoin as [default: the host name]
-    #[arg(
-        long,
-        requires = "token",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub name: String,
+    #[arg(long, requires = "token")]
+    pub name: Option<String>,
     /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub advertise_addr: String,
+    #[arg(long, value_name = "ADDRESS")]
+    pub advertise_addr: Option<String>,
     /// Address of any manager of the cluster; the default port is 7373
-    #[arg(
-        value_name = "HOST:PORT",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub manager: String,
+    #[arg(value_name = "HOST:PORT")]
+    pub manager: Option<String>,
 }
 
 impl DaemonOptions {

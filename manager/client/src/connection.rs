@@ -78,6 +78,19 @@ impl Risks {
     }
 }
 
+/// Whether a call skips a safeguard, as with `--force`. Each call describes which one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Force {
+    No,
+    Yes,
+}
+
+impl From<bool> for Force {
+    fn from(is_forced: bool) -> Force {
+        if is_forced { Force::Yes } else { Force::No }
+    }
+}
+
 impl Client {
     /// Creates a client. It does not connect before its first call.
     pub fn new(address: Address) -> Client {

@@ -23,4 +23,6 @@ pub enum Event {
     DockerLoginUnreadable { reason: String },
     /// Docker's login to a registry has not replaced that of the cluster.
     LoginKept { registry: Registry, reason: String },
+    /// These managers are down, and keep their previous unlock key or none until they are back.
+    UnlockKeyNotDelivered { managers: Vec<String> },
 }

@@ -30,6 +30,7 @@
 //! Calls that only administer the cluster, such as those for its CA, have no method of their own.
 //! [`Client::control`] and [`Client::local`] make them with protobuf messages.
 
+mod autolock;
 pub mod build;
 pub mod configs;
 mod connection;
@@ -37,22 +38,27 @@ pub mod docker_json;
 mod error;
 mod event;
 pub mod logins;
+mod membership;
 mod monitoring;
 mod nodes;
+mod recovery;
 mod resources;
 mod services;
 pub mod stack;
 pub mod views;
 mod watch;
 
+pub use autolock::Autolock;
 pub use build::Build;
 pub use connection::address::{Address, BadAddress, DEFAULT_SOCKET, Destination};
 pub use connection::operator::OperatorFile;
 pub use connection::ssh;
-pub use connection::{Answer, Calls, Client, Risks, Transport};
+pub use connection::{Answer, Calls, Client, Force, Risks, Transport};
 pub use error::{Error, ErrorKind};
 pub use event::Event;
+pub use membership::{DaemonStatus, Initialized, Invitation, Joined, Membership};
 pub use monitoring::Events;
 pub use nodes::NodeChange;
+pub use recovery::{Backup, Recovery, RecoverySource, Rejoin};
 pub use services::{Replicas, RolledBack};
 pub use watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Watch, WatchStatus, Watched};

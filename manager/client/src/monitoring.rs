@@ -25,6 +25,12 @@ impl Client {
         Ok(self.read(response))
     }
 
+    /// Lets every node test its connections to all others.
+    pub async fn check_networks(&self) -> Result<v1::CheckNetworksResponse, Error> {
+        let response = self.control().await?.check_networks(v1::Empty {}).await?;
+        Ok(self.read(response))
+    }
+
     /// Returns all stored events.
     pub async fn events(&self) -> Result<Events, Error> {
         self.list_events(v1::ListEventsRequest::default()).await

@@ -4,13 +4,12 @@ use crate::args::choices::{Words, choice};
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Subcommand;
-use client::Client;
+use client::{Autolock, Client};
+use common::secret::Secret;
 use console::Term;
-use proto::v1;
-use proto::v1::autolock_request::Action;
 use std::io::{self, IsTerminal as _};
 
-const SETTINGS: Words<Action> = &[("on", Action::Enable), ("off", Action::Disable)];
+const SETTINGS: Words<Autolock> = &[("on", Autolock::On), ("off", Autolock::Off)];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AutolockCommand {
@@ -22,7 +21,7 @@ pub(super) enum AutolockCommand {
     Autolock {
         /// on or off
         #[arg(value_parser = choice(SETTINGS))]
-        setting: Action,
+        setting: Autolock,
     },
     /// Unlock this manager after a restart, if autolock is on
     #[command(after_help = "\
@@ -46,13 +45,13 @@ pub(super) async fn run(client: &Client, command: AutolockCommand) -> Result<(),
         AutolockCommand::Autolock { setting } => set(client, setting).await,
         AutolockCommand::Unlock => unlock(client).await,
         AutolockCommand::UnlockKey { quiet, rotate } => {
-            let action = if rotate {
-                Action::Rotate
+            let key = if rotate {
+                client.rotate_unlock_key().await?
             } else {
-                Action::Unspecified
+                client.unlock_key().await?
             };
-            match request(client, action).await? {
-                Some(key) if quiet => out::line(&key),
+            match key {
+                Some(key) if quiet => out::line(&String::from_utf8_lossy(key.reveal())),
                 Some(key) => out::line(&instructions(&key)),
                 None => Err(CliError::failed("autolock is off: run `skep autolock on`")),
             }
@@ -60,33 +59,15 @@ pub(super) async fn run(client: &Client, command: AutolockCommand) -> Result<(),
     }
 }
 
-pub(super) async fn set(client: &Client, action: Action) -> Result<(), CliError> {
-    match request(client, action).await? {
+pub(super) async fn set(client: &Client, setting: Autolock) -> Result<(), CliError> {
+    match client.set_autolock(setting).await? {
         Some(key) => out::line(&format!("Autolock is on. {}", instructions(&key))),
         None => out::line("Autolock is off."),
     }
 }
 
-/// Returns the unlock key after the action. `Action::Unspecified` only reads it.
-async fn request(client: &Client, action: Action) -> Result<Option<String>, CliError> {
-    let request = v1::AutolockRequest {
-        action: action.into(),
-    };
-    let answer = client.read(client.control().await?.autolock(request).await?);
-
-    if action != Action::Unspecified && !answer.managers_down.is_empty() {
-        out::warning(&format!(
-            "these managers are down, and keep their previous unlock key or none until they are \
-             back: {}",
-            answer.managers_down.join(", ")
-        ));
-    }
-
-    let key = answer.unlock_key;
-    Ok(key.map(|it| String::from_utf8_lossy(&it).into_owned()))
-}
-
-fn instructions(key: &str) -> String {
+fn instructions(key: &Secret) -> String {
+    let key = String::from_utf8_lossy(key.reveal());
     format!(
         "After a manager restarts, run `skep unlock` on it and enter this key:\n\n    {key}\n\n\
          Store the key in a password manager. Without it, no manager can start again, and the\n\
@@ -95,9 +76,7 @@ fn instructions(key: &str) -> String {
 }
 
 async fn unlock(client: &Client) -> Result<(), CliError> {
-    let mut local = client.local().await?;
-    let status = local.status(v1::Empty {}).await?.into_inner();
-    if !status.locked {
+    if !client.daemon_status().await?.is_locked {
         return out::line("This node is not locked.");
     }
 
@@ -111,9 +90,6 @@ async fn unlock(client: &Client) -> Result<(), CliError> {
         out::read_input()?
     };
 
-    let request = v1::UnlockRequest {
-        unlock_key: key.trim().into(),
-    };
-    local.unlock(request).await?;
+    client.unlock(&Secret::new(key.trim().into())).await?;
     out::line("This manager is unlocked.")
 }

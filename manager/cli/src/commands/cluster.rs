@@ -1,6 +1,6 @@
 //! `skep init`, `join`, `leave`, `join-token`, `status`, `netcheck` and `version`.
 
-use super::membership::Membership;
+use super::membership::MembershipFlags;
 use super::{autolock, recovery};
 use crate::args::address::parse_manager;
 use crate::args::choices::{ROLES, choice};
@@ -9,10 +9,8 @@ use crate::error::CliError;
 use crate::render::{cluster, netcheck, status};
 use crate::terminal::out;
 use clap::Subcommand;
-use client::{Address, Client};
-use common::NodeId;
+use client::{Address, Autolock, Client, Force, Invitation, Membership, Recovery, RecoverySource};
 use common::node::Role;
-use proto::v1;
 
 /// Changes this machine's membership. `skep swarm …` accepts the same commands.
 #[derive(Debug, Subcommand)]
@@ -25,7 +23,7 @@ Examples:
   skep init --availability drain      # a manager that runs no tasks")]
     Init {
         #[command(flatten)]
-        membership: Membership,
+        membership: MembershipFlags,
         /// Turn autolock on: after a restart, managers need a key to start
         #[arg(long, conflicts_with = "force_new_cluster")]
         autolock: bool,
@@ -51,7 +49,7 @@ Examples:
         #[arg(long, env = "SKEP_TOKEN", hide_env_values = true)]
         token: String,
         #[command(flatten)]
-        membership: Membership,
+        membership: MembershipFlags,
         /// Address of any manager of the cluster; the default port is 7373
         #[arg(value_name = "HOST:PORT", value_parser = parse_manager)]
         manager: String,
@@ -91,22 +89,21 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<(), 
             yes,
             ..
         } => {
-            let request = v1::RecoverRequest {
-                init: Some(membership.init_request()),
-                before_entry,
-                ..Default::default()
+            let recovery = Recovery {
+                source: RecoverySource::OwnState { before_entry },
+                membership: membership.into(),
             };
-            recovery::recover(client, request, yes).await
+            recovery::recover(client, recovery, yes).await
         }
         ClusterCommand::Init {
             membership,
             autolock,
             ..
         } => {
-            init(client, membership).await?;
+            init(client, &membership.into()).await?;
             if autolock {
                 out::line("")?;
-                autolock::set(client, v1::autolock_request::Action::Enable).await?;
+                autolock::set(client, Autolock::On).await?;
             }
             Ok(())
         }
@@ -115,15 +112,12 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<(), 
             membership,
             manager,
         } => {
-            let request = membership.join_request(token, manager);
-            let answer = client.read(client.local().await?.join(request).await?);
-
-            let role = Role::try_from(answer.role())?;
-            out::write(cluster::joined(role, &answer.name))
+            let invitation = Invitation { token, manager };
+            let joined = client.join(&invitation, &membership.into()).await?;
+            out::write(cluster::joined(joined.role, &joined.name))
         }
         ClusterCommand::Leave { force } => {
-            let request = v1::LeaveRequest { force };
-            client.read(client.local().await?.leave(request).await?);
+            client.leave(Force::from(force)).await?;
             out::line("Node left the cluster.")
         }
         ClusterCommand::JoinToken {
@@ -131,42 +125,34 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<(), 
             rotate,
             role,
         } => {
-            let request = v1::GetJoinTokenRequest {
-                role: v1::Role::from(role).into(),
-                rotate,
+            let Invitation { token, manager } = if rotate {
+                client.rotate_join_token(role).await?
+            } else {
+                client.join_token(role).await?
             };
-            let answer = client.read(client.control().await?.get_join_token(request).await?);
 
             if quiet {
-                return out::line(&answer.token);
+                return out::line(&token);
             }
             if rotate {
                 out::write(cluster::rotated(role))?;
             }
-            out::write(cluster::join_instructions(
-                role,
-                &answer.token,
-                &answer.address,
-            ))
+            out::write(cluster::join_instructions(role, &token, &manager))
         }
     }
 }
 
-async fn init(client: &Client, membership: Membership) -> Result<(), CliError> {
-    let request = membership.init_request();
-    let answer = client.read(client.local().await?.init(request).await?);
+async fn init(client: &Client, membership: &Membership) -> Result<(), CliError> {
+    let initialized = client.init(membership).await?;
 
-    let node = NodeId(answer.node).to_string();
-    out::write(cluster::initialized(
-        &node,
-        &answer.worker_token,
-        &answer.address,
-    ))
+    let node = initialized.node.to_string();
+    let Invitation { token, manager } = initialized.for_workers;
+    out::write(cluster::initialized(&node, &token, &manager))
 }
 
 /// Tests the connections between nodes.
 pub(super) async fn netcheck(client: &Client, added: bool, format: Format) -> Result<(), CliError> {
-    let answer = client.read(client.control().await?.check_networks(v1::Empty {}).await?);
+    let answer = client.check_networks().await?;
     out::write(netcheck::connectivity(&answer, format, added))?;
 
     let services = client.services().await?.value;
@@ -192,8 +178,8 @@ pub(super) async fn status(client: &Client, format: Format) -> Result<(), CliErr
 /// Prints the client's version, and the daemon's if it is running: after an upgrade they may
 /// differ.
 pub(super) async fn version(client: &Client, format: Format) -> Result<(), CliError> {
-    let daemon = match daemon_version(client).await {
-        Ok(version) => Some(version),
+    let daemon = match client.daemon_status().await {
+        Ok(status) => Some(status.program_version),
         Err(error) => {
             out::warning(&error.to_string());
             None
@@ -202,9 +188,4 @@ pub(super) async fn version(client: &Client, format: Format) -> Result<(), CliEr
 
     let own = env!("CARGO_PKG_VERSION");
     out::write(cluster::versions(own, daemon.as_deref(), format))
-}
-
-async fn daemon_version(client: &Client) -> Result<String, CliError> {
-    let response = client.local().await?.status(v1::Empty {}).await?;
-    Ok(client.read(response).program_version)
 }

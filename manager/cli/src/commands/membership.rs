@@ -2,30 +2,20 @@
 
 use crate::args::choices::{AVAILABILITIES, choice};
 use clap::Args;
+use client::Membership;
 use common::Name;
 use common::node::Availability;
-use proto::v1;
 
 /// This machine as a member of the cluster.
 #[derive(Debug, Args)]
-pub(super) struct Membership {
+pub(super) struct MembershipFlags {
     /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        default_value = "",
-        hide_default_value = true
-    )]
-    advertise_addr: String,
+    #[arg(long, value_name = "ADDRESS")]
+    advertise_addr: Option<String>,
     /// Address that this node listens on (managers only) [default: all interfaces, on the same port
     /// as --advertise-addr]
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        default_value = "",
-        hide_default_value = true
-    )]
-    listen_addr: String,
+    #[arg(long, value_name = "ADDRESS")]
+    listen_addr: Option<String>,
     /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
     #[arg(long, default_value = "active", value_parser = choice(AVAILABILITIES))]
     availability: Availability,
@@ -36,26 +26,13 @@ pub(super) struct Membership {
     name: Option<Name>,
 }
 
-impl Membership {
-    pub(super) fn init_request(self) -> v1::InitRequest {
-        v1::InitRequest {
-            advertise_addr: self.advertise_addr,
-            listen_addr: self.listen_addr,
-            name: self.name.map(|it| it.to_string()).unwrap_or_default(),
-            availability: v1::Availability::from(self.availability).into(),
-        }
-    }
-
-    pub(super) fn join_request(self, token: String, manager: String) -> v1::LocalJoinRequest {
-        let own = self.init_request();
-        v1::LocalJoinRequest {
-            token,
-            manager,
-            advertise_addr: own.advertise_addr,
-            listen_addr: own.listen_addr,
-            name: own.name,
-            availability: own.availability,
-            replace_state: false,
+impl From<MembershipFlags> for Membership {
+    fn from(given: MembershipFlags) -> Membership {
+        Membership {
+            advertise_addr: given.advertise_addr,
+            listen_addr: given.listen_addr,
+            name: given.name,
+            availability: given.availability,
         }
     }
 }

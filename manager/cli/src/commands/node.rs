@@ -178,7 +178,7 @@ async fn advertise(client: &Client, node: &str, advertise_addr: String) -> Resul
     }
 
     let options = RejoinOptions {
-        advertise_addr,
+        advertise_addr: Some(advertise_addr),
         ..Default::default()
     };
     recovery::rejoin(client, options).await

@@ -1,14 +1,13 @@
 //! `skep backup`, `restore`, `rejoin` and `init --force-new-cluster`.
 
-use super::membership::Membership;
+use super::membership::MembershipFlags;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::Client;
+use client::{Backup, Client, Recovery, RecoverySource, Rejoin};
 use common::formats::units::display_bytes;
 use common::secret::Secret;
 use console::Term;
-use proto::v1;
 use runtime::backup_file;
 use runtime::command_line::RejoinOptions;
 use std::io::{self, IsTerminal as _};
@@ -39,7 +38,7 @@ Examples:
         #[command(flatten)]
         passphrase: Passphrase,
         #[command(flatten)]
-        membership: Membership,
+        membership: MembershipFlags,
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
@@ -71,7 +70,7 @@ pub(super) async fn run(client: &Client, command: RecoveryCommand) -> Result<(),
             no_passphrase,
             file,
         } => {
-            let backup = client.read(client.control().await?.get_backup(v1::Empty {}).await?);
+            let backup = client.backup().await?;
             let passphrase = if no_passphrase {
                 None
             } else {
@@ -87,12 +86,11 @@ pub(super) async fn run(client: &Client, command: RecoveryCommand) -> Result<(),
             yes,
             file,
         } => {
-            let request = v1::RecoverRequest {
-                backup: Some(read_backup(&file, &passphrase)?),
-                init: Some(membership.init_request()),
-                ..Default::default()
+            let recovery = Recovery {
+                source: RecoverySource::Backup(read_backup(&file, &passphrase)?),
+                membership: membership.into(),
             };
-            recover(client, request, yes).await
+            recover(client, recovery, yes).await
         }
         RecoveryCommand::Rejoin(options) => rejoin(client, options).await,
     }
@@ -101,18 +99,13 @@ pub(super) async fn run(client: &Client, command: RecoveryCommand) -> Result<(),
 /// Shows what a recovery would do, asks for a confirmation, and then recovers the cluster.
 pub(super) async fn recover(
     client: &Client,
-    request: v1::RecoverRequest,
+    recovery: Recovery,
     is_confirmed: bool,
 ) -> Result<(), CliError> {
-    let dry_run = v1::RecoverRequest {
-        dry_run: true,
-        ..request.clone()
-    };
-    let planned = client.local().await?.recover(dry_run).await?;
-    out::lines(planned.into_inner().summary)?;
+    out::lines(client.plan_recovery(&recovery).await?)?;
     out::confirm(is_confirmed)?;
 
-    client.local().await?.recover(request).await?;
+    client.recover(recovery).await?;
     out::line(
         "\nThe cluster is running. Workers on the same network reconnect by themselves.\n\
          On machines that have lost their data, run `skep rejoin --manager-token TOKEN MANAGER`\n\
@@ -122,17 +115,15 @@ pub(super) async fn recover(
 }
 
 pub(super) async fn rejoin(client: &Client, options: RejoinOptions) -> Result<(), CliError> {
-    let request = v1::LocalJoinRequest {
-        token: options.token,
+    let rejoin = Rejoin {
+        manager_token: options.token,
         manager: options.manager,
         advertise_addr: options.advertise_addr,
         name: options.name,
         replace_state: options.replace_state,
-        ..Default::default()
     };
-    let response = client.local().await?.rejoin(request).await?;
+    let name = client.rejoin(rejoin).await?;
 
-    let name = response.into_inner().name;
     out::line(&format!(
         "This node is reconnecting as {name}. `skep node ls` shows its status."
     ))
@@ -163,7 +154,7 @@ impl Passphrase {
     }
 }
 
-fn read_backup(file: &Path, passphrase: &Passphrase) -> Result<v1::Backup, CliError> {
+fn read_backup(file: &Path, passphrase: &Passphrase) -> Result<Backup, CliError> {
     let packed = read(file)?;
     let passphrase = if backup_file::is_encrypted(&packed) {
         Some(passphrase.read("Passphrase: ")?)
@@ -172,7 +163,7 @@ fn read_backup(file: &Path, passphrase: &Passphrase) -> Result<v1::Backup, CliEr
     };
 
     let state = backup_file::unpack(&packed, passphrase.as_ref()).map_err(CliError::failed)?;
-    Ok(v1::Backup { state })
+    Ok(Backup { state })
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, CliError> {

@@ -4,8 +4,7 @@ use super::{autolock, ca, cluster};
 use crate::args::choices::parse_switch;
 use crate::error::CliError;
 use clap::{ArgAction, Subcommand};
-use client::Client;
-use proto::v1::autolock_request::Action;
+use client::{Autolock, Client};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SwarmCommand {
@@ -42,12 +41,12 @@ pub(super) async fn run(client: &Client, command: SwarmCommand) -> Result<(), Cl
         SwarmCommand::Cluster(given) => cluster::run(client, given).await,
         SwarmCommand::Autolock(given) => autolock::run(client, given).await,
         SwarmCommand::Update { autolock, .. } => {
-            let action = if autolock {
-                Action::Enable
+            let setting = if autolock {
+                Autolock::On
             } else {
-                Action::Disable
+                Autolock::Off
             };
-            autolock::set(client, action).await
+            autolock::set(client, setting).await
         }
         SwarmCommand::Ca {
             rotate, options, ..

@@ -19,5 +19,10 @@ pub(crate) fn print(event: Event) {
             "the cluster keeps its login to {registry} ({reason}); `skep login {registry}` \
              replaces it"
         )),
+        Event::UnlockKeyNotDelivered { managers } => out::warning(&format!(
+            "these managers are down, and keep their previous unlock key or none until they are \
+             back: {}",
+            managers.join(", ")
+        )),
     }
 }

@@ -9,9 +9,8 @@ use crate::error::CliError;
 use crate::render::one_line;
 use crate::terminal::out;
 use clap::Args;
-use client::{Client, Destination};
+use client::{Client, Destination, Invitation};
 use common::node::Role;
-use proto::v1;
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]
@@ -50,17 +49,13 @@ struct Source {
 }
 
 pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
-    let request = v1::GetJoinTokenRequest {
-        role: v1::Role::from(given.role).into(),
-        rotate: false,
-    };
-    let join = client.read(client.control().await?.get_join_token(request).await?);
+    let invitation = client.join_token(given.role).await?;
 
     let steps = plan(&given).await?;
     out::confirm(given.yes)?;
 
     for step in &steps {
-        add(client, step, &join).await?;
+        add(client, step, &invitation).await?;
     }
     Ok(())
 }
@@ -131,17 +126,13 @@ fn choose_source(given: &Add, machine: &Machine) -> Result<Source, NoPackage> {
     })
 }
 
-async fn add(
-    client: &Client,
-    step: &Step<'_>,
-    join: &v1::GetJoinTokenResponse,
-) -> Result<(), CliError> {
+async fn add(client: &Client, step: &Step<'_>, invitation: &Invitation) -> Result<(), CliError> {
     out::line(&format!("{}: installing and joining", step.name))?;
     let before = client.nodes(&[]).await?.value;
 
     let command = format!(
         "SKEP_TOKEN='{}' {} join '{}'",
-        join.token, step.source.program, join.address
+        invitation.token, step.source.program, invitation.manager
     );
     install(step.destination, &step.source.path, &command).await?;
 
