@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tonic::{Request, service::Routes, transport::Channel};
 
-pub(crate) const PORT: u16 = ports::IMAGES;
+pub(crate) const PORT: u16 = ports::TRANSFER;
 
 /// The caller is checked only after its request was read, so requests must be small and few. Each
 /// service must set this limit.

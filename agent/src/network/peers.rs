@@ -245,7 +245,7 @@ impl PeerMonitor {
 
 /// Returns whether the machine's kernel answers. Firewalls between nodes have this port open.
 async fn probe(address: IpAddr) -> bool {
-    match tokio::time::timeout(PROBE_LIMIT, TcpStream::connect((address, ports::IMAGES))).await {
+    match tokio::time::timeout(PROBE_LIMIT, TcpStream::connect((address, ports::TRANSFER))).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == io::ErrorKind::ConnectionRefused,
         Err(_) => false,

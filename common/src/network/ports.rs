@@ -6,9 +6,9 @@ use super::Protocol;
 pub const MANAGER: u16 = 7373;
 /// Agents send their heartbeats to each other on this port.
 pub const PEER_HEARTBEAT: u16 = 7374;
-/// This TCP port is for copies of images between agents, and for probes of nodes whose heartbeat is
-/// late.
-pub const IMAGES: u16 = 7374;
+/// This TCP port is for transfers between nodes, such as copies of images, and for probes of nodes
+/// whose heartbeat is late.
+pub const TRANSFER: u16 = 7374;
 /// This port carries the VXLAN traffic between containers on different nodes.
 pub const TUNNEL: u16 = 7375;
 /// This port carries the WireGuard traffic of encrypted networks.
@@ -22,7 +22,7 @@ pub const DNS: u16 = 5399;
 pub const RESERVED: [(u16, Protocol); 8] = [
     (MANAGER, Protocol::Tcp),
     (PEER_HEARTBEAT, Protocol::Udp),
-    (IMAGES, Protocol::Tcp),
+    (TRANSFER, Protocol::Tcp),
     (TUNNEL, Protocol::Udp),
     (WIREGUARD, Protocol::Udp),
     (ENCRYPTED_TUNNEL, Protocol::Udp),

@@ -468,7 +468,7 @@ fn from_containers() -> Vec<RuleBuilder> {
         is_to_port(rule(), TCP, ports::MANAGER)
             .in_set(&[DESTINATION], NODE_IPS)
             .drop(),
-        is_to_port(rule(), TCP, ports::IMAGES)
+        is_to_port(rule(), TCP, ports::TRANSFER)
             .in_set(&[DESTINATION], NODE_IPS)
             .drop(),
         // Published ports are also reachable from other networks.
@@ -549,7 +549,7 @@ fn filter_input() -> Vec<RuleBuilder> {
             .jump("reject_connection"),
         // Containers have no use for skep's own ports, and could use up their limits.
         is_to_port(from(BRIDGES), TCP, ports::MANAGER).drop(),
-        is_to_port(from(BRIDGES), TCP, ports::IMAGES).drop(),
+        is_to_port(from(BRIDGES), TCP, ports::TRANSFER).drop(),
         is_to_port(from(BRIDGES), UDP, ports::PEER_HEARTBEAT).drop(),
         // The host's own firewall may not expect packets from a tunnel.
         from(TUNNELS).not(PROTOCOL, &[ICMP]).drop(),

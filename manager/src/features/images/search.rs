@@ -254,7 +254,7 @@ impl Drop for Turn<'_> {
 
 fn peer(source: &Node, stored: &NodeImage, wanted: &ImageRef) -> v1::ImagePeer {
     let mut address = source.address;
-    address.set_port(ports::IMAGES);
+    address.set_port(ports::TRANSFER);
 
     // A tag may move at any time.
     let version = match wanted.digest() {
