@@ -11,6 +11,9 @@ use std::fmt;
 use std::str::FromStr;
 
 const OFFICIAL: &str = "docker.io/library/";
+const LENGTH_MAX: usize = 512;
+/// A reference can contain these characters, besides letters and digits.
+const PUNCTUATION: &str = "-_./:@+";
 
 /// An image reference: `redis` and `docker.io/library/redis:latest` have the same full form.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +26,26 @@ pub struct ImageRef {
 #[error("`{given}` is not an image reference: {reason}")]
 pub struct BadImage {
     pub given: String,
-    pub reason: &'static str,
+    pub reason: ImageDefect,
+}
+
+/// The rule that an image reference breaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ImageDefect {
+    #[error("it is empty")]
+    Empty,
+    #[error("it is longer than {LENGTH_MAX} characters")]
+    TooLong,
+    #[error("only letters, digits and `{PUNCTUATION}` are allowed")]
+    ForbiddenCharacter,
+    #[error("a part of its path is empty")]
+    EmptyPathPart,
+    #[error("the name must be in lower case")]
+    UpperCaseName,
+    #[error("the tag after the colon is missing")]
+    EmptyTag,
+    #[error("a digest such as sha256:… is expected after `@`")]
+    DigestWithoutAlgorithm,
 }
 
 impl ImageRef {
@@ -131,32 +153,33 @@ fn has_tag(name: &str) -> bool {
     name.rsplit('/').next().is_some_and(|it| it.contains(':'))
 }
 
-fn check(text: &str) -> Result<(), &'static str> {
+fn check(text: &str) -> Result<(), ImageDefect> {
     if text.is_empty() {
-        return Err("it is empty");
+        return Err(ImageDefect::Empty);
     }
-    if text.len() > 512 {
-        return Err("it is longer than 512 characters");
+    if text.len() > LENGTH_MAX {
+        return Err(ImageDefect::TooLong);
     }
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "-_./:@+".contains(c);
-    if !text.chars().all(allowed) {
-        return Err("only letters, digits and `-_./:@+` are allowed");
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || PUNCTUATION.contains(c);
+    if !text.chars().all(is_allowed) {
+        return Err(ImageDefect::ForbiddenCharacter);
     }
 
     let (path, digest) = split_optional(text, '@');
-    let last = path.rsplit('/').next().unwrap_or(path);
-    let (name, tag) = split_optional(last, ':');
+    let last_part = path.rsplit('/').next().unwrap_or(path);
+    let (name, tag) = split_optional(last_part, ':');
+
     if path.split('/').any(str::is_empty) || name.is_empty() {
-        return Err("a part of its path is empty");
+        return Err(ImageDefect::EmptyPathPart);
     }
     if name.chars().any(|c| c.is_ascii_uppercase()) {
-        return Err("the name must be in lower case");
+        return Err(ImageDefect::UpperCaseName);
     }
     if tag.is_some_and(str::is_empty) {
-        return Err("the tag after the colon is missing");
+        return Err(ImageDefect::EmptyTag);
     }
     if digest.is_some_and(|it| !it.contains(':')) {
-        return Err("a digest such as sha256:… is expected after `@`");
+        return Err(ImageDefect::DigestWithoutAlgorithm);
     }
     Ok(())
 }

@@ -14,7 +14,20 @@ pub struct Name(String);
 #[error("`{given}` is not a valid name: {reason}")]
 pub struct BadName {
     pub given: String,
-    pub reason: &'static str,
+    pub reason: NameDefect,
+}
+
+/// The rule that a name breaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NameDefect {
+    #[error("it is empty")]
+    Empty,
+    #[error("it is longer than {NAME_LENGTH_MAX} characters")]
+    TooLong,
+    #[error("only letters, digits, `-`, `_` and `.` are allowed")]
+    ForbiddenCharacter,
+    #[error("it must begin and end with a letter or a digit")]
+    PunctuationAtEdge,
 }
 
 impl Name {
@@ -26,31 +39,33 @@ impl Name {
 impl FromStr for Name {
     type Err = BadName;
     fn from_str(text: &str) -> Result<Self, BadName> {
-        let invalid = |reason| {
-            Err(BadName {
+        match check(text) {
+            Ok(()) => Ok(Self(text.to_owned())),
+            Err(reason) => Err(BadName {
                 given: text.to_owned(),
                 reason,
-            })
-        };
-        let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-
-        if text.is_empty() {
-            return invalid("it is empty");
+            }),
         }
-        if text.len() > NAME_LENGTH_MAX {
-            return invalid("it is longer than 63 characters");
-        }
-        if !text.chars().all(inner) {
-            return invalid("only letters, digits, `-`, `_` and `.` are allowed");
-        }
-
-        let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-        if !edge(text.chars().next()) || !edge(text.chars().last()) {
-            return invalid("it must begin and end with a letter or a digit");
-        }
-
-        Ok(Self(text.to_owned()))
     }
+}
+
+fn check(text: &str) -> Result<(), NameDefect> {
+    let is_punctuation = |c: char| matches!(c, '-' | '_' | '.');
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || is_punctuation(c);
+
+    if text.is_empty() {
+        return Err(NameDefect::Empty);
+    }
+    if text.len() > NAME_LENGTH_MAX {
+        return Err(NameDefect::TooLong);
+    }
+    if !text.chars().all(is_allowed) {
+        return Err(NameDefect::ForbiddenCharacter);
+    }
+    if text.starts_with(is_punctuation) || text.ends_with(is_punctuation) {
+        return Err(NameDefect::PunctuationAtEdge);
+    }
+    Ok(())
 }
 
 serde_as_text! { Name }

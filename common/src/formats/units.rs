@@ -7,7 +7,25 @@ use std::time::Duration;
 #[error("`{given}` is not {expected}")]
 pub struct BadQuantity {
     pub given: String,
-    pub expected: &'static str,
+    pub expected: Quantity,
+}
+
+/// A kind of value. Its text tells the user how to write one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Quantity {
+    Size,
+    Cpus,
+    Duration,
+}
+
+impl fmt::Display for Quantity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Quantity::Size => "a size such as 64m, 1.5g or 1GiB",
+            Quantity::Cpus => "a number of CPUs such as 0.5 or 2",
+            Quantity::Duration => "a duration such as 10s, 1m30s or 500ms",
+        })
+    }
 }
 
 /// Each unit with its power of two.
@@ -17,7 +35,7 @@ const BYTE_UNITS: [(&str, u32); 5] = [("b", 0), ("k", 10), ("m", 20), ("g", 30),
 pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
     let wrong = || BadQuantity {
         given: text.to_owned(),
-        expected: "a size such as 64m, 1.5g or 1GiB",
+        expected: Quantity::Size,
     };
 
     let lower = text.trim().to_ascii_lowercase();
@@ -54,7 +72,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
 pub fn parse_cpus(text: &str) -> Result<u64, BadQuantity> {
     let wrong = || BadQuantity {
         given: text.to_owned(),
-        expected: "a number of CPUs such as 0.5 or 2",
+        expected: Quantity::Cpus,
     };
 
     let cpus: f64 = text.trim().parse().map_err(|_| wrong())?;
@@ -79,7 +97,7 @@ const DURATION_UNITS: [(&str, f64); 7] = [
 pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
     let wrong = || BadQuantity {
         given: text.to_owned(),
-        expected: "a duration such as 10s, 1m30s or 500ms",
+        expected: Quantity::Duration,
     };
 
     let mut rest = text.trim();
