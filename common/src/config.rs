@@ -203,13 +203,10 @@ pub struct DeliveredConfig {
 
 impl From<&ConfigObject> for DeliveredConfig {
     fn from(config: &ConfigObject) -> DeliveredConfig {
-        let ConfigObject {
-            id, name, content, ..
-        } = config;
         DeliveredConfig {
-            file: *id,
-            name: name.clone(),
-            content: content.clone(),
+            file: config.id,
+            name: config.name.clone(),
+            content: config.content.clone(),
         }
     }
 }

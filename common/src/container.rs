@@ -92,11 +92,11 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// Returns a spec in which all other settings have the default of their type.
-    fn with_grace(image: ImageRef, stop_grace: Duration) -> ContainerSpec {
+    /// Returns a spec in which all other settings have their defaults.
+    pub fn of_image(image: ImageRef) -> ContainerSpec {
         ContainerSpec {
             image,
-            stop_grace,
+            stop_grace: STOP_GRACE_DEFAULT,
             pull_policy: PullPolicy::default(),
             image_share: ImageShare::default(),
             platform: None,
@@ -124,10 +124,6 @@ impl ContainerSpec {
             kernel: Kernel::default(),
             config_refs: Vec::new(),
         }
-    }
-
-    pub fn of_image(image: ImageRef) -> ContainerSpec {
-        ContainerSpec::with_grace(image, STOP_GRACE_DEFAULT)
     }
 
     /// Returns where the node gets the image if it lacks it, or `None` if it may not get it at all.

@@ -20,9 +20,12 @@ pub struct NotAnId(pub String);
 fn write_id(value: u64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let mut text = [0_u8; DIGITS];
     for (position, digit) in text.iter_mut().rev().enumerate() {
-        *digit = ALPHABET[(value >> (5 * position) & 31) as usize];
+        let five_bits = (value >> (5 * position)) & 0b1_1111;
+        *digit = ALPHABET[five_bits as usize];
     }
-    f.pad(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
+
+    let text = std::str::from_utf8(&text).map_err(|_| fmt::Error)?;
+    f.pad(text)
 }
 
 fn read_id(text: &str) -> Result<u64, NotAnId> {
@@ -37,11 +40,10 @@ fn read_id(text: &str) -> Result<u64, NotAnId> {
             .iter()
             .position(|it| *it == byte)
             .ok_or_else(wrong)?;
-        // The first digit has only four bits: 13 × 5 = 65.
-        if value >> 59 != 0 {
-            return Err(wrong());
-        }
-        value = value << 5 | digit as u64;
+
+        // 13 digits can hold 65 bits, so a high first digit overflows.
+        let shifted = value.checked_mul(32).ok_or_else(wrong)?;
+        value = shifted | digit as u64;
     }
     Ok(value)
 }
@@ -103,7 +105,9 @@ impl TaskId {
     /// locality.
     #[must_use]
     pub fn with_suffix_of(self, service: ServiceId) -> TaskId {
-        TaskId(self.0 & !SUFFIX_MASK | service.0 & SUFFIX_MASK)
+        let start = self.0 & !SUFFIX_MASK;
+        let suffix = service.0 & SUFFIX_MASK;
+        TaskId(start | suffix)
     }
 
     /// Returns the end of the ID. It is only a hint at the service, because the IDs of several
@@ -145,10 +149,11 @@ impl IdGen {
     /// Returns the next value of `SplitMix64`, in which every value occurs once in 2^64 steps.
     pub fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+
         let mut mixed = self.state;
-        mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ mixed >> 31
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
     }
 
     /// Returns a number below `bound`, or 0 if that is 0. The distribution is even enough for

@@ -56,7 +56,8 @@ impl ImageRef {
 
     /// Returns the name for messages, which omits the digest that a deployment adds.
     pub fn name(&self) -> &str {
-        self.given.split('@').next().unwrap_or(&self.given)
+        let (name, _digest) = split_optional(&self.given, '@');
+        name
     }
 
     /// Returns the full form with registry, path, and tag or digest. Use it to compare references.
@@ -77,18 +78,27 @@ impl ImageRef {
     /// Splits the full form, as into `docker.io/library/redis` and `latest`. Returns `None` if the
     /// reference has a digest or is an image ID.
     pub fn repository_and_tag(&self) -> Option<(&str, &str)> {
-        if self.full.contains('@') || self.full.starts_with("sha256:") {
+        if self.is_pinned() {
             return None;
         }
         self.full.rsplit_once(':')
     }
 
+    /// Whether the reference always means the same image: it has a digest, or is an image ID.
+    fn is_pinned(&self) -> bool {
+        self.digest().is_some() || is_image_id(&self.full)
+    }
+
     /// Adds a digest, as in `redis:7@sha256:…`. Returns `None` if the reference has a digest
     /// already, or is an image ID.
     pub fn with_digest(&self, digest: &str) -> Option<ImageRef> {
-        self.repository_and_tag()?;
-        let tag = if has_tag(&self.given) { "" } else { ":latest" };
-        format!("{}{tag}@{digest}", self.given).parse().ok()
+        if self.is_pinned() {
+            return None;
+        }
+
+        let default_tag = if has_tag(&self.given) { "" } else { ":latest" };
+        let pinned = format!("{}{default_tag}@{digest}", self.given);
+        pinned.parse().ok()
     }
 
     /// Returns `redis:7` for `redis:7@sha256:…`, or `None` if the reference has no tag.
@@ -96,25 +106,27 @@ impl ImageRef {
         match self.given.split_once('@') {
             Some((name, _)) if has_tag(name) => name.parse().ok(),
             Some(_) => None,
-            None => self.repository_and_tag().map(|_| self.clone()),
+            None if self.is_pinned() => None,
+            None => Some(self.clone()),
         }
     }
 
     /// Splits `app:1.4.2-slim` at the patch number, into `app:1.4.`, 2 and `-slim`.
     pub fn patch(&self) -> Option<(&str, u32, &str)> {
         let name = self.name();
-        if !has_tag(name) {
-            return None;
-        }
+        let (_, tag) = split_tag(name);
+        let tag = tag?;
 
-        let (_, tag) = name.rsplit_once(':')?;
-        let (version, suffix) = tag.split_at(tag.find(['-', '_']).unwrap_or(tag.len()));
-        let [_, _, patch] = version.split('.').collect::<Vec<_>>()[..] else {
+        let version_end = tag.find(['-', '_']).unwrap_or(tag.len());
+        let (version, suffix) = tag.split_at(version_end);
+        let numbers: Vec<&str> = version.split('.').collect();
+        let [_major, _minor, patch] = numbers[..] else {
             return None;
         };
 
-        let prefix = &name[..name.len() - suffix.len() - patch.len()];
-        Some((prefix, patch.parse().ok()?, suffix))
+        let prefix = name.strip_suffix(suffix)?.strip_suffix(patch)?;
+        let patch_number = patch.parse().ok()?;
+        Some((prefix, patch_number, suffix))
     }
 
     pub fn digest(&self) -> Option<&str> {
@@ -125,9 +137,8 @@ impl ImageRef {
     /// reference has no digest. OCI tools use such tags too.
     pub fn digest_tag(&self) -> Option<ImageRef> {
         let (repository, digest) = self.full.split_once('@')?;
-        format!("{repository}:{}", digest.replace(':', "-"))
-            .parse()
-            .ok()
+        let tag = digest.replace(':', "-");
+        format!("{repository}:{tag}").parse().ok()
     }
 }
 
@@ -149,8 +160,23 @@ fn split_optional(text: &str, separator: char) -> (&str, Option<&str>) {
     }
 }
 
-fn has_tag(name: &str) -> bool {
-    name.rsplit('/').next().is_some_and(|it| it.contains(':'))
+/// Splits a reference without a digest into its name and its tag. A colon before the last slash
+/// belongs to the port of a registry.
+fn split_tag(path: &str) -> (&str, Option<&str>) {
+    let last_part_start = path.rfind('/').map_or(0, |slash| slash + 1);
+    let (last_name, tag) = split_optional(&path[last_part_start..], ':');
+
+    let name_end = last_part_start + last_name.len();
+    (&path[..name_end], tag)
+}
+
+fn has_tag(path: &str) -> bool {
+    let (_, tag) = split_tag(path);
+    tag.is_some()
+}
+
+fn is_image_id(text: &str) -> bool {
+    text.starts_with("sha256:")
 }
 
 fn check(text: &str) -> Result<(), ImageDefect> {
@@ -186,21 +212,14 @@ fn check(text: &str) -> Result<(), ImageDefect> {
 
 fn normalize(text: &str) -> String {
     // Image IDs have no registry, path or tag.
-    if text.starts_with("sha256:") {
+    if is_image_id(text) {
         return text.to_owned();
     }
 
     let (path, digest) = split_optional(text, '@');
-    let last_slash = path.rfind('/').map_or(0, |at| at + 1);
-    let (name, tag) = match path[last_slash..].find(':') {
-        Some(colon) => (
-            &path[..last_slash + colon],
-            Some(&path[last_slash + colon + 1..]),
-        ),
-        None => (path, None),
-    };
+    let (name, tag) = split_tag(path);
 
-    let name = match name.split_once('/') {
+    let repository = match name.split_once('/') {
         Some(("docker.io" | "index.docker.io", rest)) if rest.contains('/') => {
             format!("docker.io/{rest}")
         }
@@ -211,9 +230,9 @@ fn normalize(text: &str) -> String {
     };
 
     match (digest, tag) {
-        (Some(digest), _) => format!("{name}@{digest}"),
-        (None, Some(tag)) => format!("{name}:{tag}"),
-        (None, None) => format!("{name}:latest"),
+        (Some(digest), _) => format!("{repository}@{digest}"),
+        (None, Some(tag)) => format!("{repository}:{tag}"),
+        (None, None) => format!("{repository}:latest"),
     }
 }
 

@@ -19,11 +19,12 @@ impl Secret {
 
     /// Compares in constant time, to prevent timing attacks.
     pub fn matches(&self, other: &[u8]) -> bool {
-        let difference = self
-            .0
-            .iter()
-            .zip(other)
-            .fold(0_u8, |sum, (a, b)| sum | (a ^ b));
+        // The loop must not end at the first difference.
+        let mut difference = 0_u8;
+        for (own_byte, other_byte) in self.0.iter().zip(other) {
+            difference |= own_byte ^ other_byte;
+        }
+
         self.0.len() == other.len() && difference == 0
     }
 }

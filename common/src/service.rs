@@ -8,7 +8,7 @@ pub mod rebalancing;
 pub mod schedule;
 pub mod update;
 
-use crate::container::{Access, ContainerSpec, HealthCheck, MountSource};
+use crate::container::{Access, ContainerSpec, HealthCheck, Mount, MountSource};
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
@@ -78,11 +78,11 @@ pub struct ServiceSpec {
 
 impl ServiceSpec {
     /// Returns a spec in which all other settings have the default of their type.
-    fn of_task(name: Name, mode: Mode, task: Arc<TaskSpec>) -> ServiceSpec {
+    pub fn new(name: Name, mode: Mode, task: TaskSpec) -> ServiceSpec {
         ServiceSpec {
             name,
             mode,
-            task,
+            task: Arc::new(task),
             labels: BTreeMap::new(),
             stack: None,
             update: UpdatePolicy::default(),
@@ -96,10 +96,6 @@ impl ServiceSpec {
             schedule: None,
             auto_update: None,
         }
-    }
-
-    pub fn new(name: Name, mode: Mode, task: TaskSpec) -> ServiceSpec {
-        ServiceSpec::of_task(name, mode, Arc::new(task))
     }
 
     pub fn is_one_off(&self) -> bool {
@@ -125,22 +121,26 @@ impl ServiceSpec {
         let Mode::Replicated { replicas } = self.mode else {
             return false;
         };
-        let is_single = replicas <= 1 && self.autoscale.is_none();
+        if self.starts_first() {
+            return false;
+        }
 
-        let mut written = self.task.written_shared_storage();
-        !self.starts_first() && written.any(|it| is_single || depends_on_slot(it))
+        // Replicas that write to the same storage already expect other writers.
+        let is_single = replicas <= 1 && self.autoscale.is_none();
+        let has_one_writer = |source: &str| is_single || depends_on_slot(source);
+        self.task.written_shared_storage().any(has_one_writer)
     }
 
     /// Whether an update or a rollback runs a task beside the one that it replaces.
     pub fn starts_first(&self) -> bool {
-        [&self.update, &self.rollback]
-            .iter()
-            .any(|it| it.order == UpdateOrder::StartFirst)
+        self.update.order == UpdateOrder::StartFirst
+            || self.rollback.order == UpdateOrder::StartFirst
     }
 
     pub fn time_zones_mut(&mut self) -> impl Iterator<Item = &mut TimeZone> {
         let of_schedule = self.schedule.iter_mut().map(|it| &mut it.zone);
-        of_schedule.chain(self.auto_update.iter_mut().map(|it| &mut it.zone))
+        let of_auto_update = self.auto_update.iter_mut().map(|it| &mut it.zone);
+        of_schedule.chain(of_auto_update)
     }
 }
 
@@ -265,7 +265,15 @@ impl TaskSpec {
     /// Whether tasks created from `other` can keep running with this spec. Only changes to
     /// placement and restart settings allow that.
     pub fn is_satisfied_by(&self, other: &TaskSpec) -> bool {
-        self.fixed_fields() == other.fixed_fields()
+        self.container == other.container
+            && self.networks == other.networks
+            && self.host_ports == other.host_ports
+            // Containers get their generic resources as environment variables.
+            && self.generic == other.generic
+            && self.limits == other.limits
+            && self.pids_max == other.pids_max
+            && self.at_most_one == other.at_most_one
+            && self.force == other.force
     }
 
     /// Whether the node matches all constraints.
@@ -278,11 +286,9 @@ impl TaskSpec {
     /// Returns the spec for a command that runs once beside the service. It lacks what would
     /// conflict with the service's own tasks, or attract their traffic.
     pub fn for_one_off(&self) -> TaskSpec {
-        let mut task = TaskSpec {
-            host_ports: Vec::new(),
-            at_most_one: false,
-            ..self.clone()
-        };
+        let mut task = self.clone();
+        task.host_ports = Vec::new();
+        task.at_most_one = false;
         task.reservations = Resources::NONE;
         task.restart.condition = RestartCondition::Never;
         task.container.health = Some(HealthCheck::Disabled);
@@ -301,41 +307,30 @@ impl TaskSpec {
 
     /// Returns the names and paths of the writable mounts whose data is the same on all nodes.
     pub fn written_shared_storage(&self) -> impl Iterator<Item = &str> {
-        let writable = self
-            .container
+        self.container
             .mounts
             .iter()
-            .filter(|it| it.access == Access::ReadWrite);
-
-        writable.filter_map(|mount| {
-            let (source, is_on_network) = match &mount.source {
-                MountSource::Bind(bind) => (bind.path.as_str(), false),
-                MountSource::Volume(volume) => (
-                    volume.name.as_deref().unwrap_or(&mount.target),
-                    volume.is_on_network(),
-                ),
-                MountSource::Tmpfs(_) => return None,
-            };
-            let is_shared = match self.volume_policies.get(source) {
-                Some(policy) => *policy == VolumePolicy::Shared,
-                None => is_on_network,
-            };
-            is_shared.then_some(source)
-        })
+            .filter(|mount| mount.access == Access::ReadWrite)
+            .filter_map(|mount| self.shared_source(mount))
     }
 
-    /// Returns the fields that cannot change while a task runs.
-    fn fixed_fields(&self) -> impl PartialEq {
-        let Self {
-            container,
-            networks,
-            host_ports,
-            generic,
-            ..
-        } = self;
-        let numbers = (self.limits, self.pids_max, self.at_most_one, self.force);
-        // Containers get their generic resources as environment variables.
-        (container, networks, host_ports, generic, numbers)
+    /// Returns the name or path of the mount's source, if its data is the same on all nodes.
+    fn shared_source<'a>(&self, mount: &'a Mount) -> Option<&'a str> {
+        let (source, is_on_network) = match &mount.source {
+            MountSource::Bind(bind) => (bind.path.as_str(), false),
+            MountSource::Volume(volume) => {
+                let name = volume.name.as_deref().unwrap_or(&mount.target);
+                (name, volume.is_on_network())
+            }
+            MountSource::Tmpfs(_) => return None,
+        };
+
+        // The user's policy overrides what the driver suggests.
+        let is_shared = match self.volume_policies.get(source) {
+            Some(policy) => *policy == VolumePolicy::Shared,
+            None => is_on_network,
+        };
+        is_shared.then_some(source)
     }
 }
 
@@ -481,23 +476,21 @@ impl Service {
 
     /// Returns the number that the user has chosen for an ingress port, or else the assigned one.
     fn published_number(&self, port: &Port) -> Option<u16> {
-        let assigned = || {
-            self.endpoint
-                .ports
-                .get(&(port.protocol, port.target))
-                .copied()
-        };
-        port.published.or_else(assigned)
+        if let Some(chosen) = port.published {
+            return Some(chosen);
+        }
+
+        let assigned = self.endpoint.ports.get(&(port.protocol, port.target));
+        assigned.copied()
     }
 
     /// Returns the ports that are open on every node, with their published port numbers.
     pub fn ingress_ports(&self) -> impl Iterator<Item = (u16, &Port)> {
-        let on_all_nodes = self
-            .spec
+        self.spec
             .ports
             .iter()
-            .filter(|it| it.mode == PortMode::Ingress);
-        on_all_nodes.filter_map(|port| Some((self.published_number(port)?, port)))
+            .filter(|port| port.mode == PortMode::Ingress)
+            .filter_map(|port| Some((self.published_number(port)?, port)))
     }
 
     /// Describes the range of replicas, such as `1–6`, with the reason if the autoscaler does not
@@ -523,8 +516,15 @@ impl Service {
 
     /// Whether a task of a scheduled job belongs to an earlier run.
     pub fn is_of_earlier_run(&self, created: Stamp) -> bool {
-        let started = || self.schedule.current_run().and_then(|it| it.started);
-        self.spec.schedule.is_some() && started().is_none_or(|it| created.at <= it.at)
+        if self.spec.schedule.is_none() {
+            return false;
+        }
+
+        let current_run = self.schedule.current_run();
+        match current_run.and_then(|run| run.started) {
+            Some(started) => created.at <= started.at,
+            None => true,
+        }
     }
 
     /// Returns the task spec of this template, or the current one if the history does not have it.
@@ -533,8 +533,10 @@ impl Service {
             return &self.spec.task;
         }
 
-        let previous = self.history.iter().rev().find(|it| it.template == template);
-        previous.map_or(&self.spec.task, |it| &it.spec.task)
+        match self.history.iter().rfind(|it| it.template == template) {
+            Some(previous) => &previous.spec.task,
+            None => &self.spec.task,
+        }
     }
 }
 

@@ -115,13 +115,11 @@ impl PlannedAction {
 
 impl ServiceRevision {
     pub fn of(service: &Service) -> ServiceRevision {
+        let update = service.update.as_ref();
         ServiceRevision {
             service: service.id,
             number: service.number,
-            is_under_way: service
-                .update
-                .as_ref()
-                .is_some_and(|it| it.state.is_under_way()),
+            is_under_way: update.is_some_and(|it| it.state.is_under_way()),
         }
     }
 }

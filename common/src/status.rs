@@ -88,13 +88,14 @@ impl TaskView {
 
     /// Returns a line such as `web.1: preparing on rasp1`.
     pub fn summary(&self) -> String {
-        let on = if self.node_name.is_empty() {
-            ""
-        } else {
-            " on "
-        };
+        let name = self.name();
         let state = self.state.as_str().to_lowercase();
-        format!("{}: {state}{on}{}", self.name(), self.node_name)
+
+        if self.node_name.is_empty() {
+            format!("{name}: {state}")
+        } else {
+            format!("{name}: {state} on {}", self.node_name)
+        }
     }
 
     /// Returns the desired state as Docker shows it: `Shutdown` for a failed task, and `Complete`

@@ -56,8 +56,9 @@ impl Stamp {
     /// Returns the age for display, which is the longer one of both clocks: cluster time stops
     /// while no manager runs, and a wall clock can be reset.
     pub fn age(self, now: Stamp) -> Duration {
-        let by_wall = Duration::from_millis(now.wall.0.saturating_sub(self.wall.0));
-        now.at.since(self.at).max(by_wall)
+        let by_cluster_time = now.at.since(self.at);
+        let by_wall_clock = Duration::from_millis(now.wall.0.saturating_sub(self.wall.0));
+        by_cluster_time.max(by_wall_clock)
     }
 }
 

@@ -14,6 +14,24 @@ use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// These values of a volume's option `type` mean storage on the network.
+const NETWORK_FILE_SYSTEMS: &[&str] = &[
+    "9p",
+    "beegfs",
+    "ceph",
+    "cifs",
+    "davfs",
+    "fuse.sshfs",
+    "glusterfs",
+    "lustre",
+    "nfs",
+    "nfs4",
+    "smb3",
+    "smbfs",
+];
+/// Most plugins exist to reach network storage, except for those with one of these in their name.
+const LOCAL_PLUGINS: &[&str] = &["bindfs", "btrfs", "local-persist", "loopback", "lvm", "zfs"];
+
 string_enum! {
     /// Where the tasks that mount a volume may run.
     pub enum VolumePolicy {
@@ -59,7 +77,10 @@ impl VolumeName {
 
     /// Returns the name or the path on the node, without the service.
     pub fn source(&self) -> &str {
-        self.0.find('/').map_or(&self.0, |start| &self.0[start..])
+        match self.0.find('/') {
+            Some(path_start) => &self.0[path_start..],
+            None => &self.0,
+        }
     }
 
     pub fn kind(&self) -> VolumeKind {
@@ -184,16 +205,14 @@ impl Volume {
 impl VolumeMount {
     /// Whether every node sees the same data.
     pub fn is_on_network(&self) -> bool {
-        let file_systems =
-            "9p beegfs ceph cifs davfs fuse.sshfs glusterfs lustre nfs nfs4 smb3 smbfs";
-        let is_network_type = |given: &String| file_systems.split(' ').any(|it| it == given);
+        if let Some(plugin) = self.plugin()
+            && !LOCAL_PLUGINS.iter().any(|it| plugin.contains(it))
+        {
+            return true;
+        }
 
-        // Most plugins exist to reach network storage, except for these.
-        let local_plugins = ["bindfs", "btrfs", "local-persist", "loopback", "lvm", "zfs"];
-        let is_network_plugin = |given: &str| !local_plugins.iter().any(|it| given.contains(it));
-
-        self.plugin().is_some_and(is_network_plugin)
-            || self.options.get("type").is_some_and(is_network_type)
+        let file_system = self.options.get("type");
+        file_system.is_some_and(|it| NETWORK_FILE_SYSTEMS.contains(&it.as_str()))
     }
 
     /// Returns the driver, unless it is the one that is part of Docker Engine.

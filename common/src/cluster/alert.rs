@@ -141,14 +141,12 @@ impl ProblemKind {
 impl Notification {
     /// Returns a title such as `[firing] node-down rasp2`.
     pub fn title(&self) -> String {
-        format!("[{}] {} {}", self.status, self.cause, self.subject)
-            .trim_end()
-            .to_owned()
+        let title = format!("[{}] {} {}", self.status, self.cause, self.subject);
+        title.trim_end().to_owned()
     }
 
     pub fn body(&self) -> String {
-        format!("{}\n{}", self.text, self.command)
-            .trim_end()
-            .to_owned()
+        let body = format!("{}\n{}", self.text, self.command);
+        body.trim_end().to_owned()
     }
 }

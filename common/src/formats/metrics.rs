@@ -20,31 +20,40 @@ impl Metrics {
             "gauge"
         };
 
-        let mut header = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
+        let mut samples = samples.into_iter().peekable();
+        if samples.peek().is_none() {
+            return;
+        }
+
+        writeln!(self.0, "# HELP {name} {help}").expect("strings can be written");
+        writeln!(self.0, "# TYPE {name} {kind}").expect("strings can be written");
         for (labels, value) in samples {
-            // Only the first sample gets the header.
-            let header = std::mem::take(&mut header);
             let labels = labels.as_ref();
-            writeln!(self.0, "{header}{name}{labels} {value}").expect("strings can be written");
+            writeln!(self.0, "{name}{labels} {value}").expect("strings can be written");
         }
     }
 
     /// Adds a metric without labels, unless its value is unknown.
     pub fn add_one(&mut self, name: &str, help: &str, value: impl Into<Option<f64>>) {
-        self.add(name, help, value.into().map(|it| ("", it)));
+        if let Some(value) = value.into() {
+            self.add(name, help, [("", value)]);
+        }
     }
 }
 
 /// Formats labels, as in `{node="rasp1",role="manager"}`.
 pub fn labels(pairs: &[(&str, &str)]) -> String {
-    let pair = |(name, value): &(&str, &str)| {
-        let value = value
-            .replace('\\', r"\\")
-            .replace('"', "\\\"")
-            .replace('\n', r"\n");
-        format!("{name}=\"{value}\"")
-    };
-
-    let pairs: Vec<String> = pairs.iter().map(pair).collect();
+    let pairs: Vec<String> = pairs
+        .iter()
+        .map(|(name, value)| format!("{name}=\"{}\"", escape(value)))
+        .collect();
     format!("{{{}}}", pairs.join(","))
+}
+
+fn escape(label_value: &str) -> String {
+    // Backslashes come first, because the other replacements add some.
+    label_value
+        .replace('\\', r"\\")
+        .replace('"', "\\\"")
+        .replace('\n', r"\n")
 }

@@ -28,8 +28,8 @@ impl fmt::Display for Quantity {
     }
 }
 
-/// Each unit with its power of two.
-const BYTE_UNITS: [(&str, u32); 5] = [("b", 0), ("k", 10), ("m", 20), ("g", 30), ("t", 40)];
+/// A size with a fraction must be below this, so that it fits into 63 bits.
+const FRACTIONAL_BYTES_MAX: f64 = 9e18;
 
 /// Parses `64m`, `1.5GiB` or `1073741824`. All units are powers of 1024, as in Docker.
 pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
@@ -38,34 +38,45 @@ pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
         expected: Quantity::Size,
     };
 
-    let lower = text.trim().to_ascii_lowercase();
-    let digits = lower
-        .find(|c: char| !c.is_ascii_digit() && c != '.')
-        .unwrap_or(lower.len());
-    let (number, unit) = lower.split_at(digits);
+    let lower_case = text.trim().to_ascii_lowercase();
+    let (number, unit) = split_number(&lower_case);
+    let unit_bytes = bytes_per_unit(unit.trim()).ok_or_else(wrong)?;
 
-    let unit = unit.trim();
-    let unit = unit
+    // Whole numbers do not pass through floating point, which would round large ones.
+    if !number.contains('.') {
+        let count: u64 = number.parse().map_err(|_| wrong())?;
+        return count.checked_mul(unit_bytes).ok_or_else(wrong);
+    }
+
+    let count: f64 = number.parse().map_err(|_| wrong())?;
+    let bytes = count * unit_bytes as f64;
+    if bytes >= FRACTIONAL_BYTES_MAX {
+        return Err(wrong());
+    }
+    Ok(bytes as u64)
+}
+
+/// Splits `1.5g` into `1.5` and `g`. Either part can be empty.
+fn split_number(text: &str) -> (&str, &str) {
+    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');
+    text.split_at(end.unwrap_or(text.len()))
+}
+
+/// Returns the size of a unit in lower case. `k`, `kb` and `kib` are the same unit.
+fn bytes_per_unit(unit: &str) -> Option<u64> {
+    let prefix = unit
         .strip_suffix("ib")
         .or_else(|| unit.strip_suffix('b'))
         .unwrap_or(unit);
-    let unit = if unit.is_empty() { "b" } else { unit };
-    let (_, shift) = BYTE_UNITS
-        .iter()
-        .find(|(name, _)| *name == unit)
-        .ok_or_else(wrong)?;
 
-    if number.contains('.') {
-        let value: f64 = number.parse().map_err(|_| wrong())?;
-        let bytes = value * f64::from(*shift).exp2();
-        if bytes < 9e18 {
-            return Ok(bytes as u64);
-        }
-        return Err(wrong());
+    match prefix {
+        "" | "b" => Some(1),
+        "k" => Some(1 << 10),
+        "m" => Some(1 << 20),
+        "g" => Some(1 << 30),
+        "t" => Some(1 << 40),
+        _ => None,
     }
-
-    let value: u64 = number.parse().map_err(|_| wrong())?;
-    value.checked_mul(1 << shift).ok_or_else(wrong)
 }
 
 /// Parses a number of CPUs such as `1.5` into billionths.
@@ -110,18 +121,15 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
 
     let mut seconds = 0.0;
     while !rest.is_empty() {
-        let digits = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(wrong)?;
-        let value: f64 = rest[..digits].parse().map_err(|_| wrong())?;
-        rest = &rest[digits..];
-
-        let (unit, factor) = DURATION_UNITS
+        let (number, after_number) = split_number(rest);
+        let count: f64 = number.parse().map_err(|_| wrong())?;
+        let (unit, unit_seconds) = DURATION_UNITS
             .iter()
-            .find(|(unit, _)| rest.starts_with(unit))
+            .find(|(unit, _)| after_number.starts_with(unit))
             .ok_or_else(wrong)?;
-        seconds += value * factor;
-        rest = &rest[unit.len()..];
+
+        seconds += count * unit_seconds;
+        rest = &after_number[unit.len()..];
     }
 
     Duration::try_from_secs_f64(seconds).map_err(|_| wrong())
@@ -129,25 +137,27 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
 
 /// Prints a size such as `1.5GiB`, as Docker does.
 pub fn display_bytes(bytes: u64) -> impl fmt::Display {
-    let unit = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)]
-        .into_iter()
-        .find(|(_, shift)| bytes >= 1 << shift);
-    match unit {
-        Some((name, shift)) => {
-            let value = bytes as f64 / (1_u64 << shift) as f64;
-            format!("{}{name}", (value * 100.0).round() / 100.0)
+    for (unit, shift) in [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)] {
+        let unit_bytes = 1_u64 << shift;
+        if bytes >= unit_bytes {
+            let count = bytes as f64 / unit_bytes as f64;
+            let rounded = (count * 100.0).round() / 100.0;
+            return format!("{rounded}{unit}");
         }
-        None => format!("{bytes}B"),
     }
+    format!("{bytes}B")
 }
 
 /// Prints `10s`, `1m30s` or `500ms`. [`parse_duration`] can parse the result.
 pub fn display_duration(duration: Duration) -> impl fmt::Display {
     let millis = duration.as_millis();
+    if millis == 0 {
+        return "0s".to_owned();
+    }
+    if millis < 1000 {
+        return format!("{millis}ms");
+    }
     if !millis.is_multiple_of(1000) {
-        if millis < 1000 {
-            return format!("{millis}ms");
-        }
         return format!("{}s", duration.as_secs_f64());
     }
 
@@ -157,17 +167,11 @@ pub fn display_duration(duration: Duration) -> impl fmt::Display {
         (seconds / 60 % 60, "m"),
         (seconds % 60, "s"),
     ];
-    let text: String = parts
+    parts
         .iter()
-        .filter(|(n, _)| *n > 0)
-        .map(|(n, unit)| format!("{n}{unit}"))
-        .collect();
-
-    if text.is_empty() {
-        "0s".to_owned()
-    } else {
-        text
-    }
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, unit)| format!("{count}{unit}"))
+        .collect::<String>()
 }
 
 /// Prints an age such as `About a minute` or `2 hours`. The wording is Docker's, because scripts

@@ -61,14 +61,15 @@ impl NodeImage {
             self.references.insert(name.full().to_owned());
             return;
         };
-        self.references
-            .insert(format!("{repository}@{}", self.version));
 
-        let digits = tag.strip_prefix("sha256-").filter(|it| it.len() == DIGITS);
-        self.references.insert(match digits {
-            Some(digits) => format!("{repository}@sha256:{digits}"),
-            None => name.full().to_owned(),
-        });
+        let by_version = format!("{repository}@{}", self.version);
+        self.references.insert(by_version);
+
+        let by_tag = match tag.strip_prefix("sha256-") {
+            Some(digits) if digits.len() == DIGITS => format!("{repository}@sha256:{digits}"),
+            _ => name.full().to_owned(),
+        };
+        self.references.insert(by_tag);
     }
 
     /// Whether the reference means this image. A version does, even after the image has lost its
@@ -84,17 +85,16 @@ impl NodeImage {
 
     /// Returns the digests of this image in a repository: the version, and those of a registry.
     pub fn digests<'a>(&'a self, repository: &'a str) -> impl Iterator<Item = &'a str> {
-        let names = self.references.iter().filter_map(|it| it.split_once('@'));
-        let digests = names
+        self.repositories_and_digests()
             .filter(move |(it, _)| *it == repository)
-            .map(|(_, digest)| digest);
-        digests.filter(|it| self.is_confirmed(it))
+            .map(|(_, digest)| digest)
+            .filter(|it| self.is_confirmed(it))
     }
 
     /// Whether a registry has the image, perhaps also for other platforms.
     pub fn is_in_registry(&self) -> bool {
-        let mut repositories = self.references.iter().filter_map(|it| it.split_once('@'));
-        repositories.any(|(repository, _)| self.is_in_repository(repository))
+        self.repositories_and_digests()
+            .any(|(repository, _)| self.is_in_repository(repository))
     }
 
     /// Whether a registry has the image under this name.
@@ -104,12 +104,18 @@ impl NodeImage {
 
     /// Whether a registry has this image under the reference. Another name does not help a service.
     pub fn can_be_pulled_as(&self, image: &ImageRef) -> bool {
-        match image.repository_and_tag() {
-            Some((repository, _)) => self.is_in_repository(repository),
-            None => image
-                .digest()
-                .is_some_and(|it| self.is_confirmed(it) && self.is_from_registry(it)),
+        if let Some((repository, _)) = image.repository_and_tag() {
+            return self.is_in_repository(repository);
         }
+
+        let Some(digest) = image.digest() else {
+            return false;
+        };
+        self.is_confirmed(digest) && self.is_from_registry(digest)
+    }
+
+    fn repositories_and_digests(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.references.iter().filter_map(|it| it.split_once('@'))
     }
 
     fn is_from_registry(&self, digest: &str) -> bool {

@@ -57,18 +57,27 @@ impl Platform {
     /// Whether a machine with this platform can run an image. ARM processors also run the images of
     /// older ones. Many Raspberry Pis have a 64-bit kernel with 32-bit programs.
     pub fn runs(&self, image: &Platform) -> bool {
-        let arm_version = |platform: &Platform| -> Option<u32> {
-            platform.variant.as_deref()?.strip_prefix('v')?.parse().ok()
-        };
+        if self.os != image.os {
+            return false;
+        }
 
-        let fits = match (self.arch.as_str(), image.arch.as_str()) {
+        match (self.arch.as_str(), image.arch.as_str()) {
             ("arm" | "arm64", "arm") => {
-                arm_version(image).unwrap_or(0) <= arm_version(self).unwrap_or(8)
+                // An unknown version on either side does not rule the image out.
+                let needed = image.arm_version().unwrap_or(0);
+                let supported = self.arm_version().unwrap_or(8);
+                needed <= supported
             }
             ("amd64", "386") => true,
             (own, other) => own == other,
-        };
-        self.os == image.os && fits
+        }
+    }
+
+    /// Returns 7 for the variant `v7`.
+    fn arm_version(&self) -> Option<u32> {
+        let variant = self.variant.as_deref()?;
+        let number = variant.strip_prefix('v')?;
+        number.parse().ok()
     }
 }
 
@@ -84,12 +93,8 @@ impl FromStr for Platform {
         let wrong = || BadPlatform {
             given: text.to_owned(),
         };
-        let is_word = |word: &&str| {
-            !word.is_empty()
-                && word
-                    .bytes()
-                    .all(|it| it.is_ascii_alphanumeric() || it == b'_')
-        };
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        let is_word = |word: &&str| !word.is_empty() && word.chars().all(is_allowed);
 
         let words: Vec<&str> = text.split('/').collect();
         let (os, arch, variant) = match words[..] {
@@ -112,10 +117,10 @@ impl FromStr for Platform {
 impl fmt::Display for Platform {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.os, self.arch)?;
-        match &self.variant {
-            Some(variant) => write!(f, "/{variant}"),
-            None => Ok(()),
+        if let Some(variant) = &self.variant {
+            write!(f, "/{variant}")?;
         }
+        Ok(())
     }
 }
 

@@ -45,14 +45,17 @@ impl Registry {
     /// Returns the registry of an image reference in full form. Image IDs have none, so Docker Hub
     /// is asked.
     pub(crate) fn of_image(full: &str) -> Registry {
-        Registry::of_host(full.split_once('/').map_or(DOCKER_HUB, |(host, _)| host))
+        match full.split_once('/') {
+            Some((host, _)) => Registry::of_host(host),
+            None => Registry::of_host(DOCKER_HUB),
+        }
     }
 
     fn of_host(host: &str) -> Registry {
-        Registry(match host {
-            "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.to_owned(),
-            host => host.to_ascii_lowercase(),
-        })
+        match host {
+            "index.docker.io" | "registry-1.docker.io" => Registry(DOCKER_HUB.to_owned()),
+            host => Registry(host.to_ascii_lowercase()),
+        }
     }
 
     pub fn as_str(&self) -> &str {

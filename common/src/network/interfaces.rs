@@ -3,18 +3,22 @@
 /// skep's bridges are named by this and the ID of their network.
 pub const BRIDGE_PREFIX: &str = "sk";
 const OWN_BRIDGE_LENGTH: usize = 15;
+/// The names of skep's other interfaces begin with these.
+const OWN_PREFIXES: &[&str] = &["skep", "vxskep", "wgskep"];
+/// The interfaces of container engines and hypervisors begin with these.
+const VIRTUAL_PREFIXES: &[&str] = &["docker", "br-", "veth", "virbr", "vx"];
 
 /// Whether the interface belongs to a container engine, a hypervisor or skep. Other machines cannot
 /// reach its addresses.
 pub fn is_virtual_interface(interface: &str) -> bool {
-    let others = ["docker", "br-", "veth", "virbr", "vx"];
-    is_own_interface(interface) || others.iter().any(|prefix| interface.starts_with(prefix))
+    is_own_interface(interface) || starts_with_any(interface, VIRTUAL_PREFIXES)
 }
 
 pub fn is_own_interface(interface: &str) -> bool {
     let is_bridge = interface.starts_with(BRIDGE_PREFIX) && interface.len() == OWN_BRIDGE_LENGTH;
-    is_bridge
-        || ["skep", "vxskep", "wgskep"]
-            .iter()
-            .any(|prefix| interface.starts_with(prefix))
+    is_bridge || starts_with_any(interface, OWN_PREFIXES)
+}
+
+fn starts_with_any(interface: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| interface.starts_with(prefix))
 }

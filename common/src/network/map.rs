@@ -75,8 +75,10 @@ impl Segment {
     /// Returns the range of [`Segment::external_range`] even if the network is not attachable.
     /// Tasks can then have addresses in it.
     pub fn reserved_external_range(&self, node: NodeId) -> Option<Subnet> {
-        let own = self.blocks.iter().filter(|(_, it)| **it == node);
-        own.filter_map(|(block, _)| block.last_quarter()).next()
+        self.blocks
+            .iter()
+            .filter(|(_, owner)| **owner == node)
+            .find_map(|(block, _)| block.last_quarter())
     }
 }
 
@@ -165,14 +167,16 @@ impl<K, V> Default for Edits<K, V> {
 impl NetworkMap {
     /// Returns the complete map, for a new session.
     pub fn complete(&self, keeps_peers: bool) -> MapUpdate {
+        let peers = if keeps_peers {
+            Edits::default()
+        } else {
+            Edits::all(&self.peers)
+        };
+
         MapUpdate {
             is_complete: true,
             key: self.key.clone(),
-            peers: if keeps_peers {
-                Edits::default()
-            } else {
-                Edits::all(&self.peers)
-            },
+            peers,
             segments: Edits::all(&self.segments),
             services: Edits::all(&self.services),
             peers_digest: None,
@@ -182,18 +186,20 @@ impl NetworkMap {
 
     /// Returns the changes since `old`, or `None` if nothing has changed.
     pub fn since(&self, old: &NetworkMap) -> Option<MapUpdate> {
-        let update = MapUpdate {
-            key: if self.key == old.key {
-                None
-            } else {
-                self.key.clone()
-            },
+        let mut update = MapUpdate {
             peers: Edits::between(&old.peers, &self.peers),
             segments: Edits::between(&old.segments, &self.segments),
             services: Edits::between(&old.services, &self.services),
             ..MapUpdate::default()
         };
-        (update != MapUpdate::default()).then_some(update)
+        if self.key != old.key {
+            update.key = self.key.clone();
+        }
+
+        if update == MapUpdate::default() {
+            return None;
+        }
+        Some(update)
     }
 
     pub fn update(&mut self, mut update: MapUpdate) {
@@ -220,12 +226,11 @@ impl NetworkMap {
     /// tasks before that.
     fn keep_listening_ports(&self, update: &mut MapUpdate) {
         for (id, service) in &mut update.services.put {
-            let known = self
-                .services
-                .get(id)
-                .and_then(|it| it.listening_ports.as_ref());
-            if known.is_some() && service.listening_ports.is_none() {
-                Arc::make_mut(service).listening_ports = known.cloned();
+            if service.listening_ports.is_none()
+                && let Some(previous) = self.services.get(id)
+                && let Some(ports) = &previous.listening_ports
+            {
+                Arc::make_mut(service).listening_ports = Some(ports.clone());
             }
         }
     }
@@ -241,15 +246,19 @@ impl<K: Ord + Copy, V: Eq> Edits<K, V> {
 
     fn between(old: &BTreeMap<K, Arc<V>>, new: &BTreeMap<K, Arc<V>>) -> Edits<K, V> {
         // Unchanged entries share one allocation, and `Arc` compares pointers first.
-        let put = new.iter().filter(|(key, it)| old.get(*key) != Some(*it));
-        Edits {
-            put: put.map(|(key, it)| (*key, Arc::clone(it))).collect(),
-            remove: old
-                .keys()
-                .filter(|it| !new.contains_key(it))
-                .copied()
-                .collect(),
-        }
+        let put = new
+            .iter()
+            .filter(|(key, value)| old.get(*key) != Some(*value))
+            .map(|(key, value)| (*key, Arc::clone(value)))
+            .collect();
+
+        let remove = old
+            .keys()
+            .filter(|key| !new.contains_key(key))
+            .copied()
+            .collect();
+
+        Edits { put, remove }
     }
 
     fn apply_to(self, map: &mut BTreeMap<K, Arc<V>>) {

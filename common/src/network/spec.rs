@@ -116,7 +116,10 @@ impl NetworkSpec {
 
     pub fn mtu(&self) -> Option<u16> {
         let text = MTU.iter().find_map(|it| self.driver_options.get(*it))?;
-        text.parse().ok().filter(|it| *it > 0)
+        match text.parse() {
+            Ok(0) | Err(_) => None,
+            Ok(mtu) => Some(mtu),
+        }
     }
 
     pub fn subnets(&self) -> impl Iterator<Item = Subnet> {

@@ -18,17 +18,17 @@ pub struct BadSubnet(pub String);
 impl Subnet {
     /// Returns the subnet that contains `address`, or `None` if the prefix is too long.
     pub fn new(address: IpAddr, prefix_bits: u8) -> Option<Subnet> {
-        let bits = u32::from(prefix_bits);
+        let host_bits = address_bits(address).checked_sub(prefix_bits)?;
+
+        // With a prefix of zero bits, the shift overflows and the mask is empty.
         let first = match address {
-            IpAddr::V4(it) => {
-                let mask = u32::MAX.checked_shl(32_u32.checked_sub(bits)?).unwrap_or(0);
-                IpAddr::V4(Ipv4Addr::from(u32::from(it) & mask))
+            IpAddr::V4(address) => {
+                let mask = u32::MAX.checked_shl(host_bits.into()).unwrap_or(0);
+                IpAddr::V4(address & Ipv4Addr::from(mask))
             }
-            IpAddr::V6(it) => {
-                let mask = u128::MAX
-                    .checked_shl(128_u32.checked_sub(bits)?)
-                    .unwrap_or(0);
-                IpAddr::V6(Ipv6Addr::from(u128::from(it) & mask))
+            IpAddr::V6(address) => {
+                let mask = u128::MAX.checked_shl(host_bits.into()).unwrap_or(0);
+                IpAddr::V6(address & Ipv6Addr::from(mask))
             }
         };
         Some(Subnet { first, prefix_bits })
@@ -36,14 +36,17 @@ impl Subnet {
 
     /// Parses a subnet such as `10.0.0.0/8`, or a single IP address.
     pub fn parse_subnet_or_address(text: &str) -> Result<Subnet, BadSubnet> {
-        text.parse().map(Subnet::single).or_else(|_| text.parse())
+        match text.parse::<IpAddr>() {
+            Ok(address) => Ok(Subnet::single(address)),
+            Err(_) => text.parse(),
+        }
     }
 
     /// Returns the subnet that has only this address.
     pub fn single(address: IpAddr) -> Subnet {
         Subnet {
             first: address,
-            prefix_bits: if address.is_ipv4() { 32 } else { 128 },
+            prefix_bits: address_bits(address),
         }
     }
 
@@ -56,19 +59,23 @@ impl Subnet {
     }
 
     pub fn host_bits(self) -> u8 {
-        let all = if self.first.is_ipv4() { 32 } else { 128 };
-        all - self.prefix_bits
+        address_bits(self.first) - self.prefix_bits
     }
 
     /// Returns the part of an address block for containers started by `docker run`, or `None` if
     /// the block is too small.
     pub fn last_quarter(self) -> Option<Subnet> {
-        let bits = self.host_bits().checked_sub(2).filter(|it| *it > 0)?;
-        let last = match self.first {
-            IpAddr::V4(it) => IpAddr::V4(Ipv4Addr::from(u32::from(it) | 3_u32 << bits)),
-            IpAddr::V6(it) => IpAddr::V6(Ipv6Addr::from(u128::from(it) | 3_u128 << bits)),
+        if self.host_bits() <= 2 {
+            return None;
+        }
+
+        // In the last quarter, the two bits after the prefix are set.
+        let shift = self.host_bits() - 2;
+        let start = match self.first {
+            IpAddr::V4(first) => IpAddr::V4(first | Ipv4Addr::from(0b11_u32 << shift)),
+            IpAddr::V6(first) => IpAddr::V6(first | Ipv6Addr::from(0b11_u128 << shift)),
         };
-        Subnet::new(last, self.prefix_bits + 2)
+        Subnet::new(start, self.prefix_bits + 2)
     }
 
     pub fn contains(self, address: IpAddr) -> bool {
@@ -85,13 +92,19 @@ impl Subnet {
     }
 }
 
+fn address_bits(address: IpAddr) -> u8 {
+    if address.is_ipv4() { 32 } else { 128 }
+}
+
 impl FromStr for Subnet {
     type Err = BadSubnet;
     fn from_str(text: &str) -> Result<Subnet, BadSubnet> {
-        let parsed = text
-            .split_once('/')
-            .and_then(|(address, bits)| Subnet::new(address.parse().ok()?, bits.parse().ok()?));
-        parsed.ok_or_else(|| BadSubnet(text.to_owned()))
+        let wrong = || BadSubnet(text.to_owned());
+
+        let (address, prefix_bits) = text.split_once('/').ok_or_else(wrong)?;
+        let address = address.parse().map_err(|_| wrong())?;
+        let prefix_bits = prefix_bits.parse().map_err(|_| wrong())?;
+        Subnet::new(address, prefix_bits).ok_or_else(wrong)
     }
 }
 

@@ -23,8 +23,16 @@ fn is_ring(nodes: usize) -> bool {
 
 /// Whether two nodes watch each other. `one` and `other` are their positions in the ring.
 pub fn watch_each_other(one: usize, other: usize, nodes: usize) -> bool {
-    let distance = one.abs_diff(other);
-    one != other && (!is_ring(nodes) || distance.min(nodes - distance) <= NEIGHBORS_PER_SIDE)
+    if one == other {
+        return false;
+    }
+    if !is_ring(nodes) {
+        return true;
+    }
+
+    let one_way = one.abs_diff(other);
+    let other_way = nodes - one_way;
+    one_way.min(other_way) <= NEIGHBORS_PER_SIDE
 }
 
 #[cfg(test)]

@@ -21,12 +21,14 @@ impl std::ops::Add for Load {
     type Output = Load;
 
     fn add(self, other: Load) -> Load {
-        let memory = [self.memory_bytes, other.memory_bytes]
-            .into_iter()
-            .flatten();
+        let memory_bytes = match (self.memory_bytes, other.memory_bytes) {
+            (Some(own), Some(others)) => Some(own.saturating_add(others)),
+            (known, None) | (None, known) => known,
+        };
+
         Load {
             millicores: self.millicores.saturating_add(other.millicores),
-            memory_bytes: memory.reduce(u64::saturating_add),
+            memory_bytes,
             requests: self.requests.saturating_add(other.requests),
         }
     }

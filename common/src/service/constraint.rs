@@ -85,7 +85,10 @@ impl Constraint {
         let Key::NodeLabel(name) = &self.key else {
             return None;
         };
-        (self.operator == Operator::Equal).then_some((name, &self.value))
+        match self.operator {
+            Operator::Equal => Some((name, &self.value)),
+            Operator::NotEqual => None,
+        }
     }
 
     pub fn matches(&self, node: &NodeAttributes<'_>) -> bool {
@@ -94,10 +97,7 @@ impl Constraint {
             Key::Attribute(Attribute::Id) => node.id.to_string() == *value,
             Key::Attribute(Attribute::Hostname) => node.hostname == value,
             Key::Attribute(Attribute::Role) => node.role == value,
-            Key::Attribute(Attribute::Ip) => node
-                .address
-                .zip(Subnet::parse_subnet_or_address(value).ok())
-                .is_some_and(|(it, network)| network.contains(it)),
+            Key::Attribute(Attribute::Ip) => node.address.is_some_and(|it| is_in_subnet(it, value)),
             Key::Attribute(Attribute::PlatformOs) => node.platform.os == *value,
             Key::Attribute(Attribute::PlatformArch) => {
                 node.platform.arch == Platform::from_machine("", value).arch
@@ -105,13 +105,22 @@ impl Constraint {
             Key::NodeLabel(label) => node.labels.get(label) == Some(value),
             Key::EngineLabel(label) => node.engine_labels.get(label) == Some(value),
         };
-        is_equal == (self.operator == Operator::Equal)
+
+        match self.operator {
+            Operator::Equal => is_equal,
+            Operator::NotEqual => !is_equal,
+        }
     }
+}
+
+fn is_in_subnet(address: IpAddr, subnet: &str) -> bool {
+    Subnet::parse_subnet_or_address(subnet).is_ok_and(|it| it.contains(address))
 }
 
 impl FromStr for Constraint {
     type Err = BadConstraint;
     fn from_str(text: &str) -> Result<Self, BadConstraint> {
+        // The first operator counts, because the value can contain another one.
         let (at, operator) = Operator::VALUES
             .iter()
             .filter_map(|(sign, operator)| Some((text.find(sign)?, *operator)))
@@ -119,42 +128,46 @@ impl FromStr for Constraint {
             .ok_or_else(|| BadConstraint::NoOperator(text.to_owned()))?;
 
         let key = text[..at].trim();
-        let value = text[at + 2..].trim();
+        let value = text[at + operator.as_str().len()..].trim();
         if value.is_empty() {
             return Err(BadConstraint::NoValue(text.to_owned()));
         }
 
         let key = parse_key(key).ok_or_else(|| BadConstraint::UnknownKey(key.to_owned()))?;
-        let value = value.to_owned();
-        if key == Key::Attribute(Attribute::Role) && !matches!(&*value, "manager" | "worker") {
-            return Err(BadConstraint::NotARole(value));
-        }
-        if key == Key::Attribute(Attribute::Ip) && Subnet::parse_subnet_or_address(&value).is_err()
-        {
-            return Err(BadConstraint::NotAnAddress(value));
-        }
+        check_value(&key, value)?;
 
         Ok(Constraint {
             key,
             operator,
-            value,
+            value: value.to_owned(),
         })
     }
 }
 
 fn parse_key(key: &str) -> Option<Key> {
-    let label = |prefix| {
-        key.strip_prefix(prefix)
-            .filter(|it| !it.is_empty())
-            .map(str::to_owned)
-    };
-    let attribute = Attribute::VALUES
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(key));
-    attribute
-        .map(|(_, it)| Key::Attribute(*it))
-        .or_else(|| label("node.labels.").map(Key::NodeLabel))
-        .or_else(|| label("engine.labels.").map(Key::EngineLabel))
+    for (name, attribute) in Attribute::VALUES {
+        if name.eq_ignore_ascii_case(key) {
+            return Some(Key::Attribute(*attribute));
+        }
+    }
+
+    match key.split_once(".labels.")? {
+        (_, "") => None,
+        ("node", label) => Some(Key::NodeLabel(label.to_owned())),
+        ("engine", label) => Some(Key::EngineLabel(label.to_owned())),
+        _ => None,
+    }
+}
+
+/// Rejects a role or an address that no node can have.
+fn check_value(key: &Key, value: &str) -> Result<(), BadConstraint> {
+    if *key == Key::Attribute(Attribute::Role) && !matches!(value, "manager" | "worker") {
+        return Err(BadConstraint::NotARole(value.to_owned()));
+    }
+    if *key == Key::Attribute(Attribute::Ip) && Subnet::parse_subnet_or_address(value).is_err() {
+        return Err(BadConstraint::NotAnAddress(value.to_owned()));
+    }
+    Ok(())
 }
 
 impl fmt::Display for Constraint {

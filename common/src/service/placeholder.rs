@@ -71,10 +71,11 @@ pub enum BadPlaceholder {
 }
 
 fn supported_keys() -> String {
-    let keys = Key::VALUES
+    let keys: Vec<String> = Key::VALUES
         .iter()
-        .map(|(word, _)| format!("{OPEN}{word}{CLOSE}"));
-    keys.collect::<Vec<_>>().join(", ")
+        .map(|(word, _)| format!("{OPEN}{word}{CLOSE}"))
+        .collect();
+    keys.join(", ")
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -94,9 +95,10 @@ pub fn has_placeholders(text: &str) -> bool {
 /// the node or on the task, or is invalid.
 pub fn expand_for_slot(text: &str, service: &Service, slot: Slot) -> Option<String> {
     let labels = &service.spec.labels;
+
     let mut expanded = String::new();
     for part in parts(text).ok()? {
-        expanded += &match part {
+        let value = match part {
             Part::Text(text) => text.to_owned(),
             Part::Label(label) => labels.get(label)?.clone(),
             Part::OptionalLabel(label) => labels.get(label).cloned().unwrap_or_default(),
@@ -112,6 +114,7 @@ pub fn expand_for_slot(text: &str, service: &Service, slot: Slot) -> Option<Stri
                 | Key::TaskName,
             ) => return None,
         };
+        expanded.push_str(&value);
     }
     Some(expanded)
 }
@@ -139,14 +142,16 @@ impl Assignment {
                 Part::Text(text) => expanded.push_str(text),
                 Part::Key(key) => expanded.push_str(&self.value(key, context)),
                 Part::Label(label) => {
-                    let value = self.service_labels.get(label);
-                    let missing = || BadPlaceholder::NoLabel {
-                        label: label.to_owned(),
+                    let Some(value) = self.service_labels.get(label) else {
+                        let label = label.to_owned();
+                        return Err(BadPlaceholder::NoLabel { label });
                     };
-                    expanded.push_str(value.ok_or_else(missing)?);
+                    expanded.push_str(value);
                 }
                 Part::OptionalLabel(label) => {
-                    expanded.push_str(self.service_labels.get(label).map_or("", String::as_str));
+                    if let Some(value) = self.service_labels.get(label) {
+                        expanded.push_str(value);
+                    }
                 }
             }
         }
@@ -221,10 +226,13 @@ fn parts(mut text: &str) -> Result<Vec<Part<'_>>, BadPlaceholder> {
                 given: at_open.chars().take(SHOWN_MAX).collect(),
             });
         };
-        let given = at_open.strip_suffix(rest).unwrap_or(at_open);
-        let part = part(&words).ok_or_else(|| BadPlaceholder::Unknown {
-            given: given.to_owned(),
-        })?;
+
+        let Some(part) = part(&words) else {
+            let given = at_open.strip_suffix(rest).unwrap_or(at_open);
+            return Err(BadPlaceholder::Unknown {
+                given: given.to_owned(),
+            });
+        };
 
         parts.push(Part::Text(before));
         parts.push(part);
@@ -250,26 +258,33 @@ fn words(mut text: &str) -> Option<(Vec<Word<'_>>, &str)> {
             return Some((words, rest));
         }
 
-        if let Some(quote) = ["\"", "`"].into_iter().find(|it| text.starts_with(it)) {
-            let (quoted, rest) = text.strip_prefix(quote)?.split_once(quote)?;
-            // Go would interpret escape sequences, which are not supported here.
-            let is_plain = quote == "`" || !quoted.contains('\\');
-            words.push(if is_plain {
-                Word::Quoted(quoted)
-            } else {
-                Word::Bare(quoted)
-            });
-            text = rest;
-        } else {
-            let close = text.find(CLOSE)?;
-            let end = text
-                .find(char::is_whitespace)
-                .map_or(close, |it| it.min(close));
-            let (word, rest) = text.split_at(end);
-            words.push(Word::Bare(word));
-            text = rest;
-        }
+        let (word, rest) = first_word(text)?;
+        words.push(word);
+        text = rest;
     }
+}
+
+/// Returns the word with which the text begins, and the text after it. Returns `None` if its quotes
+/// or the braces are not closed.
+fn first_word(text: &str) -> Option<(Word<'_>, &str)> {
+    if let Some(after_quote) = text.strip_prefix('`') {
+        let (quoted, rest) = after_quote.split_once('`')?;
+        return Some((Word::Quoted(quoted), rest));
+    }
+
+    if let Some(after_quote) = text.strip_prefix('"') {
+        let (quoted, rest) = after_quote.split_once('"')?;
+        // Go would interpret escape sequences, which are not supported here.
+        if quoted.contains('\\') {
+            return Some((Word::Bare(quoted), rest));
+        }
+        return Some((Word::Quoted(quoted), rest));
+    }
+
+    let close = text.find(CLOSE)?;
+    let end = text[..close].find(char::is_whitespace).unwrap_or(close);
+    let (word, rest) = text.split_at(end);
+    Some((Word::Bare(word), rest))
 }
 
 fn part<'a>(words: &[Word<'a>]) -> Option<Part<'a>> {
@@ -280,21 +295,25 @@ fn part<'a>(words: &[Word<'a>]) -> Option<Part<'a>> {
             Word::Bare(".Service.Labels"),
             Word::Quoted(label),
         ] => Some(Part::OptionalLabel(label)),
-        [Word::Bare(word)] => match word.strip_prefix(LABEL_PREFIX) {
-            Some(label) => is_identifier(label).then_some(Part::Label(label)),
-            None => Key::VALUES
-                .iter()
-                .find(|(it, _)| it == word)
-                .map(|(_, key)| Part::Key(*key)),
-        },
+        [Word::Bare(word)] => key_or_label(word),
         _ => None,
     }
+}
+
+fn key_or_label(word: &str) -> Option<Part<'_>> {
+    if let Some(label) = word.strip_prefix(LABEL_PREFIX) {
+        return is_identifier(label).then_some(Part::Label(label));
+    }
+
+    let (_, key) = Key::VALUES.iter().find(|(name, _)| *name == word)?;
+    Some(Part::Key(*key))
 }
 
 /// As in Go, label names with dots or dashes need `index`.
 fn is_identifier(text: &str) -> bool {
     let is_inner = |it: char| it.is_alphanumeric() || it == '_';
-    text.chars().next().is_some_and(|it| !it.is_numeric()) && text.chars().all(is_inner)
+    let is_start_valid = text.starts_with(|it: char| !it.is_numeric());
+    is_start_valid && text.chars().all(is_inner)
 }
 
 #[cfg(test)]

@@ -113,11 +113,9 @@ impl ScheduleState {
 
     /// Returns the number of the run to which a task that was `created` then belongs.
     pub fn run_of(&self, created: Stamp) -> Option<u32> {
-        let earlier = self
-            .runs
-            .iter()
-            .rfind(|run| run.started.is_some_and(|it| it.at < created.at));
-        earlier.map(|it| it.number)
+        let has_started_before = |run: &&Run| run.started.is_some_and(|it| it.at < created.at);
+        let run = self.runs.iter().rfind(has_started_before)?;
+        Some(run.number)
     }
 
     pub fn is_running(&self) -> bool {

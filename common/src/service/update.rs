@@ -65,8 +65,12 @@ impl Ratio {
 
     /// Returns `None` if `share` is not between 0 and 1.
     pub fn from_share(share: f64) -> Option<Ratio> {
-        let is_share = (0.0..=1.0).contains(&share);
-        is_share.then(|| Ratio((share * 1e6).round() as u32))
+        if !(0.0..=1.0).contains(&share) {
+            return None;
+        }
+
+        let millionths = (share * 1e6).round();
+        Some(Ratio(millionths as u32))
     }
 
     pub fn share(self) -> f64 {
@@ -74,7 +78,10 @@ impl Ratio {
     }
 
     pub fn is_exceeded_by(self, part: usize, whole: usize) -> bool {
-        part as u128 * 1_000_000 > u128::from(self.0) * whole as u128
+        // Both sides are in millionths, so nothing is rounded.
+        let actual = part as u128 * 1_000_000;
+        let allowed = whole as u128 * u128::from(self.0);
+        actual > allowed
     }
 }
 
@@ -108,7 +115,7 @@ impl UpdateState {
 
     /// Whether the update is paused and waits for a user's decision.
     pub fn is_paused(self) -> bool {
-        self == self.paused()
+        matches!(self, UpdateState::Paused | UpdateState::RollbackPaused)
     }
 
     pub fn is_rollback(self) -> bool {

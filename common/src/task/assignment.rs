@@ -1,7 +1,7 @@
 //! Assignments: the tasks that a manager sends to a node.
 
 use crate::id::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
-use crate::service::TaskSpec;
+use crate::service::{ONE_OFF_LABEL, TaskSpec};
 use crate::task::{DesiredState, Slot};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -30,8 +30,7 @@ pub struct Assignment {
 
 impl Assignment {
     pub fn is_one_off(&self) -> bool {
-        self.service_labels
-            .contains_key(crate::service::ONE_OFF_LABEL)
+        self.service_labels.contains_key(ONE_OFF_LABEL)
     }
 
     /// Returns the task's name in `skep service ps`: `SERVICE.SLOT`.
@@ -62,28 +61,36 @@ pub struct AssignedTasks(pub BTreeMap<TaskId, DesiredState>);
 
 impl AssignedTasks {
     pub fn apply(&mut self, set: &AssignmentSet) {
-        let put = match set {
-            AssignmentSet::Complete(put) => {
+        match set {
+            AssignmentSet::Complete(all) => {
                 self.0.clear();
-                put
+                self.put(all);
             }
             AssignmentSet::Changes { put, remove } => {
                 for task in remove {
                     self.0.remove(task);
                 }
-                put
+                self.put(put);
             }
-        };
-        self.0.extend(put.iter().map(|it| (it.task, it.desired)));
+        }
+    }
+
+    fn put(&mut self, assignments: &[Assignment]) {
+        for assignment in assignments {
+            self.0.insert(assignment.task, assignment.desired);
+        }
     }
 
     /// Returns a hash of the tasks and their desired states. It must be the same on all processors,
     /// and in all versions of skep.
     pub fn digest(&self) -> u64 {
-        let words = self
-            .0
-            .iter()
-            .flat_map(|(task, desired)| [task.0, *desired as u64]);
-        words.fold(0, |digest, word| IdGen::from_seed(digest ^ word).next_u64())
+        let mix = |digest: u64, word: u64| IdGen::from_seed(digest ^ word).next_u64();
+
+        let mut digest = 0;
+        for (task, desired) in &self.0 {
+            digest = mix(digest, task.0);
+            digest = mix(digest, *desired as u64);
+        }
+        digest
     }
 }

@@ -5,16 +5,19 @@ use std::time::Duration;
 /// The delay doubles with each attempt, from `initial` up to `max`. `random` is the jitter.
 pub fn delay(initial: Duration, max: Duration, attempt: u32, random: u64) -> Duration {
     let full = doubled(initial, max, attempt);
+
     // The delay is between half and all of `full`, so that clients that failed together do not
     // retry together.
     let half = full / 2;
     let jitter_max = crate::time::millis(half).max(1);
-    half + Duration::from_millis(random % jitter_max)
+    let jitter = Duration::from_millis(random % jitter_max);
+    half + jitter
 }
 
 /// Returns `initial`, doubled this many times, but at most `max`.
 pub fn doubled(initial: Duration, max: Duration, doublings: u32) -> Duration {
-    initial.saturating_mul(1 << doublings.min(16)).min(max)
+    let factor = 1 << doublings.min(16);
+    initial.saturating_mul(factor).min(max)
 }
 
 #[cfg(test)]

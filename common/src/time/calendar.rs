@@ -10,59 +10,72 @@ use std::str::FromStr;
 pub fn rfc3339(time: WallTime) -> String {
     let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
     let utc = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
+
+    let date = utc.date();
     let (hour, minute, second) = utc.as_hms();
-    format!(
-        "{}T{hour:02}:{minute:02}:{second:02}.{:03}Z",
-        utc.date(),
-        time.0 % 1000
-    )
+    let millis = time.0 % 1000;
+    format!("{date}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
 }
 
 /// Returns seconds since 1970. The time of day, its seconds and the zone are optional.
 pub fn parse_rfc3339(text: &str) -> Option<i64> {
-    let (date, time) = match text.split_once(['T', 't', ' ']) {
-        Some((date, time)) => (date, Some(time)),
-        None => (text, None),
-    };
-    let midnight = UtcDateTime::new(parse_date(date)?, Time::MIDNIGHT).unix_timestamp();
-    let Some(time) = time else {
-        return Some(midnight);
+    let Some((date, time)) = text.split_once(['T', 't', ' ']) else {
+        return parse_midnight(text);
     };
 
-    let zone_at = time.find(['Z', 'z', '+', '-']).unwrap_or(time.len());
-    let (clock, zone) = time.split_at(zone_at);
-    let offset = match zone {
-        "" | "Z" | "z" => 0,
-        _ if zone.starts_with('-') => -parse_clock(&zone[1..])?,
-        _ => parse_clock(zone.get(1..)?)?,
-    };
+    let zone_start = time.find(['Z', 'z', '+', '-']).unwrap_or(time.len());
+    let (clock, zone) = time.split_at(zone_start);
+    let (whole_seconds, _fraction) = clock.split_once('.').unwrap_or((clock, ""));
 
-    let whole = clock.split_once('.').map_or(clock, |(whole, _)| whole);
-    Some(midnight + parse_clock(whole)? - offset)
+    let midnight = parse_midnight(date)?;
+    let since_midnight = parse_clock(whole_seconds)?;
+    let offset = parse_zone(zone)?;
+    Some(midnight + since_midnight - offset)
 }
 
-fn parse_date(text: &str) -> Option<Date> {
+/// Parses a date such as `2026-03-01` into the seconds from 1970 to its start in UTC.
+fn parse_midnight(text: &str) -> Option<i64> {
     let mut parts = text.splitn(3, '-');
-    let year = digits(parts.next()?, 4)?;
-    let month = Month::try_from(digits::<u8>(parts.next()?, 2)?).ok()?;
-    Date::from_calendar_date(year, month, digits(parts.next()?, 2)?).ok()
+    let year: i32 = digits(parts.next()?, 4)?;
+    let month: u8 = digits(parts.next()?, 2)?;
+    let day: u8 = digits(parts.next()?, 2)?;
+
+    let month = Month::try_from(month).ok()?;
+    let date = Date::from_calendar_date(year, month, day).ok()?;
+    Some(UtcDateTime::new(date, Time::MIDNIGHT).unix_timestamp())
+}
+
+/// Parses `Z`, `+02:00` or `-05:00` into the seconds by which the zone is ahead of UTC.
+fn parse_zone(text: &str) -> Option<i64> {
+    if matches!(text, "" | "Z" | "z") {
+        return Some(0);
+    }
+
+    let (sign, clock) = text.split_at_checked(1)?;
+    let seconds = parse_clock(clock)?;
+    Some(if sign == "-" { -seconds } else { seconds })
 }
 
 /// Parses `12:30:05` or `12:30` into seconds.
 fn parse_clock(text: &str) -> Option<i64> {
     let mut parts = text.splitn(3, ':');
-    let hours = digits::<i64>(parts.next()?, 2).filter(|it| *it < 24)?;
-    let minutes = digits::<i64>(parts.next()?, 2).filter(|it| *it < 60)?;
-    let seconds = match parts.next() {
-        Some(seconds) => digits(seconds, 2).filter(|it| *it <= 60)?,
-        None => 0,
-    };
+    let hours: i64 = digits(parts.next()?, 2)?;
+    let minutes: i64 = digits(parts.next()?, 2)?;
+    let seconds: i64 = digits(parts.next().unwrap_or("00"), 2)?;
+
+    // A leap second has the number 60.
+    if hours > 23 || minutes > 59 || seconds > 60 {
+        return None;
+    }
     Some(hours * 3600 + minutes * 60 + seconds)
 }
 
+/// Parses a number that has exactly `count` digits.
 fn digits<T: FromStr>(text: &str, count: usize) -> Option<T> {
-    let are_digits = text.len() == count && text.bytes().all(|it| it.is_ascii_digit());
-    if are_digits { text.parse().ok() } else { None }
+    if text.len() != count || !text.bytes().all(|it| it.is_ascii_digit()) {
+        return None;
+    }
+    text.parse().ok()
 }
 
 #[cfg(test)]

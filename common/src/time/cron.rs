@@ -5,11 +5,34 @@ use jiff::civil::{Date, DateTime};
 use jiff::{SignedDuration, Timestamp, tz};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-const MONTHS: &str = "jan feb mar apr may jun jul aug sep oct nov dec";
-const WEEKDAYS: &str = "sun mon tue wed thu fri sat";
+const MINUTE: Field = Field {
+    min: 0,
+    max: 59,
+    names: "",
+};
+const HOUR: Field = Field {
+    min: 0,
+    max: 23,
+    names: "",
+};
+const DAY: Field = Field {
+    min: 1,
+    max: 31,
+    names: "",
+};
+const MONTH: Field = Field {
+    min: 1,
+    max: 12,
+    names: "jan feb mar apr may jun jul aug sep oct nov dec",
+};
+const WEEKDAY: Field = Field {
+    min: 0,
+    max: 7,
+    names: "sun mon tue wed thu fri sat",
+};
+
 const SHORTCUTS: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
     ("@daily", "0 0 * * *"),
@@ -21,7 +44,7 @@ const SHORTCUTS: [(&str, &str); 7] = [
 ];
 /// February 29 can be eight years away.
 const SEARCH_DAYS_MAX: usize = 8 * 366;
-const MINUTE: SignedDuration = SignedDuration::from_mins(1);
+const ONE_MINUTE: SignedDuration = SignedDuration::from_mins(1);
 
 /// A cron expression such as `0 3 * * *` or `@daily`, or a time of day such as `04:00`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,6 +95,15 @@ pub struct TimeZone {
     pub rule: String,
 }
 
+/// The values that one of the five fields of an expression allows.
+#[derive(PartialEq, Eq)]
+struct Field {
+    min: usize,
+    max: usize,
+    /// These words stand for the numbers from `min` on.
+    names: &'static str,
+}
+
 /// A set of numbers below 64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Numbers(u64);
@@ -85,31 +117,42 @@ impl Cron {
         let start = zone.to_datetime(after);
 
         let dates = std::iter::successors(Some(start.date()), |it| it.tomorrow().ok());
-        let dates = dates.take(SEARCH_DAYS_MAX).filter(|it| self.has_date(*it));
-        let times = dates.flat_map(|date| {
-            let hours = self
-                .hours
-                .iter()
-                .filter(move |it| date.at(*it, 59, 0, 0) > start);
-            hours.flat_map(move |hour| self.minutes.iter().map(move |it| date.at(hour, it, 0, 0)))
-        });
-        let mut times = times
-            .filter(|it| *it > start)
-            .filter_map(|it| first_instant(&zone, it));
+        let next = dates
+            .take(SEARCH_DAYS_MAX)
+            .filter(|date| self.has_date(*date))
+            .flat_map(|date| self.times_on(date, start))
+            .filter_map(|time| first_instant(&zone, time))
+            // In a repeated hour, a later local time can have an earlier first instant.
+            .find(|instant| *instant > after)?;
 
-        let next = times.find(|it| *it > after)?;
-        u64::try_from(next.as_millisecond()).ok().map(WallTime)
+        let millis = u64::try_from(next.as_millisecond()).ok()?;
+        Some(WallTime(millis))
+    }
+
+    /// Returns the scheduled local times of the date that are later than `after`, in order.
+    fn times_on(&self, date: Date, after: DateTime) -> impl Iterator<Item = DateTime> {
+        let minutes = self.minutes;
+        let times_in = move |hour| minutes.iter().map(move |it| date.at(hour, it, 0, 0));
+
+        self.hours
+            .iter()
+            .filter(move |hour| date.at(*hour, 59, 0, 0) > after)
+            .flat_map(times_in)
+            .filter(move |time| *time > after)
     }
 
     fn has_date(&self, date: Date) -> bool {
-        let day = self.days.has(date.day());
-        let weekday = self.weekdays.has(date.weekday().to_sunday_zero_offset());
-        let is_day = if self.is_either_day {
-            day || weekday
+        if !self.months.has(date.month()) {
+            return false;
+        }
+
+        let has_day = self.days.has(date.day());
+        let has_weekday = self.weekdays.has(date.weekday().to_sunday_zero_offset());
+        if self.is_either_day {
+            has_day || has_weekday
         } else {
-            day && weekday
-        };
-        self.months.has(date.month()) && is_day
+            has_day && has_weekday
+        }
     }
 }
 
@@ -152,76 +195,84 @@ fn timestamp(time: WallTime) -> Timestamp {
 
 /// Returns the first instant with this local time, or the next valid minute if the zone skips it.
 fn first_instant(zone: &tz::TimeZone, time: DateTime) -> Option<Timestamp> {
-    let minutes = std::iter::successors(Some(time), |it| it.checked_add(MINUTE).ok());
-    let mut instants = minutes.map(|it| zone.to_ambiguous_timestamp(it));
-    instants
-        .find(|it| !matches!(it.offset(), tz::AmbiguousOffset::Gap { .. }))?
-        .earlier()
-        .ok()
+    let minutes = std::iter::successors(Some(time), |it| it.checked_add(ONE_MINUTE).ok());
+    let valid = minutes
+        .map(|it| zone.to_ambiguous_timestamp(it))
+        .find(|it| !matches!(it.offset(), tz::AmbiguousOffset::Gap { .. }))?;
+    valid.earlier().ok()
 }
 
 impl Numbers {
     fn has(self, number: i8) -> bool {
-        self.0 >> number & 1 == 1
+        (self.0 >> number) & 1 == 1
     }
 
     fn iter(self) -> impl Iterator<Item = i8> {
         (0..60).filter(move |it| self.has(*it))
     }
+}
 
-    /// Parses `*`, `5`, `1-5`, `*/15`, or a list of those. The words in `names` stand for the first
-    /// numbers of `allowed`.
-    fn parse(
-        field: &str,
-        allowed: RangeInclusive<usize>,
-        names: &str,
-    ) -> Result<Numbers, CronDefect> {
-        let min = *allowed.start();
-        let max = *allowed.end();
-        let number = |text: &str| {
-            let position = names
-                .split_whitespace()
-                .position(|it| it.eq_ignore_ascii_case(text));
-            let number = position.map(|it| it + min).or(text.parse().ok());
-            match number {
-                Some(number) if allowed.contains(&number) => Ok(number),
-                _ => Err(CronDefect::Number {
-                    text: text.to_owned(),
-                    min,
-                    max,
-                }),
-            }
-        };
-
+impl Field {
+    /// Parses `*`, `5`, `1-5`, `*/15`, or a list of those.
+    fn parse(&self, text: &str) -> Result<Numbers, CronDefect> {
         let mut bits = 0;
-        for part in field.split(',') {
-            let (range, step) = part.split_once('/').unwrap_or((part, "1"));
-            let Some(step) = step.parse().ok().filter(|it| (1..=max).contains(it)) else {
-                return Err(CronDefect::Step {
-                    part: part.to_owned(),
-                    max,
-                });
-            };
-
-            let (first, mut last) = match range.split_once('-') {
-                Some((first, last)) => (number(first)?, number(last)?),
-                None if range == "*" => (min, max),
-                None if range == part => (number(range)?, number(range)?),
-                None => (number(range)?, max),
-            };
-            // Sunday is both 0 and 7.
-            if names == WEEKDAYS && last == 0 && first > 0 {
-                last = 7;
-            }
-            if first > last {
-                return Err(CronDefect::ReversedRange(range.to_owned()));
-            }
-
-            for number in (first..=last).step_by(step) {
+        for part in text.split(',') {
+            for number in self.parse_part(part)? {
                 bits |= 1 << number;
             }
         }
         Ok(Numbers(bits))
+    }
+
+    /// Returns the numbers of one part of a list.
+    fn parse_part(&self, part: &str) -> Result<impl Iterator<Item = usize>, CronDefect> {
+        let (range, step) = part.split_once('/').unwrap_or((part, "1"));
+        let step = match step.parse() {
+            Ok(step) if (1..=self.max).contains(&step) => step,
+            _ => {
+                return Err(CronDefect::Step {
+                    part: part.to_owned(),
+                    max: self.max,
+                });
+            }
+        };
+
+        let (first, mut last) = match range.split_once('-') {
+            Some((first, last)) => (self.parse_number(first)?, self.parse_number(last)?),
+            None if range == "*" => (self.min, self.max),
+            // A number with a step, such as `5/15`, starts a range without an end.
+            None if part.contains('/') => (self.parse_number(range)?, self.max),
+            None => {
+                let only = self.parse_number(range)?;
+                (only, only)
+            }
+        };
+
+        // Sunday is both 0 and 7.
+        if *self == WEEKDAY && last == 0 && first > 0 {
+            last = 7;
+        }
+        if first > last {
+            return Err(CronDefect::ReversedRange(range.to_owned()));
+        }
+        Ok((first..=last).step_by(step))
+    }
+
+    /// Parses a number or its name.
+    fn parse_number(&self, text: &str) -> Result<usize, CronDefect> {
+        let mut names = self.names.split_whitespace();
+        if let Some(position) = names.position(|it| it.eq_ignore_ascii_case(text)) {
+            return Ok(self.min + position);
+        }
+
+        match text.parse() {
+            Ok(number) if (self.min..=self.max).contains(&number) => Ok(number),
+            _ => Err(CronDefect::Number {
+                text: text.to_owned(),
+                min: self.min,
+                max: self.max,
+            }),
+        }
     }
 }
 
@@ -238,15 +289,15 @@ fn parse(text: &str) -> Result<Cron, CronDefect> {
         return Err(CronDefect::FieldCount);
     };
 
-    let Numbers(weekday_bits) = Numbers::parse(weekdays, 0..=7, WEEKDAYS)?;
+    let Numbers(weekday_bits) = WEEKDAY.parse(weekdays)?;
     let cron = Cron {
         text: text.to_owned(),
-        minutes: Numbers::parse(minutes, 0..=59, "")?,
-        hours: Numbers::parse(hours, 0..=23, "")?,
-        days: Numbers::parse(days, 1..=31, "")?,
-        months: Numbers::parse(months, 1..=12, MONTHS)?,
+        minutes: MINUTE.parse(minutes)?,
+        hours: HOUR.parse(hours)?,
+        days: DAY.parse(days)?,
+        months: MONTH.parse(months)?,
         // Only 0 is looked up for Sunday, so 7 sets that bit too.
-        weekdays: Numbers(weekday_bits | weekday_bits >> 7),
+        weekdays: Numbers(weekday_bits | (weekday_bits >> 7)),
         is_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
     };
 
