@@ -5,6 +5,7 @@ use common::config::ConfigKind;
 use common::formats::units::display_bytes;
 use common::image::registry::Registry;
 use proto::convert::Malformed;
+use runtime::identity::IdentityError;
 use runtime::net::ConnectError;
 use runtime::sealing::SealingError;
 use std::error::Error as StdError;
@@ -86,6 +87,10 @@ pub enum Error {
     #[error("{program}: {reason}")]
     CredentialHelper { program: String, reason: String },
 
+    // Operators.
+    #[error(transparent)]
+    OperatorKey(IdentityError),
+
     // Builds.
     #[error("{} is not a directory: images can only be built from a local directory", .0.display())]
     ContextIsNoDirectory(PathBuf),
@@ -152,6 +157,7 @@ impl Error {
             | Error::SealConfig { .. }
             | Error::SealLogin { .. }
             | Error::CredentialHelper { .. }
+            | Error::OperatorKey(_)
             | Error::ContextIsNoDirectory(_)
             | Error::BuildFailed { .. }
             | Error::BuildInterrupted

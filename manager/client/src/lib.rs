@@ -30,35 +30,46 @@
 //! Calls that only administer the cluster, such as those for its CA, have no method of their own.
 //! [`Client::control`] and [`Client::local`] make them with protobuf messages.
 
+mod alerts;
 mod autolock;
 pub mod build;
+mod ca;
 pub mod configs;
 mod connection;
+mod dashboard;
 pub mod docker_json;
 mod error;
 mod event;
+mod images;
 pub mod logins;
 mod membership;
 mod monitoring;
+mod networks;
 mod nodes;
+mod operators;
 mod recovery;
-mod resources;
 mod services;
 pub mod stack;
 pub mod views;
+mod volumes;
 mod watch;
 
 pub use autolock::Autolock;
 pub use build::Build;
+pub use ca::{CaStatus, RotationStep};
 pub use connection::address::{Address, BadAddress, DEFAULT_SOCKET, Destination};
 pub use connection::operator::OperatorFile;
 pub use connection::ssh;
 pub use connection::{Answer, Calls, Client, Force, Risks, Transport};
+pub use dashboard::DashboardLogin;
 pub use error::{Error, ErrorKind};
 pub use event::Event;
+pub use images::PrunedImages;
 pub use membership::{DaemonStatus, Initialized, Invitation, Joined, Membership};
-pub use monitoring::Events;
+pub use monitoring::{Events, LoadOf, Measure};
 pub use nodes::NodeChange;
+pub use operators::Access;
 pub use recovery::{Backup, Recovery, RecoverySource, Rejoin};
 pub use services::{Replicas, RolledBack};
+pub use volumes::{NewVolume, VolumeRemoval};
 pub use watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Watch, WatchStatus, Watched};

@@ -1,11 +1,12 @@
-//! Calls that show the health of the cluster: problems, events and load.
+//! Calls that show the health of the cluster: problems, diagnoses, events and load.
 
-use crate::connection::Client;
+use crate::connection::{Answer, Client};
 use crate::error::Error;
 use crate::views::convert_all;
 use crate::watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT};
 use common::cluster::event::ClusterEvent;
 use common::node::load::Load;
+use common::status::Diagnosis;
 use proto::v1::{self, read_load_history_request::Of};
 use tokio::time::Instant;
 
@@ -16,6 +17,23 @@ pub struct Events {
     pub events: Vec<ClusterEvent>,
     /// With this version, [`Client::wait_for_events`] returns the events that follow.
     pub version: u64,
+}
+
+/// What [`Client::usage`] measures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Measure {
+    /// Only the memory and the disks of the nodes, which takes no time.
+    MemoryAndDisks,
+    /// Also their CPUs and each task, which takes half a second.
+    Everything,
+}
+
+/// A node or a service, by its name, its ID or a prefix of its ID.
+#[derive(Debug, Clone, Copy)]
+pub enum LoadOf<'a> {
+    Node(&'a str),
+    /// The sum of its tasks, on the nodes that respond.
+    Service(&'a str),
 }
 
 impl Client {
@@ -29,6 +47,17 @@ impl Client {
     pub async fn check_networks(&self) -> Result<v1::CheckNetworksResponse, Error> {
         let response = self.control().await?.check_networks(v1::Empty {}).await?;
         Ok(self.read(response))
+    }
+
+    /// Explains why services are not in their desired state. The target is a service,
+    /// `SERVICE.SLOT` or the ID of a task. `None` means all services.
+    pub async fn diagnose(&self, target: Option<&str>) -> Result<Answer<Vec<Diagnosis>>, Error> {
+        let request = v1::DiagnoseRequest {
+            target: target.unwrap_or_default().to_owned(),
+        };
+        let response = self.control().await?.diagnose(request).await?;
+
+        self.read_list(response, |it| (it.services, it.now))
     }
 
     /// Returns all stored events.
@@ -67,13 +96,21 @@ impl Client {
     }
 
     /// Measures what the nodes use at the moment.
-    pub async fn usage(&self, request: v1::ReadUsageRequest) -> Result<Vec<v1::NodeUsage>, Error> {
+    pub async fn usage(&self, measure: Measure) -> Result<Vec<v1::NodeUsage>, Error> {
+        let request = v1::ReadUsageRequest {
+            with_tasks: measure == Measure::Everything,
+        };
         let response = self.control().await?.read_usage(request).await?;
+
         Ok(response.into_inner().nodes)
     }
 
     /// Returns the recent load of a node or a service, the newest sample first.
-    pub async fn load_history(&self, of: Of) -> Result<Vec<Load>, Error> {
+    pub async fn load_history(&self, subject: LoadOf<'_>) -> Result<Vec<Load>, Error> {
+        let of = match subject {
+            LoadOf::Node(name) => Of::Node(name.to_owned()),
+            LoadOf::Service(name) => Of::Service(name.to_owned()),
+        };
         let request = v1::ReadLoadHistoryRequest { of: Some(of) };
         let response = self.control().await?.read_load_history(request).await?;
 

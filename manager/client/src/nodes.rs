@@ -1,6 +1,6 @@
 //! Calls for nodes. A name can also be an ID, a prefix of an ID, or `self`.
 
-use crate::connection::{Answer, Client, Risks};
+use crate::connection::{Answer, Client, Force, Risks};
 use crate::error::Error;
 use crate::views::NodeView;
 use crate::watch::Watched;
@@ -59,5 +59,18 @@ impl Client {
             return Ok(None);
         }
         Ok(Some(Watched::drain(updated.id, &updated.moving_services)))
+    }
+
+    /// Removes a node from the cluster. A node that is not down must be forced.
+    pub async fn remove_node(&self, name: &str, force: Force, risks: Risks) -> Result<(), Error> {
+        let request = v1::RemoveNodeRequest {
+            node: name.to_owned(),
+            force: force == Force::Yes,
+            is_confirmed: risks.are_accepted(),
+        };
+        let response = self.control().await?.remove_node(request).await?;
+
+        self.read(response);
+        Ok(())
     }
 }

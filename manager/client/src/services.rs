@@ -183,6 +183,17 @@ impl Client {
         Ok(())
     }
 
+    /// Returns which tasks of services a rebalancing would move, or is moving. No names mean all
+    /// services with several replicas.
+    pub async fn rebalancing(&self, services: &[String]) -> Result<Vec<v1::Rebalancing>, Error> {
+        let request = v1::ListRebalancingRequest {
+            services: services.to_vec(),
+        };
+        let response = self.control().await?.list_rebalancing(request).await?;
+
+        Ok(self.read(response).services)
+    }
+
     /// Runs a scheduled job now, and returns the number of the run.
     pub async fn run_job(&self, name: &str) -> Result<u32, Error> {
         let response = self.control().await?.run_job(named(name)).await?;

@@ -51,37 +51,27 @@ Examples:
 }
 
 pub(super) async fn run(client: &Client, command: AlertCommand) -> Result<(), CliError> {
-    let mut control = client.control().await?;
-
     match command {
         AlertCommand::Add { name, kind, url } => {
             let url = if url == "-" { out::read_input()? } else { url };
             let name = name.map_or(kind.to_string(), |it| it.to_string());
 
-            let request = v1::AddReceiverRequest {
-                name: name.clone(),
-                kind: v1::ReceiverKind::from(kind).into(),
-                url: url.trim().to_owned(),
-            };
-            control.add_receiver(request).await?;
+            client.add_receiver(&name, kind, url.trim()).await?;
             out::line(&format!(
                 "Added {name}. To send a message now: skep alert test {name}"
             ))
         }
         AlertCommand::Ls { format } => {
-            let answer = client.read(control.list_receivers(v1::Empty {}).await?);
-            out::write(alerts::receivers(&answer.receivers).render(&format)?)
+            let receivers = client.receivers().await?;
+            out::write(alerts::receivers(&receivers).render(&format)?)
         }
         AlertCommand::Rm { names } => {
-            let request = v1::ReceiverNames {
-                names: names.clone(),
-            };
-            control.remove_receivers(request).await?;
+            client.remove_receivers(&names).await?;
             out::lines(&names)
         }
         AlertCommand::Test { names } => {
-            let tested = control.test_receivers(v1::ReceiverNames { names }).await?;
-            report(&tested.into_inner().receivers)
+            let tested = client.test_receivers(&names).await?;
+            report(&tested)
         }
     }
 }

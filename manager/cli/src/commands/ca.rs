@@ -3,9 +3,7 @@
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::Client;
-use proto::v1;
-use proto::v1::ca_status::Step;
+use client::{CaStatus, Client, RotationStep};
 use std::time::Duration;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
@@ -34,13 +32,12 @@ pub(super) struct Rotate {
 }
 
 pub(super) async fn run(client: &Client, command: CaCommand) -> Result<(), CliError> {
-    let status = status(client).await?;
+    let status = client.ca_status().await?;
     let CaCommand::Rotate(given) = command else {
         return out::write(status.certificate_pem);
     };
 
-    let is_rotating = status.step() != Step::Unspecified;
-    if !is_rotating {
+    if status.rotation.is_none() {
         start_rotation(client, &status, given.yes).await?;
     }
     if given.detach {
@@ -54,50 +51,43 @@ pub(super) async fn run(client: &Client, command: CaCommand) -> Result<(), CliEr
     )
 }
 
-async fn status(client: &Client) -> Result<v1::CaStatus, CliError> {
-    let response = client.control().await?.get_ca(v1::Empty {}).await?;
-    Ok(client.read(response))
-}
-
 async fn start_rotation(
     client: &Client,
-    status: &v1::CaStatus,
+    status: &CaStatus,
     is_confirmed: bool,
 ) -> Result<(), CliError> {
     // If the managers would refuse, the user is not asked.
-    let dry_run = v1::RotateCaRequest { dry_run: true };
-    client.control().await?.rotate_ca(dry_run).await?;
+    client.check_ca_rotation().await?;
 
     out::line("All nodes get new certificates. The current join tokens become invalid.")?;
     out::line("A stolen key of the old CA gives full access until the rotation is complete.")?;
-    if !status.down.is_empty() {
-        let names = status.down.join(", ");
+    if !status.nodes_down.is_empty() {
+        let names = status.nodes_down.join(", ");
         out::line(&format!(
             "The rotation waits until you start or remove these nodes: {names}"
         ))?;
     }
     out::confirm(is_confirmed)?;
 
-    let request = v1::RotateCaRequest { dry_run: false };
-    client.control().await?.rotate_ca(request).await?;
+    client.rotate_ca().await?;
     Ok(())
 }
 
 /// Prints each step, and the nodes that it waits for if it takes long.
 async fn wait(client: &Client) -> Result<(), CliError> {
-    let mut shown_step = Step::Unspecified;
+    let mut shown_step = None;
     let mut shown_nodes = Vec::new();
     let mut polls = 0;
 
     loop {
-        let status = status(client).await?;
-        let Some(description) = describe(status.step()) else {
+        let status = client.ca_status().await?;
+        let Some(step) = status.rotation else {
             return Ok(());
         };
 
-        if status.step() != shown_step {
-            out::note(description);
-            shown_step = status.step();
+        if shown_step != Some(step) {
+            out::note(describe(step));
+            shown_step = Some(step);
             shown_nodes.clear();
             polls = 0;
         }
@@ -115,12 +105,10 @@ async fn wait(client: &Client) -> Result<(), CliError> {
     }
 }
 
-/// Returns `None` if the rotation is complete.
-fn describe(step: Step) -> Option<&'static str> {
+fn describe(step: RotationStep) -> &'static str {
     match step {
-        Step::Unspecified => None,
-        Step::TrustNew => Some("[1/3] nodes add the new CA"),
-        Step::Reissue => Some("[2/3] nodes get certificates from the new CA"),
-        Step::DistrustOld => Some("[3/3] nodes remove the old CA"),
+        RotationStep::TrustNew => "[1/3] nodes add the new CA",
+        RotationStep::Reissue => "[2/3] nodes get certificates from the new CA",
+        RotationStep::DistrustOld => "[3/3] nodes remove the old CA",
     }
 }

@@ -4,8 +4,7 @@ use crate::args::format::Format;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
-use client::Client;
-use proto::v1;
+use client::{Access, Client, DashboardLogin};
 use std::net::SocketAddr;
 
 #[derive(Debug, Args)]
@@ -26,31 +25,28 @@ pub(super) struct Dashboard {
 }
 
 pub(super) async fn run(client: &Client, given: Dashboard) -> Result<(), CliError> {
-    let mut control = client.control().await?;
     if given.stop {
-        control.stop_dashboard(v1::Empty {}).await?;
+        client.stop_dashboard().await?;
         return out::line("The dashboard is off.");
     }
 
-    let listen = given.listen.map(|it| it.to_string()).unwrap_or_default();
-    let request = v1::OpenDashboardRequest {
-        is_read_only: given.read_only,
-        listen,
+    let access = if given.read_only {
+        Access::ReadOnly
+    } else {
+        Access::Full
     };
-    let v1::OpenDashboardResponse {
-        login_url,
-        fingerprint,
-    } = control.open_dashboard(request).await?.into_inner();
+    let DashboardLogin { url, fingerprint } = client.open_dashboard(access, given.listen).await?;
 
     if given.format == Format::Json {
-        let json = serde_json::json!({"URL": login_url, "Fingerprint": fingerprint});
+        let fingerprint = fingerprint.unwrap_or_default();
+        let json = serde_json::json!({"URL": url, "Fingerprint": fingerprint});
         return out::line(&json.to_string());
     }
 
     out::line(&format!(
-        "Open this address within 10 minutes. It works once:\n\n    {login_url}\n"
+        "Open this address within 10 minutes. It works once:\n\n    {url}\n"
     ))?;
-    if !fingerprint.is_empty() {
+    if let Some(fingerprint) = fingerprint {
         out::line(&format!(
             "The browser warns about the self-signed certificate. Its SHA-256 fingerprint is\n\
              {fingerprint}\n"

@@ -8,7 +8,7 @@ use crate::error::CliError;
 use crate::render::images::{self, Width};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::Client;
+use client::{Client, Force, PrunedImages};
 use common::image::platform::Platform;
 use proto::v1;
 
@@ -78,31 +78,18 @@ pub(super) async fn run(client: &Client, command: ImageCommand) -> Result<(), Cl
             out::write(images::inspect(&found).render(&given.format)?)
         }
         ImageCommand::Rm { force, names } => {
-            let request = v1::RemoveImagesRequest {
-                images: names,
-                force,
-            };
-            let answer = client.read(client.control().await?.remove_images(request).await?);
+            let nodes = client.remove_images(&names, Force::from(force)).await?;
 
-            out::lines(images::removed(&answer.nodes))?;
-            check_failures(&answer)
+            out::lines(images::removed(&nodes))?;
+            check_failures(&nodes)
         }
         ImageCommand::Prune { all, force } => {
             let which = if all {
-                "all images"
+                PrunedImages::All
             } else {
-                "all images from skep"
+                PrunedImages::FromSkep
             };
-            let warning = format!("This removes {which} that no container or service uses");
-            if !force && !out::confirm_prune(&warning)? {
-                return Ok(());
-            }
-
-            let request = v1::PruneImagesRequest { all };
-            let answer = client.read(client.control().await?.prune_images(request).await?);
-
-            out::write(images::pruned(&answer.nodes))?;
-            check_failures(&answer)
+            prune(client, which, force).await
         }
         ImageCommand::Push { platform, source } => {
             let pushed = Box::pin(push::push(client, &source, platform)).await?;
@@ -130,9 +117,24 @@ pub(super) async fn list(client: &Client, given: ListImages) -> Result<(), CliEr
     out::write(images::list(&found, answer.now, width).render(&given.list.format)?)
 }
 
-fn check_failures(answer: &v1::RemoveImagesResponse) -> Result<(), CliError> {
+async fn prune(client: &Client, which: PrunedImages, force: bool) -> Result<(), CliError> {
+    let description = match which {
+        PrunedImages::All => "all images",
+        PrunedImages::FromSkep => "all images from skep",
+    };
+    let warning = format!("This removes {description} that no container or service uses");
+    if !force && !out::confirm_prune(&warning)? {
+        return Ok(());
+    }
+
+    let nodes = client.prune_images(which).await?;
+    out::write(images::pruned(&nodes))?;
+    check_failures(&nodes)
+}
+
+fn check_failures(nodes: &[v1::RemovedImages]) -> Result<(), CliError> {
     let mut failures = Vec::new();
-    for node in &answer.nodes {
+    for node in nodes {
         for failure in &node.failures {
             failures.push(format!("{}: {failure}", node.node_name));
         }

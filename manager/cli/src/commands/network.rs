@@ -11,10 +11,8 @@ use crate::render::networks;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::Client;
-use common::NetworkId;
 use common::image::ResolveImage;
 use common::network::{Attachment, Network};
-use proto::v1;
 use std::net::IpAddr;
 use std::slice;
 use std::sync::Arc;
@@ -127,13 +125,10 @@ pub(super) async fn run(client: &Client, command: NetworkCommand) -> Result<(), 
 
 async fn create(client: &Client, given: CreateNetwork) -> Result<(), CliError> {
     let spec = given.spec()?;
-    let request = v1::CreateNetworkRequest {
-        spec: Some(v1::NetworkSpec::from(&spec)),
-    };
-    let answer = client.read(client.control().await?.create_network(request).await?);
+    let id = client.create_network(&spec).await?;
 
     out::warnings(spec.unsupported_options());
-    out::line(&NetworkId(answer.id).to_string())
+    out::line(&id.to_string())
 }
 
 async fn list(client: &Client, given: &Ls<NetworkFilter>) -> Result<(), CliError> {
@@ -152,10 +147,7 @@ async fn remove(client: &Client, mut names: Vec<String>, force: bool) -> Result<
         names.retain(|name| all.iter().any(|it| is_named(&it.network, name)));
     }
 
-    let request = v1::RemoveNetworksRequest {
-        networks: names.clone(),
-    };
-    client.read(client.control().await?.remove_networks(request).await?);
+    client.remove_networks(&names).await?;
     out::lines(&names)
 }
 
@@ -168,15 +160,15 @@ async fn prune(client: &Client, filters: &[NetworkFilter], force: bool) -> Resul
         return Ok(());
     }
 
-    let mut request = v1::PruneNetworksRequest::default();
+    let mut keep = Vec::new();
     if !filters.is_empty() {
         let all = client.networks(&[]).await?;
         let excluded = all.iter().filter(|it| !networks::matches(it, filters));
-        request.keep = excluded.map(|it| it.network.id.0).collect();
+        keep = excluded.map(|it| it.network.id).collect();
     }
 
-    let answer = client.read(client.control().await?.prune_networks(request).await?);
-    out::lines(&answer.networks)
+    let removed = client.prune_networks(&keep).await?;
+    out::lines(&removed)
 }
 
 async fn change_connection(

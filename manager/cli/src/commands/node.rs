@@ -12,10 +12,9 @@ use crate::error::CliError;
 use crate::render::{node_json, nodes};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::{Client, NodeChange, Risks};
+use client::{Client, Force, NodeChange};
 use common::formats::units::parse_duration;
 use common::node::{Availability, Role};
-use proto::v1;
 use runtime::command_line::RejoinOptions;
 use std::slice;
 use std::time::Duration;
@@ -210,15 +209,8 @@ async fn remove(
     confirm: ConfirmFlag,
 ) -> Result<(), CliError> {
     let remove_node = async |node: String| {
-        let send = async |risks| {
-            let request = v1::RemoveNodeRequest {
-                node: node.clone(),
-                force,
-                is_confirmed: risks == Risks::Accept,
-            };
-            Ok(client.control().await?.remove_node(request).await?)
-        };
-        client.read(confirm.send(send).await?);
+        let send = async |risks| client.remove_node(&node, Force::from(force), risks).await;
+        confirm.send(send).await?;
         out::line(&node)
     };
     for_each(nodes, remove_node).await

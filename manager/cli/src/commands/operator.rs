@@ -5,9 +5,8 @@ use crate::error::CliError;
 use crate::render::operators;
 use crate::terminal::out;
 use clap::Subcommand;
-use client::{Client, OperatorFile};
+use client::{Access, Client};
 use common::Name;
-use proto::v1;
 use runtime::files::{check_writable, write_atomic};
 use std::path::{Path, PathBuf};
 
@@ -55,7 +54,12 @@ pub(super) async fn run(client: &Client, command: OperatorCommand) -> Result<(),
             name,
         } => {
             let file = output.unwrap_or_else(|| format!("{name}.operator.json").into());
-            add(client, &name, read_only, &file).await?;
+            let access = if read_only {
+                Access::ReadOnly
+            } else {
+                Access::Full
+            };
+            add(client, &name, access, &file).await?;
 
             out::line(&format!(
                 "Wrote {0}. It contains a private key. Copy it to the operator's machine, and run:\n\n    \
@@ -64,25 +68,17 @@ pub(super) async fn run(client: &Client, command: OperatorCommand) -> Result<(),
             ))
         }
         OperatorCommand::Ls { format } => {
-            let answer = client.read(client.control().await?.list_operators(v1::Empty {}).await?);
-            out::write(operators::list(&answer.operators).render(&format)?)
+            let found = client.operators().await?;
+            out::write(operators::list(&found).render(&format)?)
         }
         OperatorCommand::Rm { names } => {
-            let request = v1::RemoveOperatorsRequest {
-                names: names.clone(),
-            };
-            client.read(client.control().await?.remove_operators(request).await?);
+            client.remove_operators(&names).await?;
             out::lines(&names)
         }
     }
 }
 
-async fn add(
-    client: &Client,
-    name: &Name,
-    is_read_only: bool,
-    file: &Path,
-) -> Result<(), CliError> {
+async fn add(client: &Client, name: &Name, access: Access, file: &Path) -> Result<(), CliError> {
     // The file is checked first, because the private key exists nowhere else.
     let file = &Path::new(".").join(file);
     let unwritable = |error| CliError::Failed(format!("cannot write {}: {error}", file.display()));
@@ -91,20 +87,7 @@ async fn add(
     }
     check_writable(file, FILE_BYTES).map_err(unwritable)?;
 
-    let keys = runtime::identity::request_certificate().map_err(CliError::failed)?;
-    let request = v1::AddOperatorRequest {
-        name: name.to_string(),
-        is_read_only,
-        csr_der: keys.csr_der,
-    };
-    let answer = client.read(client.control().await?.add_operator(request).await?);
-
-    let content = OperatorFile {
-        managers: answer.managers,
-        authority: answer.authority_pem,
-        certificate: answer.certificate_pem,
-        key: String::from_utf8_lossy(keys.key_pem.reveal()).into_owned(),
-    };
-    let text = serde_json::to_vec_pretty(&content).expect("all keys are strings");
+    let credentials = client.add_operator(name, access).await?;
+    let text = serde_json::to_vec_pretty(&credentials).expect("all keys are strings");
     write_atomic(file, &text).map_err(unwritable)
 }

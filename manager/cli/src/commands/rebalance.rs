@@ -27,7 +27,7 @@ pub(super) struct Rebalance {
 }
 
 pub(super) async fn run(client: &Client, given: Rebalance) -> Result<(), CliError> {
-    let services = list(client, &given.services).await?;
+    let services = client.silent().rebalancing(&given.services).await?;
     let is_table = given.format == Format::Table;
 
     if !is_table || services.iter().any(|it| !it.moves.is_empty()) {
@@ -71,21 +71,13 @@ pub(super) async fn run(client: &Client, given: Rebalance) -> Result<(), CliErro
     }
 }
 
-async fn list(client: &Client, services: &[String]) -> Result<Vec<v1::Rebalancing>, CliError> {
-    let request = v1::ListRebalancingRequest {
-        services: services.to_vec(),
-    };
-    let answer = client.control().await?.list_rebalancing(request).await?;
-    Ok(answer.into_inner().services)
-}
-
 async fn wait(client: &Client, names: &[String], verbosity: Verbosity) -> Result<(), CliError> {
     let mut shown = None;
     let mut answered_at = Instant::now();
 
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let services = match list(client, names).await {
+        let services = match client.silent().rebalancing(names).await {
             Err(error)
                 if error.is_lost_connection() && answered_at.elapsed() < UNAVAILABLE_LIMIT =>
             {

@@ -19,7 +19,6 @@ use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::views::ServiceView;
 use client::{Client, Replicas, Watched};
-use proto::v1;
 
 // clap can defer a struct, but not a nested enum. These subcommands have the most options.
 #[derive(Debug, Args)]
@@ -303,10 +302,6 @@ async fn scale(
 }
 
 pub(super) async fn outdated(client: &Client, format: &ListFormat) -> Result<(), CliError> {
-    let mut control = client.control().await?;
-    let images = client
-        .read(control.list_newer_images(v1::Empty {}).await?)
-        .images;
-
+    let images = client.newer_images().await?;
     out::write(image_updates::newer_images(&images).render(format)?)
 }

@@ -5,7 +5,7 @@ use crate::error::CliError;
 use crate::render::usage::{self, Level};
 use crate::terminal::out;
 use clap::Args;
-use client::Client;
+use client::{Client, Measure};
 use common::node::UnsupportedLimit;
 use proto::v1;
 
@@ -25,8 +25,7 @@ pub(super) struct Stats {
 }
 
 pub(super) async fn run(client: &Client, given: Stats) -> Result<(), CliError> {
-    let request = v1::ReadUsageRequest { with_tasks: true };
-    let nodes = client.usage(request).await?;
+    let nodes = client.usage(Measure::Everything).await?;
     warn_about_missing_figures(&nodes);
 
     let mut rows = usage::rows(&nodes, given.by);

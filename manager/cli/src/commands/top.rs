@@ -4,9 +4,8 @@ use crate::error::CliError;
 use crate::render::top::{Action, Key, Screen};
 use crate::terminal::out;
 use crate::terminal::raw_mode::RawMode;
-use client::Client;
+use client::{Client, Measure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use proto::v1;
 use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
 use std::time::Duration;
@@ -47,7 +46,7 @@ pub(super) async fn run(client: &Client) -> Result<(), CliError> {
     }
 
     // Errors and the questions of ssh belong on the normal screen.
-    let nodes = client.usage(v1::ReadUsageRequest::default()).await?;
+    let nodes = client.usage(Measure::MemoryAndDisks).await?;
     let mut screen = Screen::new();
     screen.update(nodes, REFRESH_PERIOD);
     let mut updated_at = Instant::now();
@@ -79,9 +78,7 @@ async fn show(
 
     let measure_after = |delay| async move {
         tokio::time::sleep(delay).await;
-        client
-            .usage(v1::ReadUsageRequest { with_tasks: true })
-            .await
+        client.usage(Measure::Everything).await
     };
     let mut measurement = Box::pin(measure_after(Duration::ZERO));
     let mut started = Instant::now();

@@ -9,11 +9,11 @@ use crate::error::CliError;
 use crate::render::volumes;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::{Client, POLL_INTERVAL, Risks};
+use client::{Client, NewVolume, POLL_INTERVAL, VolumeRemoval};
 use common::Name;
 use common::volume::{VolumeKind, VolumeName};
 use proto::v1::volume_holder::State;
-use proto::v1::{self, VolumeHolder, VolumeView};
+use proto::v1::{VolumeHolder, VolumeView};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -128,12 +128,8 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
                 names.retain(|name| existing.iter().any(|it| it.name == *name));
             }
 
-            let request = v1::RemoveVolumesRequest {
-                volumes: names.clone(),
-                nodes,
-                forget,
-            };
-            client.read(client.control().await?.remove_volumes(request).await?);
+            let removal = VolumeRemoval { nodes, forget };
+            client.remove_volumes(&names, &removal).await?;
             if !detach && !forget {
                 wait_for_removal(client, &names).await?;
             }
@@ -144,16 +140,16 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
 }
 
 async fn create(client: &Client, given: Create) -> Result<(), CliError> {
-    let request = v1::CreateVolumeRequest {
-        name: given.name.to_string(),
+    let volume = NewVolume {
+        name: given.name,
         node: given.node,
         driver: given.driver,
-        options: given.options.into_iter().collect(),
+        driver_options: given.options.into_iter().collect(),
         labels: given.labels.into_iter().collect(),
     };
-    client.read(client.control().await?.create_volume(request).await?);
+    client.create_volume(&volume).await?;
 
-    out::line(given.name.as_str())
+    out::line(volume.name.as_str())
 }
 
 async fn list(client: &Client, given: &Ls<VolumeFilter>) -> Result<(), CliError> {
@@ -172,15 +168,8 @@ async fn set_home(
     home: &str,
     confirm: ConfirmFlag,
 ) -> Result<(), CliError> {
-    let send = async |risks| {
-        let request = v1::UpdateVolumeRequest {
-            volume: volume.to_owned(),
-            home: home.to_owned(),
-            is_confirmed: risks == Risks::Accept,
-        };
-        Ok(client.control().await?.update_volume(request).await?)
-    };
-    client.read(confirm.send(send).await?);
+    let send = async |risks| client.set_volume_home(volume, home, risks).await;
+    confirm.send(send).await?;
 
     out::line(volume)
 }
@@ -216,11 +205,9 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
         return Ok(());
     }
 
-    let request = v1::RemoveVolumesRequest {
-        volumes: names.clone(),
-        ..Default::default()
-    };
-    client.read(client.control().await?.remove_volumes(request).await?);
+    client
+        .remove_volumes(&names, &VolumeRemoval::default())
+        .await?;
     wait_for_removal(client, &names).await?;
     out::lines(&names)
 }

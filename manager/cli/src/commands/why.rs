@@ -6,10 +6,9 @@ use crate::render::why::{self, LastLines};
 use crate::terminal::out;
 use clap::Args;
 use client::Client;
-use client::views::convert_all;
-use common::status::{Diagnosis, TaskView};
+use common::TaskId;
+use common::status::TaskView;
 use common::task::TaskState;
-use common::{Stamp, TaskId};
 use proto::v1;
 use proto::v1::log_chunk::Stream;
 use std::time::Duration;
@@ -29,13 +28,10 @@ pub(super) struct Why {
 }
 
 pub(super) async fn run(client: &Client, given: Why) -> Result<(), CliError> {
-    let request = v1::DiagnoseRequest {
-        target: given.target.clone().unwrap_or_default(),
-    };
-    let answer = client.read(client.control().await?.diagnose(request).await?);
-    let now = answer.now.map(Stamp::from).unwrap_or_default();
+    let answer = client.diagnose(given.target.as_deref()).await?;
+    let now = answer.now;
 
-    let mut services: Vec<Diagnosis> = convert_all(answer.services)?;
+    let mut services = answer.value;
     if given.target.is_none() {
         services.retain(|it| !it.findings.is_empty());
     }

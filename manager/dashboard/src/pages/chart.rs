@@ -1,10 +1,9 @@
 //! The load of the last hour, as SVG.
 
 use super::widgets::size;
-use client::Client;
+use client::{Client, LoadOf};
 use common::node::load::{HISTORY_POINTS, HISTORY_STEP, Load};
 use maud::{Markup, html};
-use proto::v1::read_load_history_request::Of;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,14 +27,14 @@ impl Charts {
         }
     }
 
-    pub(super) async fn section(&mut self, client: &Client, of: Of) -> Markup {
+    pub(super) async fn section(&mut self, client: &Client, of: LoadOf<'_>) -> Markup {
         if let Some((drawn_at, section)) = &self.last
             && drawn_at.elapsed() < HISTORY_STEP
         {
             return section.clone();
         }
 
-        let is_service = matches!(of, Of::Service(_));
+        let is_service = matches!(of, LoadOf::Service(_));
         let limit = match self.limit {
             Some(limit) if is_service => limit,
             Some(_) | None => Duration::MAX,

@@ -4,13 +4,13 @@ use super::chart::Charts;
 use super::widgets::{self, Tone, badge, size};
 use crate::error::PageError;
 use crate::sessions::Session;
+use client::LoadOf;
 use client::views::NodeView;
 use common::Name;
 use common::node::Availability;
 use maud::{Markup, html};
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;
-use proto::v1::read_load_history_request::Of;
 
 pub(super) async fn sections(
     session: &Session,
@@ -41,7 +41,7 @@ pub(super) async fn sections(
         .filter(|it| !it.is_of_service && it.subject == name.as_str());
     let meters =
         html! { section #meters { @if node.load.is_some() { div.card { (meters(node)) } } } };
-    let charts = charts.section(client, Of::Node(name.to_string())).await;
+    let charts = charts.section(client, LoadOf::Node(name.as_str())).await;
 
     Ok(vec![
         head,

@@ -4,15 +4,14 @@ use super::chart::Charts;
 use super::widgets::{self, Tone, ago, badge, form};
 use crate::error::PageError;
 use crate::sessions::Session;
-use client::Client;
 use client::views::ServiceView;
+use client::{Client, LoadOf};
 use common::formats::units::display_duration;
 use common::service::schedule::RunState;
 use common::service::{Mode, Service, ServiceSpec};
 use common::{Name, Stamp};
 use maud::{Markup, html};
 use proto::v1;
-use proto::v1::read_load_history_request::Of;
 use std::time::Duration;
 
 const LOG_LINES_PER_TASK: u32 = 30;
@@ -63,7 +62,7 @@ pub(super) async fn sections(
         head,
         actions(session, &service),
         widgets::problems(problems),
-        charts.section(client, Of::Service(name.to_string())).await,
+        charts.section(client, LoadOf::Service(name.as_str())).await,
         widgets::tasks(&tasks.value, now),
         runs(&service, now),
         logs,
@@ -214,7 +213,7 @@ pub(super) async fn logs(client: &Client, name: &Name) -> Result<Vec<Markup>, Pa
     Ok(vec![
         html! { section { h1 { a href={ "services/" (name) } { (name) } } } },
         Charts::default()
-            .section(client, Of::Service(name.to_string()))
+            .section(client, LoadOf::Service(name.as_str()))
             .await,
         html! { section { div.log { @for (_, line) in lines { (line) } } } },
     ])

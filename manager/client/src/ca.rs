@@ -1,0 +1,65 @@
+//! The certificate authority (CA) of the cluster, and its rotation.
+
+use crate::connection::Client;
+use crate::error::Error;
+use proto::v1::{self, ca_status::Step};
+
+#[derive(Debug, Clone)]
+pub struct CaStatus {
+    /// The certificate of the CA that signs certificates now.
+    pub certificate_pem: String,
+    /// `None` means that no rotation is in progress.
+    pub rotation: Option<RotationStep>,
+    /// The names of the nodes that have not completed the step of the rotation.
+    pub waiting_for: Vec<String>,
+    /// The names of the nodes that are not ready. A rotation waits for them.
+    pub nodes_down: Vec<String>,
+}
+
+/// What all nodes must do before a rotation continues.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RotationStep {
+    TrustNew,
+    Reissue,
+    DistrustOld,
+}
+
+impl Client {
+    pub async fn ca_status(&self) -> Result<CaStatus, Error> {
+        let response = self.control().await?.get_ca(v1::Empty {}).await?;
+
+        let status = self.read(response);
+        let rotation = match status.step() {
+            Step::Unspecified => None,
+            Step::TrustNew => Some(RotationStep::TrustNew),
+            Step::Reissue => Some(RotationStep::Reissue),
+            Step::DistrustOld => Some(RotationStep::DistrustOld),
+        };
+
+        Ok(CaStatus {
+            certificate_pem: status.certificate_pem,
+            rotation,
+            waiting_for: status.waiting_for,
+            nodes_down: status.down,
+        })
+    }
+
+    /// Fails if the managers would refuse [`Client::rotate_ca`]. It changes nothing.
+    pub async fn check_ca_rotation(&self) -> Result<(), Error> {
+        let request = v1::RotateCaRequest { dry_run: true };
+        let response = self.control().await?.rotate_ca(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    /// Starts to replace the CA, all certificates and the join tokens. [`Client::ca_status`] shows
+    /// the progress.
+    pub async fn rotate_ca(&self) -> Result<(), Error> {
+        let request = v1::RotateCaRequest { dry_run: false };
+        let response = self.control().await?.rotate_ca(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+}
