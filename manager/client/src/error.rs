@@ -87,6 +87,10 @@ pub enum Error {
     #[error("{program}: {reason}")]
     CredentialHelper { program: String, reason: String },
 
+    // Access to tasks.
+    #[error("the connection to the task was lost")]
+    TaskConnectionLost,
+
     // Operators.
     #[error(transparent)]
     OperatorKey(IdentityError),
@@ -136,9 +140,10 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Error::Refused(status) => kind_of(status),
-            Error::NoConnection(_) | Error::NoTunnel { .. } | Error::NoManager { .. } => {
-                ErrorKind::LostConnection
-            }
+            Error::NoConnection(_)
+            | Error::NoTunnel { .. }
+            | Error::NoManager { .. }
+            | Error::TaskConnectionLost => ErrorKind::LostConnection,
             Error::TooLarge { .. }
             | Error::NoComposeFile
             | Error::Compose(_)

@@ -30,6 +30,7 @@
 //! Calls that only administer the cluster, such as those for its CA, have no method of their own.
 //! [`Client::control`] and [`Client::local`] make them with protobuf messages.
 
+pub mod access;
 mod alerts;
 mod autolock;
 pub mod build;

@@ -5,7 +5,6 @@ mod exec;
 mod find;
 mod forward;
 mod run;
-mod stream;
 mod terminal;
 
 use crate::error::CliError;

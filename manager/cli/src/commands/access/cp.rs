@@ -3,16 +3,15 @@
 mod archive;
 
 use super::find::find_task;
-use super::stream::TaskStream;
 use crate::commands::volume::is_named;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
 use client::Client;
+use client::access::{Download, FileSystem, Upload};
+use common::NodeId;
 use common::formats::units::display_bytes;
 use indicatif::{ProgressBar, ProgressStyle};
-use proto::v1::task_frame::Of;
-use proto::v1::task_request::{self, Operation, Target};
 use proto::v1::volume_holder::State;
 use std::io::{self, PipeWriter, Write as _};
 use std::path::Path;
@@ -75,8 +74,7 @@ pub(super) async fn run(client: &Client, given: Cp) -> Result<(), CliError> {
                 remote.path
             };
             let target = find(client, remote.name, &given).await?;
-            let operation = Operation::Download(path.to_owned());
-            let stream = TaskStream::open(client, target, operation).await?;
+            let stream = client.download(target, path).await?;
             download(stream, remote.path, destination, &progress).await
         }
         (None, Some(remote)) => {
@@ -84,8 +82,7 @@ pub(super) async fn run(client: &Client, given: Cp) -> Result<(), CliError> {
                 std::fs::symlink_metadata(source).map_err(|it| CliError::unreadable(source, it))?;
             }
             let target = find(client, remote.name, &given).await?;
-            let operation = Operation::Upload(remote.path.to_owned());
-            let stream = TaskStream::open(client, target, operation).await?;
+            let stream = client.upload(target, remote.path).await?;
             upload(stream, source, remote.path, &progress).await
         }
         (Some(_), Some(_)) | (None, None) => {
@@ -111,17 +108,21 @@ pub(super) async fn run(client: &Client, given: Cp) -> Result<(), CliError> {
 }
 
 /// Looks for a service or task with the name first, unless the flags ask for a volume.
-async fn find(client: &Client, name: &str, given: &Cp) -> Result<Target, CliError> {
+async fn find(client: &Client, name: &str, given: &Cp) -> Result<FileSystem, CliError> {
     if !given.volume && given.node.is_none() {
         match find_task(client, name).await {
             Err(error) if error.is_not_found() => {}
-            result => return result,
+            result => return result.map(FileSystem::Task),
         }
     }
     find_volume(client, name, given.node.as_deref()).await
 }
 
-async fn find_volume(client: &Client, name: &str, node: Option<&str>) -> Result<Target, CliError> {
+async fn find_volume(
+    client: &Client,
+    name: &str,
+    node: Option<&str>,
+) -> Result<FileSystem, CliError> {
     let volumes = client.volumes(&[]).await?;
     let Some(volume) = volumes
         .into_iter()
@@ -147,20 +148,20 @@ async fn find_volume(client: &Client, name: &str, node: Option<&str>) -> Result<
             nodes.join(", ")
         )));
     };
-    Ok(Target::Volume(task_request::Volume {
+    Ok(FileSystem::Volume {
         name: name.to_owned(),
-        node: holder.node,
-    }))
+        node: NodeId(holder.node),
+    })
 }
 
 async fn download(
-    mut stream: TaskStream,
+    mut stream: Download,
     source: &str,
     destination: &str,
     progress: &ProgressBar,
 ) -> Result<(), CliError> {
     if destination == "-" {
-        while let Of::Data(data) = stream.next().await? {
+        while let Some(data) = stream.next().await? {
             progress.inc(data.len() as u64);
             out::write(data)?;
         }
@@ -183,11 +184,11 @@ async fn download(
 
 /// Writes the archive into the pipe, and closes the pipe.
 async fn receive(
-    stream: &mut TaskStream,
+    stream: &mut Download,
     mut pipe: PipeWriter,
     progress: &ProgressBar,
 ) -> Result<(), CliError> {
-    while let Of::Data(data) = stream.next().await? {
+    while let Some(data) = stream.next().await? {
         progress.inc(data.len() as u64);
         if pipe.write_all(&data).is_err() {
             // The reader has stopped, and has the reason.
@@ -198,35 +199,34 @@ async fn receive(
 }
 
 async fn upload(
-    mut stream: TaskStream,
+    stream: Upload,
     source: &str,
     destination: &str,
     progress: &ProgressBar,
 ) -> Result<(), CliError> {
-    let is_directory = stream.started.is_directory;
+    let is_directory = stream.is_into_directory();
     let needs_directory =
         source == "-" || (destination.ends_with('/') && !Path::new(source).is_dir());
     if needs_directory && !is_directory {
         return Err(CliError::failed("no such directory"));
     }
 
-    let input = stream.input.clone();
+    let input = stream.input();
     let progress = progress.clone();
     if source == "-" {
-        std::thread::spawn(move || input.send_all(progress.wrap_read(io::stdin())));
-        return stream.next().await.map(drop);
+        std::thread::spawn(move || input.blocking_send_all(progress.wrap_read(io::stdin())));
+        return Ok(stream.finish().await?);
     }
 
     let name =
         archive::name_in_archive(source, destination, is_directory).map_err(CliError::failed)?;
     let (reader, writer) = io::pipe().map_err(CliError::failed)?;
     let source = source.to_owned();
-    std::thread::spawn(move || input.send_all(progress.wrap_read(reader)));
+    std::thread::spawn(move || input.blocking_send_all(progress.wrap_read(reader)));
     let packing = spawn_blocking(move || archive::pack(Path::new(&source), &name, writer));
 
-    let stored = stream.next().await.map(drop);
-    // This ends the sending thread, and so the packing, if the node has stopped early.
-    drop(stream);
+    // If the node stops early, this also ends the sending thread, and so the packing.
+    let stored = stream.finish().await.map_err(CliError::from);
 
     match packing.await.map_err(CliError::failed)? {
         Ok(()) => stored,

@@ -1,16 +1,14 @@
 //! `skep exec`.
 
 use super::find::{TASK_HELP, find_task, find_tasks};
-use super::stream::TaskStream;
 use super::terminal::{self, TerminalFlags};
 use crate::args::process::ProcessFlags;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
-use client::Client;
+use client::{Client, access};
 use common::status::TaskView;
 use futures_util::{StreamExt as _, stream};
-use proto::v1::task_request::{self, Operation, Target};
 use std::io::IsTerminal as _;
 
 const SHELL: [&str; 3] = [
@@ -51,7 +49,7 @@ pub(super) async fn run(client: &Client, mut given: Exec) -> Result<(), CliError
     }
     given.terminal.check()?;
 
-    let exec = Operation::Exec(task_request::Exec {
+    let exec = access::Exec {
         command: given.command,
         env: given.process.environment(),
         user: given.process.user,
@@ -59,7 +57,7 @@ pub(super) async fn run(client: &Client, mut given: Exec) -> Result<(), CliError
         stdin: given.terminal.interactive,
         tty: given.terminal.tty,
         privileged: given.privileged,
-    });
+    };
 
     if given.all {
         let tasks = find_tasks(client, &given.task).await?;
@@ -67,11 +65,15 @@ pub(super) async fn run(client: &Client, mut given: Exec) -> Result<(), CliError
     }
 
     let task = find_task(client, &given.task).await?;
-    let stream = TaskStream::open(client, task, exec).await?;
-    terminal::attach(stream, given.terminal).await
+    let process = client.exec(task, &exec).await?;
+    terminal::attach(process, given.terminal).await
 }
 
-async fn run_in_all(client: &Client, tasks: &[TaskView], exec: &Operation) -> Result<(), CliError> {
+async fn run_in_all(
+    client: &Client,
+    tasks: &[TaskView],
+    exec: &access::Exec,
+) -> Result<(), CliError> {
     let name = |task: &TaskView| format!("{}@{}", task.name(), task.node_name);
     let width = tasks
         .iter()
@@ -110,19 +112,19 @@ async fn run_in_all(client: &Client, tasks: &[TaskView], exec: &Operation) -> Re
 async fn run_with_prefix(
     client: &Client,
     task: &TaskView,
-    exec: &Operation,
+    exec: &access::Exec,
     prefix: &str,
 ) -> Result<(), CliError> {
-    let mut stream = TaskStream::open(client, Target::Task(task.id.0), exec.clone()).await?;
+    let mut process = client.exec(task.id, exec).await?;
 
     let mut stdout = Lines::new(prefix);
     let mut stderr = Lines::new(prefix);
-    let code = stream
-        .until_exit(
-            |it| out::write(stdout.push(it)),
-            |it| out::to_stderr(&stderr.push(it)),
-        )
-        .await?;
+    let code = terminal::until_exit(
+        &mut process,
+        |it| out::write(stdout.push(it)),
+        |it| out::to_stderr(&stderr.push(it)),
+    )
+    .await?;
 
     out::write(stdout.finish())?;
     out::to_stderr(&stderr.finish());

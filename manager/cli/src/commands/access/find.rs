@@ -3,9 +3,9 @@
 use crate::error::CliError;
 use crate::render::tasks::sort_tasks;
 use client::Client;
+use common::TaskId;
 use common::status::TaskView;
 use common::task::{DesiredState, TaskState};
-use proto::v1::task_request::Target;
 
 pub(super) const TASK_HELP: &str = "Task to use: SERVICE (any replica), SERVICE.NUMBER (such as web.2), \
     SERVICE.NODE, or a task ID";
@@ -23,9 +23,9 @@ pub(super) async fn list_tasks(
 }
 
 /// Returns the best of the tasks that [`find_tasks`] finds.
-pub(super) async fn find_task(client: &Client, given: &str) -> Result<Target, CliError> {
+pub(super) async fn find_task(client: &Client, given: &str) -> Result<TaskId, CliError> {
     let tasks = find_tasks(client, given).await?;
-    Ok(Target::Task(tasks[0].id.0))
+    Ok(tasks[0].id)
 }
 
 /// Returns the tasks with a running container that the user means: at least one, the best first.

@@ -1,19 +1,15 @@
 //! `skep forward`.
 
 use super::find::{TASK_HELP, find_task};
-use super::stream::TaskStream;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
 use client::Client;
+use client::access::PortEvent;
 use futures_util::stream::{self, StreamExt as _};
-use proto::limits::TASK_DATA_BYTES_MAX;
-use proto::v1::Empty;
-use proto::v1::task_frame::Of;
-use proto::v1::task_request::Operation;
 use std::net::IpAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Further connections wait. A node has a limited number of streams for all commands.
@@ -106,36 +102,25 @@ async fn accept(listener: &TcpListener, remote_port: u16) -> Connection {
 /// Each connection looks for the task again, so that the command survives updates and failovers.
 async fn relay(client: &Client, task: &str, mut connection: Connection) -> Result<(), CliError> {
     let task = find_task(client, task).await?;
-    let connect = Operation::Connect(connection.remote_port.into());
-    let mut stream = TaskStream::open(client, task, connect).await?;
+    let mut remote = client.connect_to_port(task, connection.remote_port).await?;
 
     // If this fails, the connection is only slower.
     drop(connection.socket.set_nodelay(true));
-    let (mut from_client, mut to_client) = connection.socket.split();
+    let (from_client, mut to_client) = connection.socket.split();
 
-    let input = stream.input.clone();
+    let input = remote.input();
     let send = async {
-        let mut buffer = vec![0; TASK_DATA_BYTES_MAX];
-        while let Ok(count @ 1..) = from_client.read(&mut buffer).await {
-            input.send(Of::Data(buffer[..count].to_vec())).await;
-        }
-        input.send(Of::EndOfData(Empty {})).await;
+        input.send_all(from_client).await;
         // The task may still answer, so only the other direction ends the connection.
         std::future::pending().await
     };
 
     let receive = async {
         loop {
-            let written = match stream.next().await? {
-                Of::Data(data) => to_client.write_all(&data).await,
-                Of::EndOfData(_) => to_client.shutdown().await,
-                Of::ExitCode(_) => return Ok(()),
-                Of::Request(_)
-                | Of::Started(_)
-                | Of::Consumed(_)
-                | Of::StandardError(_)
-                | Of::Resize(_)
-                | Of::Signal(_) => Ok(()),
+            let written = match remote.next().await? {
+                PortEvent::Data(data) => to_client.write_all(&data).await,
+                PortEvent::EndOfData => to_client.shutdown().await,
+                PortEvent::Closed => return Ok(()),
             };
             if written.is_err() {
                 return Ok(());

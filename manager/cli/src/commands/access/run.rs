@@ -1,19 +1,17 @@
 //! `skep run`: creates a job with one task, and attaches to its container.
 
 use super::find::list_tasks;
-use super::stream::TaskStream;
 use super::terminal::{self, TerminalFlags};
 use crate::args::one_off::OneOffFlags;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
+use client::access::Process;
 use client::{Client, Risks};
 use common::image::ResolveImage;
 use common::status::TaskView;
 use common::task::{Failure, TaskState};
 use common::{ServiceId, TaskId};
-use proto::v1;
-use proto::v1::task_request::{Operation, Target};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -46,7 +44,7 @@ pub(super) async fn run(client: &Client, given: Run) -> Result<(), CliError> {
     };
     let is_started = opened.is_ok();
     let result = match opened {
-        Ok(stream) => terminal::attach(stream, given.terminal).await,
+        Ok(process) => terminal::attach(process, given.terminal).await,
         Err(error) => Err(error),
     };
 
@@ -85,10 +83,9 @@ async fn remove(client: &Client, job: ServiceId) {
     }
 }
 
-async fn open(client: &Client, job: ServiceId) -> Result<TaskStream, CliError> {
+async fn open(client: &Client, job: ServiceId) -> Result<Process, CliError> {
     let task = wait_for_container(client, job).await?;
-    let attach = Operation::Attach(v1::Empty {});
-    TaskStream::open(client, Target::Task(task.0), attach).await
+    Ok(client.attach(task).await?)
 }
 
 /// The node creates the container, and then waits for this command.

@@ -1,12 +1,11 @@
 //! Connects this terminal, or standard input and output, to a process in a task.
 
-use super::stream::{Input, TaskStream};
 use crate::error::CliError;
 use crate::terminal::out;
 use crate::terminal::raw_mode::RawMode;
 use clap::Args;
+use client::access::{Input, Process, ProcessEvent};
 use nix::sys::signal::Signal;
-use proto::v1::task_frame::{Of, TerminalSize};
 use std::io::{self, IsTerminal as _};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -32,33 +31,44 @@ impl TerminalFlags {
 }
 
 /// Returns when the process has exited. Its exit code becomes the command's.
-pub(super) async fn attach(mut stream: TaskStream, flags: TerminalFlags) -> Result<(), CliError> {
+pub(super) async fn attach(mut process: Process, flags: TerminalFlags) -> Result<(), CliError> {
     let _raw_mode = (flags.interactive && flags.tty).then(RawMode::enter);
 
-    let input = stream.input.clone();
+    let input = process.input();
     if flags.tty {
         send_size(&input).await;
     }
     if flags.interactive {
         let input = input.clone();
         // A read cannot be cancelled, so the thread ends with the program.
-        std::thread::spawn(move || input.send_all(io::stdin()));
+        std::thread::spawn(move || input.blocking_send_all(io::stdin()));
     }
 
-    let exit_code = stream.until_exit(|it| out::write(it), out::to_stderr);
+    let exit_code = until_exit(&mut process, |it| out::write(it), out::to_stderr);
     tokio::select! {
         code = exit_code => CliError::of_process(code?),
         result = forward_signals(&input, flags) => result,
     }
 }
 
+/// Passes on the output of a process, and returns its exit code.
+pub(super) async fn until_exit(
+    process: &mut Process,
+    mut stdout: impl FnMut(&[u8]) -> Result<(), CliError>,
+    mut stderr: impl FnMut(&[u8]),
+) -> Result<i32, CliError> {
+    loop {
+        match process.next().await? {
+            ProcessEvent::Stdout(data) => stdout(&data)?,
+            ProcessEvent::Stderr(data) => stderr(&data),
+            ProcessEvent::Exited { code } => return Ok(code),
+        }
+    }
+}
+
 async fn send_size(input: &Input) {
     if let Some((rows, columns)) = console::Term::stdout().size_checked() {
-        let size = TerminalSize {
-            rows: rows.into(),
-            columns: columns.into(),
-        };
-        input.send(Of::Resize(size)).await;
+        input.resize(rows, columns).await;
     }
 }
 

@@ -3,20 +3,22 @@
 //! The node acknowledges each frame of data, and only a few may be unacknowledged. So a process
 //! that does not read its input cannot block the frames with signals and terminal sizes.
 
-use crate::error::CliError;
-use client::Client;
+use crate::connection::Client;
+use crate::error::Error;
 use proto::limits::{TASK_DATA_BYTES_MAX, TASK_FRAMES_AHEAD_MAX};
 use proto::v1;
-use proto::v1::task_frame::{Of, Started};
+use proto::v1::task_frame::{Of, Started, TerminalSize};
 use proto::v1::task_request::{Operation, Target};
 use std::io::Read;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 /// The number of frames that can wait for the node. If the queue is full, the input waits.
 const FRAMES_MAX: usize = 2;
 
+#[derive(Debug)]
 pub(super) struct TaskStream {
     pub(super) input: Input,
     /// The first frame of the node.
@@ -25,10 +27,10 @@ pub(super) struct TaskStream {
     output: Streaming<v1::TaskFrame>,
 }
 
-/// The sending half of a stream. Dropping all clones cancels the request. Sending never fails: if
-/// the stream has ended, its output tells why.
-#[derive(Clone)]
-pub(super) struct Input {
+/// The sending half of a stream. Sending never fails: if the stream has ended, its output tells
+/// why.
+#[derive(Debug, Clone)]
+pub struct Input {
     frames: mpsc::Sender<v1::TaskFrame>,
     /// This queue has one element for each frame of data that the node has not consumed yet.
     unconsumed: mpsc::Sender<()>,
@@ -39,7 +41,7 @@ impl TaskStream {
         client: &Client,
         target: Target,
         operation: Operation,
-    ) -> Result<TaskStream, CliError> {
+    ) -> Result<TaskStream, Error> {
         let request = v1::TaskRequest {
             target: Some(target),
             operation: Some(operation),
@@ -64,61 +66,43 @@ impl TaskStream {
         };
 
         let Of::Started(started) = stream.next().await? else {
-            return Err(interrupted());
+            return Err(Error::TaskConnectionLost);
         };
         stream.started = started;
         Ok(stream)
     }
 
-    /// Passes on the output of a process, and returns its exit code.
-    pub(super) async fn until_exit(
-        &mut self,
-        mut stdout: impl FnMut(&[u8]) -> Result<(), CliError>,
-        mut stderr: impl FnMut(&[u8]),
-    ) -> Result<i32, CliError> {
-        loop {
-            match self.next().await? {
-                Of::Data(data) => stdout(&data)?,
-                Of::StandardError(data) => stderr(&data),
-                Of::ExitCode(code) => return Ok(code),
-                Of::Request(_)
-                | Of::Started(_)
-                | Of::Consumed(_)
-                | Of::EndOfData(_)
-                | Of::Resize(_)
-                | Of::Signal(_) => {}
-            }
-        }
-    }
-
     /// Returns the next frame that is not an acknowledgement.
-    pub(super) async fn next(&mut self) -> Result<Of, CliError> {
+    pub(super) async fn next(&mut self) -> Result<Of, Error> {
         loop {
             let frame = self.output.message().await?;
             match frame.and_then(|it| it.of) {
                 Some(Of::Consumed(_)) => self.unconsumed.try_recv().unwrap_or_default(),
                 Some(frame) => return Ok(frame),
-                None => return Err(interrupted()),
+                None => return Err(Error::TaskConnectionLost),
             }
         }
     }
 }
 
 impl Input {
-    pub(super) async fn send(&self, frame: Of) {
-        if matches!(frame, Of::Data(_)) && self.unconsumed.send(()).await.is_err() {
-            return;
+    /// Sends all data of a reader, and then the end of the data. An error of the reader counts as
+    /// its end. It returns early if the stream ends.
+    pub async fn send_all(&self, mut data: impl AsyncRead + Unpin) {
+        let mut buffer = vec![0; TASK_DATA_BYTES_MAX];
+        while let Ok(count @ 1..) = data.read(&mut buffer).await {
+            let frame = Of::Data(buffer[..count].to_vec()).into();
+            if self.unconsumed.send(()).await.is_err() || self.frames.send(frame).await.is_err() {
+                return;
+            }
         }
-        drop(self.frames.send(frame.into()).await);
+
+        let end = Of::EndOfData(v1::Empty {});
+        drop(self.frames.send(end.into()).await);
     }
 
-    /// Sends a signal without waiting, and returns whether the queue had room for it.
-    pub(super) fn try_signal(&self, signal: i32) -> bool {
-        self.frames.try_send(Of::Signal(signal).into()).is_ok()
-    }
-
-    /// Blocks until the end of the data, or of the stream.
-    pub(super) fn send_all(&self, mut data: impl Read) {
+    /// Does the same as [`Input::send_all`], on a thread outside the async runtime.
+    pub fn blocking_send_all(&self, mut data: impl Read) {
         let mut buffer = vec![0; TASK_DATA_BYTES_MAX];
         while let Ok(count @ 1..) = data.read(&mut buffer) {
             let frame = Of::Data(buffer[..count].to_vec()).into();
@@ -132,8 +116,18 @@ impl Input {
         let end = Of::EndOfData(v1::Empty {});
         drop(self.frames.blocking_send(end.into()));
     }
-}
 
-fn interrupted() -> CliError {
-    Status::unavailable("the connection to the task was lost").into()
+    /// Sets the size of a process's terminal.
+    pub async fn resize(&self, rows: u16, columns: u16) {
+        let size = TerminalSize {
+            rows: rows.into(),
+            columns: columns.into(),
+        };
+        drop(self.frames.send(Of::Resize(size).into()).await);
+    }
+
+    /// Sends a signal to a process without waiting, and returns whether the queue had room for it.
+    pub fn try_signal(&self, signal: i32) -> bool {
+        self.frames.try_send(Of::Signal(signal).into()).is_ok()
+    }
 }
