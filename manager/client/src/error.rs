@@ -11,6 +11,7 @@ use runtime::sealing::SealingError;
 use std::error::Error as StdError;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use tonic::{Code, Status};
 
 pub(crate) const NO_LOCAL_FILES: &str = "a Compose file from a URL cannot use files of this \
@@ -95,6 +96,15 @@ pub enum Error {
     #[error(transparent)]
     OperatorKey(IdentityError),
 
+    // Images of Docker Engine on this machine.
+    #[error("cannot run `docker`: {0}")]
+    CannotRunDocker(#[source] io::Error),
+    /// `reason` is what `docker` has printed.
+    #[error("this machine has no image {image}: {reason}")]
+    NoLocalImage { image: String, reason: String },
+    #[error("`docker save {image}` failed: {status}")]
+    ExportFailed { image: String, status: ExitStatus },
+
     // Builds.
     #[error("{} is not a directory: images can only be built from a local directory", .0.display())]
     ContextIsNoDirectory(PathBuf),
@@ -163,6 +173,9 @@ impl Error {
             | Error::SealLogin { .. }
             | Error::CredentialHelper { .. }
             | Error::OperatorKey(_)
+            | Error::CannotRunDocker(_)
+            | Error::NoLocalImage { .. }
+            | Error::ExportFailed { .. }
             | Error::ContextIsNoDirectory(_)
             | Error::BuildFailed { .. }
             | Error::BuildInterrupted

@@ -66,6 +66,7 @@ pub use dashboard::DashboardLogin;
 pub use error::{Error, ErrorKind};
 pub use event::Event;
 pub use images::PrunedImages;
+pub use images::push::{ImageArchive, PushProgress, Pushed};
 pub use membership::{DaemonStatus, Initialized, Invitation, Joined, Membership};
 pub use monitoring::{Events, LoadOf, Measure};
 pub use nodes::NodeChange;

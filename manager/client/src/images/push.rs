@@ -1,14 +1,13 @@
-//! `skep image push`: sends an archive in the format of `docker save` to the daemon.
+//! Sends an archive in the format of `docker save` to the cluster.
 
-use crate::error::CliError;
-use crate::terminal::progress::status_line;
-use client::Client;
+use crate::connection::Client;
+use crate::error::Error;
 use common::image::ImageRef;
 use common::image::platform::Platform;
 use proto::v1;
 use serde_json::Value;
+use std::fmt;
 use std::io::{Read, Seek, SeekFrom};
-use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::fs::File;
@@ -24,85 +23,104 @@ const TAR_BLOCK: usize = 512;
 /// The manifest and the configuration of an image are much smaller.
 const SMALL_FILE_MAX: u64 = 4 << 20;
 
-/// An archive that is being read.
-struct Archive {
+/// An archive in the format of `docker save`, which is read while it is pushed.
+pub struct ImageArchive {
+    /// The platform decides which node receives the image. `None` means that it is unknown, and
+    /// that of the daemon's node is assumed.
+    pub platform: Option<Platform>,
+    /// What errors call the archive.
+    name: String,
     content: Box<dyn AsyncRead + Send + Unpin>,
     /// The size, if it is known.
     bytes: Option<u64>,
-    platform: Option<Platform>,
     /// The program that writes the archive.
     export: Option<Child>,
 }
 
-pub(super) async fn push(
-    client: &Client,
-    source: &str,
-    platform: Option<Platform>,
-) -> Result<v1::PushImageResponse, CliError> {
-    let path = Path::new(source);
-    let mut archive = if source == "-" {
-        Archive::standard_input()?
-    } else if path.is_file() || source.starts_with(['.', '/']) {
-        Archive::file(path)?
-    } else {
-        Archive::image(source).await?
-    };
-    archive.platform = platform.or(archive.platform);
-
-    let (pieces, queue) = mpsc::channel(PIECES_MAX);
-    let mut control = client.control().await?;
-    let (sent, pushed) = tokio::join!(
-        archive.send(source, pieces),
-        control.push_image(ReceiverStream::new(queue))
-    );
-
-    // The daemon's error is only a consequence if the archive is incomplete.
-    sent?;
-    Ok(pushed?.into_inner())
+#[derive(Debug, Clone, Copy)]
+pub struct PushProgress {
+    pub sent_bytes: u64,
+    /// The size of the archive, if it is known. For an image of Docker, it is a little too small.
+    pub total_bytes: Option<u64>,
 }
 
-impl Archive {
-    fn standard_input() -> Result<Archive, CliError> {
-        let input = std::io::stdin().as_fd().try_clone_to_owned();
-        let input = input.map_err(|it| CliError::unreadable("-", it))?;
-        let content = Box::new(File::from_std(input.into()));
-        Ok(Archive {
-            content,
-            bytes: None,
-            platform: None,
-            export: None,
+/// The images that a node has loaded from an archive.
+#[derive(Debug, Clone)]
+pub struct Pushed {
+    pub node_name: String,
+    /// Their names, or the IDs of images without a name.
+    pub images: Vec<String>,
+}
+
+impl Client {
+    /// Loads an archive into the engine of one node. The other nodes copy its images from there.
+    pub async fn push_image(
+        &self,
+        archive: ImageArchive,
+        on_progress: impl FnMut(PushProgress),
+    ) -> Result<Pushed, Error> {
+        let (pieces, queue) = mpsc::channel(PIECES_MAX);
+        let mut control = self.control().await?;
+        let (sent, response) = tokio::join!(
+            archive.send(pieces, on_progress),
+            control.push_image(ReceiverStream::new(queue))
+        );
+
+        // The daemon's error is only a consequence if the archive is incomplete.
+        sent?;
+        let answer = self.read(response?);
+        Ok(Pushed {
+            node_name: answer.node_name,
+            images: answer.images,
         })
     }
+}
 
-    fn file(path: &Path) -> Result<Archive, CliError> {
-        let unreadable = |error| CliError::unreadable(path, error);
+impl ImageArchive {
+    /// `name` is what errors call the reader.
+    pub fn from_reader(
+        name: &str,
+        content: impl AsyncRead + Send + Unpin + 'static,
+    ) -> ImageArchive {
+        ImageArchive {
+            platform: None,
+            name: name.to_owned(),
+            content: Box::new(content),
+            bytes: None,
+            export: None,
+        }
+    }
+
+    pub fn from_file(path: &Path) -> Result<ImageArchive, Error> {
+        let unreadable = |error| Error::unreadable(path, error);
         let mut file = std::fs::File::open(path).map_err(unreadable)?;
         let bytes = Some(file.metadata().map_err(unreadable)?.len());
 
         let platform = platform_of(&mut file);
         file.seek(SeekFrom::Start(0)).map_err(unreadable)?;
-        Ok(Archive {
+        Ok(ImageArchive {
+            platform,
+            name: path.display().to_string(),
             content: Box::new(File::from_std(file)),
             bytes,
-            platform,
             export: None,
         })
     }
 
     /// Exports an image from Docker Engine on this machine.
-    async fn image(name: &str) -> Result<Archive, CliError> {
+    pub async fn from_docker(name: &str) -> Result<ImageArchive, Error> {
         let format = "{{.Size}} {{.Os}}/{{.Architecture}}/{{.Variant}}";
         let inspect = Command::new("docker")
             .args(["image", "inspect", "--format", format, name])
             .output()
             .await
-            .map_err(cannot_run_docker)?;
+            .map_err(Error::CannotRunDocker)?;
         if !inspect.status.success() {
             let reason = String::from_utf8_lossy(&inspect.stderr);
-            return Err(CliError::Failed(format!(
-                "this machine has no image {name}: {}",
-                reason.trim()
-            )));
+            return Err(Error::NoLocalImage {
+                image: name.to_owned(),
+                reason: reason.trim().to_owned(),
+            });
         }
         let inspected = String::from_utf8_lossy(&inspect.stdout);
         let (bytes, platform) = inspected.trim().split_once(' ').unwrap_or_default();
@@ -120,13 +138,14 @@ impl Archive {
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .map_err(cannot_run_docker)?;
+            .map_err(Error::CannotRunDocker)?;
 
         let content = export.stdout.take().expect("the output is a pipe");
-        Ok(Archive {
+        Ok(ImageArchive {
+            platform: platform.trim_end_matches('/').parse().ok(),
+            name: name.to_owned(),
             content: Box::new(content),
             bytes: bytes.parse().ok(),
-            platform: platform.trim_end_matches('/').parse().ok(),
             export: Some(export),
         })
     }
@@ -134,15 +153,14 @@ impl Archive {
     /// Returns early if the daemon no longer accepts pieces. Then it has sent the reason.
     async fn send(
         mut self,
-        source: &str,
         pieces: mpsc::Sender<v1::PushImageRequest>,
-    ) -> Result<(), CliError> {
-        let progress = status_line();
+        mut on_progress: impl FnMut(PushProgress),
+    ) -> Result<(), Error> {
         let mut sent_bytes = 0;
         loop {
             let mut content = vec![0; PIECE_BYTES];
             let read = self.content.read(&mut content).await;
-            let count = read.map_err(|it| CliError::unreadable(source, it))?;
+            let count = read.map_err(|it| Error::unreadable(Path::new(&self.name), it))?;
             if count == 0 {
                 break;
             }
@@ -159,33 +177,28 @@ impl Archive {
             }
 
             sent_bytes += count as u64;
-            progress.set_message(progress_message(source, sent_bytes, self.bytes));
+            on_progress(PushProgress {
+                sent_bytes,
+                total_bytes: self.bytes,
+            });
         }
-        progress.finish_and_clear();
 
         let Some(export) = &mut self.export else {
             return Ok(());
         };
-        let status = export.wait().await.map_err(cannot_run_docker)?;
+        let status = export.wait().await.map_err(Error::CannotRunDocker)?;
         if !status.success() {
-            return Err(CliError::Failed(format!(
-                "`docker save {source}` failed: {status}"
-            )));
+            let image = self.name;
+            return Err(Error::ExportFailed { image, status });
         }
         Ok(())
     }
 }
 
-fn cannot_run_docker(error: std::io::Error) -> CliError {
-    CliError::Failed(format!("cannot run `docker`: {error}"))
-}
-
-fn progress_message(source: &str, sent_bytes: u64, all_bytes: Option<u64>) -> String {
-    let megabytes = |bytes: u64| bytes.div_ceil(1_000_000);
-    // An archive is a little larger than its image.
-    let total = all_bytes.map(|it| format!(" of {}", megabytes(it.max(sent_bytes))));
-    let total = total.unwrap_or_default();
-    format!("pushing {source}: {}{total} MB", megabytes(sent_bytes))
+impl fmt::Debug for ImageArchive {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_tuple("ImageArchive").field(&self.name).finish()
+    }
 }
 
 /// Returns the platform of the first image in an archive, unless the archive is compressed.
@@ -238,10 +251,9 @@ mod tests {
 
     fn file(name: &str, content: &str) -> Vec<u8> {
         let bytes = content.len() as u64;
-        let (path, kind) = (name.as_bytes(), Kind::File { bytes });
         let mut file = tar::header(&Entry {
-            path,
-            kind,
+            path: name.as_bytes(),
+            kind: Kind::File { bytes },
             mode: 0o644,
             modified: 0,
         });
