@@ -9,7 +9,6 @@ use common::image::ResolveImage;
 use common::service::{Service, ServiceSpec};
 use common::status::TaskView;
 use proto::v1;
-use tonic::Streaming;
 
 /// The new number of replicas of a service.
 #[derive(Debug, Clone)]
@@ -240,15 +239,6 @@ impl Client {
     ) -> Result<Answer<Vec<TaskView>>, Error> {
         let response = self.control().await?.list_tasks(request).await?;
         self.read_list(response, |it| (it.tasks, it.now))
-    }
-
-    /// Opens the logs of services or tasks. The lines of different tasks arrive in any order.
-    pub async fn logs(
-        &self,
-        request: v1::ServiceLogsRequest,
-    ) -> Result<Streaming<v1::LogChunk>, Error> {
-        let response = self.control().await?.service_logs(request).await?;
-        Ok(self.read(response))
     }
 }
 

@@ -4,17 +4,16 @@ use crate::pages::{self, Charts};
 use crate::sessions::Sessions;
 use crate::view::View;
 use bytes::Bytes;
+use client::{LogOptions, Logs};
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderValue, Response, header};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use maud::Markup;
-use proto::v1;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, Interval};
-use tonic::Streaming;
 use tonic::body::Body;
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -29,7 +28,7 @@ struct Live {
     charts: Charts,
     /// The sections that the browser has.
     sent: BTreeSet<String>,
-    logs: Option<Streaming<v1::LogChunk>>,
+    logs: Option<Logs>,
     /// The number of lines that were sent since the last refresh.
     log_lines: usize,
 }
@@ -74,13 +73,13 @@ impl Live {
                 self.ticks.reset_after((4 * start.elapsed()).clamp(PERIOD, 5 * PERIOD));
                 events
             }
-            Some(chunk) = async { Some(logs?.message().await) }, if may_send_logs => {
+            Some(line) = async { Some(logs?.next().await) }, if may_send_logs => {
                 self.log_lines += 1;
-                let Ok(Some(chunk)) = chunk else {
+                let Ok(Some(line)) = line else {
                     self.logs = None;
                     return Some(String::new());
                 };
-                Some(event("log", &pages::log_line(&chunk).into_string()))
+                Some(event("log", &pages::log_line(&line).into_string()))
             }
         }
     }
@@ -101,11 +100,12 @@ impl Live {
         if let View::Service(name) = &self.view
             && self.logs.is_none()
         {
-            let request = v1::ServiceLogsRequest {
+            let options = LogOptions {
                 follow: true,
-                ..pages::log_request(name)
+                ..pages::log_options()
             };
-            self.logs = session.client.logs(request).await.ok();
+            let targets = [name.to_string()];
+            self.logs = session.client.logs(&targets, &options).await.ok();
             // The new stream repeats the last lines.
             events += &event("clear-log", "");
         }

@@ -8,7 +8,7 @@ mod stack;
 mod widgets;
 
 pub(crate) use chart::Charts;
-pub(crate) use service::{log_line, log_request};
+pub(crate) use service::{log_line, log_options};
 
 use crate::error::PageError;
 use crate::sessions::{Role, Session};

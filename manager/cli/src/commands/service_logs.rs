@@ -8,10 +8,9 @@ use crate::error::CliError;
 use crate::render::logs::{self, LineStyle};
 use crate::terminal::out;
 use clap::Args;
-use client::Client;
+use client::{Client, LogLine, LogOptions, LogSource};
+use common::TaskId;
 use merge::Merger;
-use proto::v1;
-use proto::v1::log_chunk::Stream;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -93,14 +92,13 @@ pub(super) async fn print(
     given: &LogFlags,
 ) -> Result<(), CliError> {
     let now = runtime::clock::wall();
-    let seconds = |moment: Option<Moment>| moment.map_or(0, |it| it.seconds(now));
-    let mut request = v1::ServiceLogsRequest {
-        targets,
+    let seconds = |moment: Option<Moment>| moment.map(|it| it.seconds(now));
+    let mut options = LogOptions {
         follow: given.follow,
         tail: given.tail.0,
         since_seconds: seconds(given.since),
         until_seconds: seconds(given.until),
-        resume_after: Vec::new(),
+        resume_after: BTreeMap::new(),
     };
 
     let mut stream = LogStream {
@@ -119,17 +117,17 @@ pub(super) async fn print(
     };
 
     loop {
-        let result = stream.read(client, &request).await;
+        let result = stream.read(client, &targets, &options).await;
         stream.flush()?;
 
         let Err(error) = result else { return Ok(()) };
-        if !request.follow || !stream.may_resume(&error) {
+        if !options.follow || !stream.may_resume(&error) {
             return Err(error);
         }
 
         stream.warn_once(&error);
         tokio::time::sleep(RESUME_RETRY).await;
-        request.resume_after = stream.resume_positions();
+        options.resume_after.clone_from(&stream.positions);
     }
 }
 
@@ -138,7 +136,7 @@ struct LogStream {
     style: LineStyle,
     merger: Merger,
     /// The timestamp of the last line of each task.
-    positions: BTreeMap<u64, String>,
+    positions: BTreeMap<TaskId, String>,
     /// This is `None` before the first response.
     last_response: Option<Instant>,
     /// The connection is lost, and a warning was printed.
@@ -149,9 +147,10 @@ impl LogStream {
     async fn read(
         &mut self,
         client: &Client,
-        request: &v1::ServiceLogsRequest,
+        targets: &[String],
+        options: &LogOptions,
     ) -> Result<(), CliError> {
-        let mut chunks = client.logs(request.clone()).await?;
+        let mut lines = client.logs(targets, options).await?;
         self.last_response = Some(Instant::now());
         self.is_disconnected = false;
 
@@ -159,8 +158,8 @@ impl LogStream {
             // `None` means that the lines in the merger are due before the next one arrives.
             let received = match self.merger.due_at() {
                 Some(due) if due <= Instant::now() => None,
-                Some(due) => tokio::time::timeout_at(due, chunks.message()).await.ok(),
-                None => Some(chunks.message().await),
+                Some(due) => tokio::time::timeout_at(due, lines.next()).await.ok(),
+                None => Some(lines.next().await),
             };
             let Some(received) = received else {
                 self.flush()?;
@@ -168,25 +167,25 @@ impl LogStream {
             };
 
             self.last_response = Some(Instant::now());
-            let Some(chunk) = received? else {
+            let Some(line) = received? else {
                 return Ok(());
             };
 
-            if request.follow && !chunk.timestamp.is_empty() {
-                self.save_position(chunk.task, chunk.timestamp.clone());
+            if options.follow && !line.timestamp.is_empty() {
+                self.save_position(line.task, line.timestamp.clone());
             }
-            self.merger.add(chunk, Instant::now());
+            self.merger.add(line, Instant::now());
         }
     }
 
     fn flush(&mut self) -> Result<(), CliError> {
-        for chunk in self.merger.take() {
-            self.show(&chunk)?;
+        for line in self.merger.take() {
+            self.show(&line)?;
         }
         Ok(())
     }
 
-    fn save_position(&mut self, task: u64, timestamp: String) {
+    fn save_position(&mut self, task: TaskId, timestamp: String) {
         self.positions.insert(task, timestamp);
 
         if self.positions.len() > POSITIONS_MAX
@@ -196,24 +195,12 @@ impl LogStream {
         }
     }
 
-    fn resume_positions(&self) -> Vec<v1::LogPosition> {
-        self.positions
-            .iter()
-            .map(|(task, timestamp)| v1::LogPosition {
-                task: *task,
-                timestamp: timestamp.clone(),
-            })
-            .collect()
-    }
-
-    fn show(&self, chunk: &v1::LogChunk) -> Result<(), CliError> {
-        match (self.format, chunk.stream()) {
-            (Format::Json, _) => return out::write(logs::object(chunk)),
-            (Format::Table, Stream::Stdout | Stream::Unspecified) => {
-                out::write(logs::line(chunk, self.style))?;
-            }
-            (Format::Table, Stream::Stderr) => out::to_stderr(&logs::line(chunk, self.style)),
-            (Format::Table, Stream::Notice) => out::warning(&logs::notice(chunk)),
+    fn show(&self, line: &LogLine) -> Result<(), CliError> {
+        match (self.format, line.source) {
+            (Format::Json, _) => return out::write(logs::object(line)),
+            (Format::Table, LogSource::Stdout) => out::write(logs::line(line, self.style))?,
+            (Format::Table, LogSource::Stderr) => out::to_stderr(&logs::line(line, self.style)),
+            (Format::Table, LogSource::Notice) => out::warning(&logs::notice(line)),
         }
         Ok(())
     }

@@ -5,12 +5,9 @@ use crate::error::CliError;
 use crate::render::why::{self, LastLines};
 use crate::terminal::out;
 use clap::Args;
-use client::Client;
-use common::TaskId;
+use client::{Client, LogOptions, LogSource};
 use common::status::TaskView;
 use common::task::TaskState;
-use proto::v1;
-use proto::v1::log_chunk::Stream;
 use std::time::Duration;
 
 const LOG_LINES: u32 = 5;
@@ -61,17 +58,17 @@ async fn read_logs(
         return Ok(());
     }
 
-    let request = v1::ServiceLogsRequest {
-        targets: tasks.iter().map(|it| it.id.to_string()).collect(),
+    let targets: Vec<String> = tasks.iter().map(|it| it.id.to_string()).collect();
+    let options = LogOptions {
         tail: Some(LOG_LINES),
         ..Default::default()
     };
-    let mut chunks = client.silent().logs(request).await?;
+    let mut lines = client.silent().logs(&targets, &options).await?;
 
-    while let Some(chunk) = chunks.message().await? {
-        if chunk.stream() != Stream::Notice {
-            let line = String::from_utf8_lossy(&chunk.line).into_owned();
-            logs.entry(TaskId(chunk.task)).or_default().push(line);
+    while let Some(line) = lines.next().await? {
+        if line.source != LogSource::Notice {
+            let text = String::from_utf8_lossy(&line.text).into_owned();
+            logs.entry(line.task).or_default().push(text);
         }
     }
     Ok(())

@@ -1,8 +1,6 @@
 //! Output of `service logs`.
 
-use common::{NodeId, ServiceId, TaskId};
-use proto::v1::LogChunk;
-use proto::v1::log_chunk::Stream;
+use client::{LogLine, LogSource};
 use serde_json::json;
 
 #[derive(Debug, Clone, Copy)]
@@ -16,92 +14,94 @@ pub(crate) struct LineStyle {
 }
 
 /// Renders a line as a JSON object. Invalid UTF-8 becomes U+FFFD.
-pub(crate) fn object(chunk: &LogChunk) -> String {
-    let stream = match chunk.stream() {
-        Stream::Stderr => "stderr",
-        Stream::Notice => "notice",
-        Stream::Stdout | Stream::Unspecified => "stdout",
+pub(crate) fn object(line: &LogLine) -> String {
+    let stream = match line.source {
+        LogSource::Stderr => "stderr",
+        LogSource::Notice => "notice",
+        LogSource::Stdout => "stdout",
     };
     let object = json!({
-        "Message": String::from_utf8_lossy(&chunk.line),
-        "Node": chunk.node_name,
+        "Message": String::from_utf8_lossy(&line.text),
+        "Node": line.node_name,
         "Stream": stream,
-        "Task": chunk.task_name,
-        "TaskID": TaskId(chunk.task).to_string(),
-        "Timestamp": chunk.timestamp,
+        "Task": line.task_name,
+        "TaskID": line.task.to_string(),
+        "Timestamp": line.timestamp,
     });
     format!("{object}\n")
 }
 
 /// Copies the container's output unchanged, even if it is not UTF-8.
-pub(crate) fn line(chunk: &LogChunk, style: LineStyle) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(chunk.line.len() + 80);
+pub(crate) fn line(line: &LogLine, style: LineStyle) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(line.text.len() + 80);
     if style.has_timestamps {
-        bytes.extend_from_slice(chunk.timestamp.as_bytes());
+        bytes.extend_from_slice(line.timestamp.as_bytes());
         bytes.push(b' ');
     }
     if !style.is_raw {
-        bytes.extend_from_slice(source(chunk, style).as_bytes());
+        bytes.extend_from_slice(source(line, style).as_bytes());
     }
     if style.has_details {
-        bytes.extend_from_slice(details(chunk).as_bytes());
+        bytes.extend_from_slice(details(line).as_bytes());
     }
 
-    bytes.extend_from_slice(&chunk.line);
+    bytes.extend_from_slice(&line.text);
     bytes.push(b'\n');
     bytes
 }
 
 /// Returns the prefix that names the task and its node.
-fn source(chunk: &LogChunk, style: LineStyle) -> String {
+fn source(line: &LogLine, style: LineStyle) -> String {
     let id = if style.has_task_ids {
-        format!(".{}", TaskId(chunk.task))
+        format!(".{}", line.task)
     } else {
         String::new()
     };
     if style.has_names {
-        return format!("{}{id}@{}    | ", chunk.task_name, chunk.node_name);
+        return format!("{}{id}@{}    | ", line.task_name, line.node_name);
     }
 
-    let service = ServiceId(chunk.service);
-    let slot = chunk.task_name.rsplit('.').next().unwrap_or_default();
-    let node = NodeId(chunk.node);
-    format!("{service}.{slot}{id}@{node}    | ")
+    let slot = line.task_name.rsplit('.').next().unwrap_or_default();
+    format!("{}.{slot}{id}@{}    | ", line.service, line.node)
 }
 
 /// Returns the prefix for `--details`, with Docker's keys.
-fn details(chunk: &LogChunk) -> String {
-    let node = NodeId(chunk.node);
-    let service = ServiceId(chunk.service);
-    let task = TaskId(chunk.task);
+fn details(line: &LogLine) -> String {
+    let LogLine {
+        node,
+        service,
+        task,
+        ..
+    } = line;
     let prefix = "com.docker.swarm";
     format!("{prefix}.node.id={node},{prefix}.service.id={service},{prefix}.task.id={task} ")
 }
 
 /// Renders a message of the managers, such as the reason why a task's log is missing.
-pub(crate) fn notice(chunk: &LogChunk) -> String {
-    let text = super::one_line(&String::from_utf8_lossy(&chunk.line));
-    if chunk.task_name.is_empty() {
+pub(crate) fn notice(line: &LogLine) -> String {
+    let text = super::one_line(&String::from_utf8_lossy(&line.text));
+    if line.task_name.is_empty() {
         text
     } else {
-        format!("{}: {text}", chunk.task_name)
+        format!("{}: {text}", line.task_name)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::{NodeId, ServiceId, TaskId};
 
-    fn chunk(stream: Stream, line: &[u8]) -> LogChunk {
-        LogChunk {
-            task: 1,
+    fn logged(source: LogSource, text: &[u8]) -> LogLine {
+        LogLine {
+            task: TaskId(1),
             task_name: "web.1".to_owned(),
             node_name: "rasp1".to_owned(),
-            stream: stream.into(),
-            line: line.to_vec(),
+            source,
+            text: text.to_vec(),
             timestamp: "2026-03-01T12:00:00.1Z".to_owned(),
-            service: 2,
-            node: 3,
+            service: ServiceId(2),
+            node: NodeId(3),
         }
     }
 
@@ -135,10 +135,13 @@ mod tests {
             (style(true, true, true), "2026-03-01T12:00:00.1Z hi\n"),
         ];
         for (style, expected) in cases {
-            let bytes = line(&chunk(Stream::Stdout, b"hi"), style);
+            let bytes = line(&logged(LogSource::Stdout, b"hi"), style);
             assert_eq!(String::from_utf8(bytes).expect("text"), expected);
         }
-        let bytes = line(&chunk(Stream::Stderr, &[0xff]), style(true, false, false));
+        let bytes = line(
+            &logged(LogSource::Stderr, &[0xff]),
+            style(true, false, false),
+        );
         assert_eq!(bytes, [0xff, b'\n'], "invalid UTF-8 is not changed");
     }
 
@@ -149,13 +152,13 @@ mod tests {
             r#""TaskID":"0000000000001","Timestamp":"2026-03-01T12:00:00.1Z"}"#,
             "\n"
         );
-        let object = object(&chunk(Stream::Stderr, b"a\"b\xff"));
+        let object = object(&logged(LogSource::Stderr, b"a\"b\xff"));
         assert_eq!(object, expected.replace("\\ufffd", "\u{fffd}"));
     }
 
     #[test]
     fn notices() {
-        let chunk = chunk(Stream::Notice, b"its node is down");
-        assert_eq!(notice(&chunk), "web.1: its node is down");
+        let line = logged(LogSource::Notice, b"its node is down");
+        assert_eq!(notice(&line), "web.1: its node is down");
     }
 }

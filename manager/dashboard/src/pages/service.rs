@@ -5,13 +5,12 @@ use super::widgets::{self, Tone, ago, badge, form};
 use crate::error::PageError;
 use crate::sessions::Session;
 use client::views::ServiceView;
-use client::{Client, LoadOf};
+use client::{Client, LoadOf, LogLine, LogOptions};
 use common::formats::units::display_duration;
 use common::service::schedule::RunState;
 use common::service::{Mode, Service, ServiceSpec};
 use common::{Name, Stamp};
 use maud::{Markup, html};
-use proto::v1;
 use std::time::Duration;
 
 const LOG_LINES_PER_TASK: u32 = 30;
@@ -181,29 +180,28 @@ fn versions(session: &Session, service: &Service, now: Stamp) -> Markup {
     }
 }
 
-pub(crate) fn log_request(service: &Name) -> v1::ServiceLogsRequest {
-    v1::ServiceLogsRequest {
-        targets: vec![service.to_string()],
+pub(crate) fn log_options() -> LogOptions {
+    LogOptions {
         tail: Some(LOG_LINES_PER_TASK),
         ..Default::default()
     }
 }
 
-pub(crate) fn log_line(chunk: &v1::LogChunk) -> Markup {
-    let line = String::from_utf8_lossy(&chunk.line[..chunk.line.len().min(LOG_LINE_BYTES_MAX)]);
-    let source = format!("{}@{} ", chunk.task_name, chunk.node_name);
-    html! { p data-time=(chunk.timestamp) { span.muted { (source) } (line) } }
+pub(crate) fn log_line(line: &LogLine) -> Markup {
+    let text = String::from_utf8_lossy(&line.text[..line.text.len().min(LOG_LINE_BYTES_MAX)]);
+    let source = format!("{}@{} ", line.task_name, line.node_name);
+    html! { p data-time=(line.timestamp) { span.muted { (source) } (text) } }
 }
 
 pub(super) async fn logs(client: &Client, name: &Name) -> Result<Vec<Markup>, PageError> {
-    let mut stream = client.logs(log_request(name)).await?;
+    let mut stream = client.logs(&[name.to_string()], &log_options()).await?;
 
     // These are the newest lines so far, sorted by their timestamps.
     let mut lines: Vec<(String, Markup)> = Vec::new();
     let read = async {
-        while let Ok(Some(chunk)) = stream.message().await {
-            let position = lines.partition_point(|(time, _)| *time <= chunk.timestamp);
-            lines.insert(position, (chunk.timestamp.clone(), log_line(&chunk)));
+        while let Ok(Some(line)) = stream.next().await {
+            let position = lines.partition_point(|(time, _)| *time <= line.timestamp);
+            lines.insert(position, (line.timestamp.clone(), log_line(&line)));
             lines.drain(..lines.len().saturating_sub(LOG_LINES_MAX));
         }
     };

@@ -1,7 +1,8 @@
 //! Merges the logs of several tasks by time. Lines wait a moment for those of other nodes, but
 //! never for a node that is slow or dead.
 
-use proto::v1::LogChunk;
+use client::LogLine;
+use common::TaskId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ pub(super) struct Merger {
     pause_max: Duration,
     /// No line waits for longer than this.
     wait_max: Duration,
-    lines: Vec<LogChunk>,
+    lines: Vec<LogLine>,
     bytes: usize,
     arrivals: Option<Arrivals>,
 }
@@ -39,8 +40,8 @@ impl Merger {
         }
     }
 
-    pub(super) fn add(&mut self, line: LogChunk, now: Instant) {
-        self.bytes += line.line.len() + OVERHEAD_BYTES;
+    pub(super) fn add(&mut self, line: LogLine, now: Instant) {
+        self.bytes += line.text.len() + OVERHEAD_BYTES;
         self.lines.push(line);
 
         let first = self.arrivals.map_or(now, |it| it.first);
@@ -57,13 +58,13 @@ impl Merger {
     }
 
     /// The lines of each task keep their order, even if the clock of its node went back.
-    pub(super) fn take(&mut self) -> Vec<LogChunk> {
+    pub(super) fn take(&mut self) -> Vec<LogLine> {
         self.bytes = 0;
         self.arrivals = None;
-        let mut lines = std::mem::take(&mut self.lines);
+        let lines = std::mem::take(&mut self.lines);
 
         // A line is sorted by the latest time that its task has had so far.
-        let mut latest: BTreeMap<u64, &str> = BTreeMap::new();
+        let mut latest: BTreeMap<TaskId, &str> = BTreeMap::new();
         let mut order: Vec<(&str, usize)> = Vec::with_capacity(lines.len());
         for (position, line) in lines.iter().enumerate() {
             let latest = latest.entry(line.task).or_default();
@@ -73,9 +74,10 @@ impl Merger {
         order.sort_unstable();
 
         let order: Vec<usize> = order.into_iter().map(|(_, position)| position).collect();
+        let mut unsorted: Vec<Option<LogLine>> = lines.into_iter().map(Some).collect();
         order
             .into_iter()
-            .map(|it| std::mem::take(&mut lines[it]))
+            .filter_map(|it| unsorted[it].take())
             .collect()
     }
 }
@@ -83,12 +85,19 @@ impl Merger {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use client::LogSource;
+    use common::{NodeId, ServiceId};
 
-    fn line(task: u64, second: u32) -> LogChunk {
-        LogChunk {
-            task,
+    fn line(task: u64, second: u32) -> LogLine {
+        LogLine {
+            service: ServiceId(1),
+            task: TaskId(task),
+            task_name: String::new(),
+            node: NodeId(1),
+            node_name: String::new(),
+            source: LogSource::Stdout,
             timestamp: format!("{second:02}"),
-            ..LogChunk::default()
+            text: Vec::new(),
         }
     }
 
