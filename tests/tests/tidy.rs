@@ -340,6 +340,23 @@ fn only_the_grpc_layer_of_the_manager_has_status_codes() {
     check(violations.into_iter());
 }
 
+/// Without the dependency, a front end can neither make a call by itself nor inspect a status.
+#[test]
+fn front_ends_leave_grpc_to_the_client() {
+    let manifests = ["manager/cli/Cargo.toml", "manager/dashboard/Cargo.toml"];
+
+    let mut violations = Vec::new();
+    for path in manifests {
+        let manifest = fs::read_to_string(root().join(path)).expect("the manifest exists");
+        if manifest.contains("tonic") {
+            violations.push(format!(
+                "{path}: add a method to `client` instead of using tonic"
+            ));
+        }
+    }
+    check(violations.into_iter());
+}
+
 #[test]
 fn unrelated_values_are_assigned_one_by_one() {
     let mut violations = Vec::new();

@@ -5,7 +5,6 @@ use proto::convert::Malformed;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
-use tonic::Status;
 
 const FAILURE: u8 = 1;
 const USAGE_ERROR: u8 = 2;
@@ -32,12 +31,6 @@ pub(crate) enum CliError {
     OutputClosed,
     #[error("{0:#}")]
     Daemon(anyhow::Error),
-}
-
-impl From<Status> for CliError {
-    fn from(status: Status) -> CliError {
-        CliError::Client(status.into())
-    }
 }
 
 impl From<Malformed> for CliError {
@@ -107,13 +100,12 @@ mod tests {
 
     #[test]
     fn usage_errors_exit_with_2() {
-        let usage = CliError::from(Status::invalid_argument("x"));
-        assert_eq!(usage.exit_code(), ExitCode::from(2));
-        assert_eq!(
-            CliError::from(Status::not_found("x")).exit_code(),
-            ExitCode::from(1)
-        );
-        assert_eq!(CliError::from(Status::not_found("x")).to_string(), "x");
+        let invalid = CliError::from(client::Error::NoComposeFile);
+        assert_eq!(invalid.exit_code(), ExitCode::from(2));
+
+        let not_found = CliError::from(client::Error::NoSuchStack("shop".parse().unwrap()));
+        assert_eq!(not_found.exit_code(), ExitCode::from(1));
+
         assert_eq!(CliError::OutputClosed.exit_code(), ExitCode::SUCCESS);
     }
 }

@@ -36,7 +36,8 @@ const IN_PROCESS_RESPONSE_BYTES_MAX: usize = 64 << 20;
 pub type Calls = BoxCloneSyncService<Request<Body>, http::Response<Body>, Infallible>;
 
 /// Carries gRPC calls, over a connection or within the process.
-pub type Transport = BoxCloneSyncService<Request<Body>, http::Response<Body>, transport::Error>;
+pub(crate) type Transport =
+    BoxCloneSyncService<Request<Body>, http::Response<Body>, transport::Error>;
 
 /// Makes calls to a cluster. Clones share their SSH tunnel.
 #[derive(Clone)]
@@ -137,7 +138,7 @@ impl Client {
     }
 
     /// Connects to the API of the managers.
-    pub async fn control(&self) -> Result<ControlClient<Transport>, Error> {
+    pub(crate) async fn control(&self) -> Result<ControlClient<Transport>, Error> {
         let bytes_max = match self.route.in_process {
             Some(_) => IN_PROCESS_RESPONSE_BYTES_MAX,
             None => RESPONSE_BYTES_MAX,
@@ -148,13 +149,13 @@ impl Client {
     }
 
     /// Connects to the API of the daemon itself, which also answers outside a cluster.
-    pub async fn local(&self) -> Result<LocalClient<Transport>, Error> {
+    pub(crate) async fn local(&self) -> Result<LocalClient<Transport>, Error> {
         let transport = Box::pin(self.route.connect()).await?;
         Ok(LocalClient::new(transport))
     }
 
     /// Returns the message of a response, and reports if it may be out of date.
-    pub fn read<T>(&self, response: Response<T>) -> T {
+    pub(crate) fn read<T>(&self, response: Response<T>) -> T {
         let stale = response.metadata().get(STALE);
         if let Some(reason) = stale.and_then(|it| it.to_str().ok()) {
             let reason = reason.to_owned();

@@ -136,6 +136,10 @@ pub enum ErrorKind {
     Invalid,
     /// The managers have no object with the name.
     NotFound,
+    /// The user may not make the call, for example as a read-only operator.
+    Forbidden,
+    /// The state of the cluster does not allow the change, for example because an object is in use.
+    Conflict,
     /// A manager or the daemon may have failed, so another attempt can succeed.
     LostConnection,
     Other,
@@ -203,6 +207,8 @@ fn kind_of(status: &Status) -> ErrorKind {
     match status.code() {
         Code::InvalidArgument => ErrorKind::Invalid,
         Code::NotFound => ErrorKind::NotFound,
+        Code::PermissionDenied => ErrorKind::Forbidden,
+        Code::FailedPrecondition => ErrorKind::Conflict,
         Code::Unavailable | Code::Unknown | Code::Cancelled => ErrorKind::LostConnection,
         // Only a status that the transport has made has a source.
         Code::Internal if status.source().is_some() => ErrorKind::LostConnection,
@@ -231,4 +237,26 @@ fn innermost<'a>(mut error: &'a (dyn StdError + 'static)) -> &'a (dyn StdError +
         error = source;
     }
     error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_has_a_kind_and_the_message_of_the_daemon() {
+        for (code, kind) in [
+            (Code::InvalidArgument, ErrorKind::Invalid),
+            (Code::NotFound, ErrorKind::NotFound),
+            (Code::PermissionDenied, ErrorKind::Forbidden),
+            (Code::FailedPrecondition, ErrorKind::Conflict),
+            (Code::Unavailable, ErrorKind::LostConnection),
+            (Code::Internal, ErrorKind::Other),
+        ] {
+            let error = Error::from(Status::new(code, "the reason"));
+
+            assert_eq!(error.kind(), kind, "{code}");
+            assert_eq!(error.to_string(), "the reason");
+        }
+    }
 }

@@ -3,7 +3,8 @@
 //! Everything starts with a [`Client`]. It never prints and never asks:
 //!
 //! - Warnings and other remarks are [`Event`]s, for the handler of [`Client::on_event`].
-//! - A [`Build`] and a [`Watch`] report their progress step by step, with a method `next`.
+//! - Whatever takes a while has a method `next` that returns its next step, such as a [`Build`], a
+//!   [`Watch`], [`Logs`] and an [`access::Process`].
 //! - A change that puts data at risk fails with [`Error::Unconfirmed`]. If the user agrees, the
 //!   caller repeats it with [`Risks::Accept`].
 //!
@@ -27,8 +28,9 @@
 //! }
 //! ```
 //!
-//! Calls that only administer the cluster, such as those for its CA, have no method of their own.
-//! [`Client::control`] and [`Client::local`] make them with protobuf messages.
+//! Every call of the API is a method of the client, and callers need no gRPC. Arguments are types
+//! of `common` or of this crate. So are results, except for plain records of the managers, such as
+//! the rows of a list, which remain messages of `proto::v1`.
 
 pub mod access;
 mod alerts;
@@ -62,7 +64,7 @@ pub use ca::{CaStatus, RotationStep};
 pub use connection::address::{Address, BadAddress, DEFAULT_SOCKET, Destination};
 pub use connection::operator::OperatorFile;
 pub use connection::ssh;
-pub use connection::{Answer, Calls, Client, Force, Risks, Transport};
+pub use connection::{Answer, Calls, Client, Force, Risks};
 pub use dashboard::DashboardLogin;
 pub use error::{Error, ErrorKind};
 pub use event::Event;

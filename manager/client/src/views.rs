@@ -202,7 +202,7 @@ impl TryFrom<v1::NodeView> for NodeView {
 }
 
 /// Converts a list, or returns the first error.
-pub fn convert_all<W, T>(wire: Vec<W>) -> Result<Vec<T>, Malformed>
+pub(crate) fn convert_all<W, T>(wire: Vec<W>) -> Result<Vec<T>, Malformed>
 where
     T: TryFrom<W, Error = Malformed>,
 {

@@ -1,7 +1,7 @@
 //! Why a page cannot be shown, or why a button has no effect.
 
+use client::ErrorKind;
 use http::StatusCode;
-use tonic::Code;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PageError {
@@ -38,13 +38,12 @@ impl PageError {
             PageError::NoSuchPage | PageError::NoSuchAction => StatusCode::NOT_FOUND,
             PageError::ReadOnly | PageError::ForeignForm => StatusCode::FORBIDDEN,
             PageError::NotANumber | PageError::Risks(_) => StatusCode::CONFLICT,
-            PageError::Call(client::Error::Refused(status)) => match status.code() {
-                Code::NotFound => StatusCode::NOT_FOUND,
-                Code::PermissionDenied => StatusCode::FORBIDDEN,
-                Code::InvalidArgument | Code::FailedPrecondition => StatusCode::CONFLICT,
-                _ => StatusCode::SERVICE_UNAVAILABLE,
+            PageError::Call(error) => match error.kind() {
+                ErrorKind::NotFound => StatusCode::NOT_FOUND,
+                ErrorKind::Forbidden => StatusCode::FORBIDDEN,
+                ErrorKind::Invalid | ErrorKind::Conflict => StatusCode::CONFLICT,
+                ErrorKind::LostConnection | ErrorKind::Other => StatusCode::SERVICE_UNAVAILABLE,
             },
-            PageError::Call(_) => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 

@@ -10,11 +10,11 @@ use http::{HeaderValue, Response, header};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use maud::Markup;
+use runtime::net::http::Body;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, Interval};
-use tonic::body::Body;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// After this many, the stream pauses for a period. The tasks' nodes then hold their lines back.

@@ -8,10 +8,9 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use maud::Markup;
-use runtime::net::http::{Handler, response};
+use runtime::net::http::{Body, Handler, response};
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::body::Body;
 
 const COOKIE: &str = "skep-session=";
 const FORM_BYTES_MAX: usize = 4 << 10;
