@@ -26,6 +26,7 @@ usage() {
 		  --client            only the command line, to manage a cluster from this machine
 		  --archive           the plain program, even if this machine has apt
 		  --version VERSION   fail unless the release has this version
+		  --no-advice         do not print the next command
 		  --check             change nothing, and print the name of the file to download
 	END
 }
@@ -37,7 +38,7 @@ main() {
 	# /tmp may be in memory, or not allow programs.
 	work=$(mktemp -d -p /var/tmp)
 	trap 'rm -rf "$work"' EXIT
-	trap 'exit 1' HUP INT TERM
+	trap 'exit 1' HUP INT PIPE TERM
 
 	if [ "$goal" = check ]; then
 		find_in_release
@@ -66,11 +67,12 @@ main() {
 		install_package
 	fi
 	wait_for_daemon
-	print_next_command
+	[ "$advice" = no ] || print_next_command
 }
 
 read_arguments() {
 	goal=node
+	advice=yes
 	program=skep
 	format=deb
 	wanted_version=
@@ -82,6 +84,7 @@ read_arguments() {
 		--agent) program=skep-agent ;;
 		--client) goal=client format=tar.gz ;;
 		--archive) format=tar.gz ;;
+		--no-advice) advice=no ;;
 		--check) goal=check ;;
 		--version)
 			wanted_version=${2:?--version needs a value}

@@ -5,6 +5,7 @@
 
 pub(crate) mod address;
 pub(crate) mod operator;
+pub(crate) mod passwords;
 pub mod ssh;
 
 use crate::error::Error;
@@ -13,6 +14,7 @@ use crate::views::convert_all;
 use address::{Address, Destination};
 use common::Stamp;
 use http::Request;
+use passwords::{AskPassword, Passwords};
 use proto::convert::Malformed;
 use proto::metadata::STALE;
 use proto::v1::{self, control_client::ControlClient, local_client::LocalClient};
@@ -44,6 +46,7 @@ pub(crate) type Transport =
 pub struct Client {
     route: Arc<Route>,
     on_event: Option<Arc<dyn Fn(Event) + Send + Sync>>,
+    passwords: Arc<Passwords>,
 }
 
 /// How calls reach the daemon.
@@ -114,6 +117,7 @@ impl Client {
         Client {
             route: Arc::new(route),
             on_event: None,
+            passwords: Arc::new(Passwords::new(|_, _| None)),
         }
     }
 
@@ -124,12 +128,19 @@ impl Client {
         self
     }
 
+    /// Calls `ask` if sudo needs a password on another machine. Without it, such a login fails.
+    #[must_use]
+    pub fn on_password(mut self, ask: AskPassword) -> Client {
+        self.passwords = Arc::new(Passwords::new(ask));
+        self
+    }
+
     /// Returns a clone that reports no events. A loop that polls would repeat them.
     #[must_use]
     pub fn silent(&self) -> Client {
         Client {
-            route: Arc::clone(&self.route),
             on_event: None,
+            ..self.clone()
         }
     }
 
@@ -144,13 +155,13 @@ impl Client {
             None => RESPONSE_BYTES_MAX,
         };
 
-        let transport = Box::pin(self.route.connect()).await?;
+        let transport = Box::pin(self.route.connect(&self.passwords)).await?;
         Ok(ControlClient::new(transport).max_decoding_message_size(bytes_max))
     }
 
     /// Connects to the API of the daemon itself, which also answers outside a cluster.
     pub(crate) async fn local(&self) -> Result<LocalClient<Transport>, Error> {
-        let transport = Box::pin(self.route.connect()).await?;
+        let transport = Box::pin(self.route.connect(&self.passwords)).await?;
         Ok(LocalClient::new(transport))
     }
 
@@ -203,7 +214,7 @@ impl fmt::Debug for Client {
 }
 
 impl Route {
-    async fn connect(&self) -> Result<Transport, Error> {
+    async fn connect(&self, passwords: &Passwords) -> Result<Transport, Error> {
         if let Some(transport) = &self.in_process {
             return Ok(transport.clone());
         }
@@ -211,19 +222,23 @@ impl Route {
         let channel = match &self.address {
             Address::Socket(path) => runtime::net::connect_local(path).await?,
             Address::Operator(file) => Box::pin(operator::connect(file)).await?,
-            Address::Ssh(destination) => self.connect_through_ssh(destination).await?,
+            Address::Ssh(destination) => self.connect_through_ssh(destination, passwords).await?,
         };
         Ok(Transport::new(channel))
     }
 
-    async fn connect_through_ssh(&self, destination: &Destination) -> Result<Channel, Error> {
+    async fn connect_through_ssh(
+        &self,
+        destination: &Destination,
+        passwords: &Passwords,
+    ) -> Result<Channel, Error> {
         // The lock is held during the login, so that concurrent calls ask for one password only.
         let mut tunnel = self.tunnel.lock().await;
         if let Some(channel) = tunnel.as_mut().and_then(Tunnel::channel_if_open) {
             return Ok(channel);
         }
 
-        let opened = Box::pin(Tunnel::open(destination)).await?;
+        let opened = Box::pin(Tunnel::open(destination, passwords)).await?;
         let channel = opened.channel.clone();
         *tunnel = Some(opened);
         Ok(channel)

@@ -24,14 +24,21 @@ pub enum Error {
     NoConnection(#[from] ConnectError),
     #[error("cannot run ssh: {0}")]
     CannotRunSsh(#[source] io::Error),
-    /// SSH has not reached the machine, or the daemon there.
-    #[error("cannot connect to {destination}: {remedy}")]
-    NoTunnel {
+    /// `ssh` has printed the cause.
+    #[error("cannot connect to {destination}: check that you can log in there with ssh")]
+    NoLogin { destination: String },
+    /// The login has succeeded, but not the command on the other machine.
+    #[error("cannot connect to {destination} ({cause}): {remedy}")]
+    NoAccess {
+        destination: String,
+        cause: String,
+        remedy: &'static str,
+    },
+    #[error("sudo needs a password on {destination}: run the command in a terminal, or {remedy}")]
+    NoSudoPassword {
         destination: String,
         remedy: &'static str,
     },
-    #[error("the command on {destination} has failed")]
-    RemoteCommand { destination: String },
     #[error(
         "no manager of {} accepts the connection: {source}. If the managers have new addresses, \
          edit the file. After `skep ca rotate`, add the operator again",
@@ -155,7 +162,8 @@ impl Error {
         match self {
             Error::Refused(status) => kind_of(status),
             Error::NoConnection(_)
-            | Error::NoTunnel { .. }
+            | Error::NoLogin { .. }
+            | Error::NoAccess { .. }
             | Error::NoManager { .. }
             | Error::TaskConnectionLost => ErrorKind::LostConnection,
             Error::TooLarge { .. }
@@ -165,7 +173,7 @@ impl Error {
             | Error::DownloadUsesLocalFiles => ErrorKind::Invalid,
             Error::NoSuchStack(_) => ErrorKind::NotFound,
             Error::CannotRunSsh(_)
-            | Error::RemoteCommand { .. }
+            | Error::NoSudoPassword { .. }
             | Error::Unconfirmed { .. }
             | Error::Malformed(_)
             | Error::NoServiceInResponse

@@ -5,6 +5,7 @@
 //! - Warnings and other remarks are [`Event`]s, for the handler of [`Client::on_event`].
 //! - Whatever takes a while has a method `next` that returns its next step, such as a [`Build`], a
 //!   [`Watch`], [`Logs`] and an [`access::Process`].
+//! - If sudo needs a password on another machine, it calls the handler of [`Client::on_password`].
 //! - A change that puts data at risk fails with [`Error::Unconfirmed`]. If the user agrees, the
 //!   caller repeats it with [`Risks::Accept`].
 //!
@@ -63,6 +64,7 @@ pub use build::Build;
 pub use ca::{CaStatus, RotationStep};
 pub use connection::address::{Address, BadAddress, DEFAULT_SOCKET, Destination};
 pub use connection::operator::OperatorFile;
+pub use connection::passwords::{AskPassword, PasswordQuestion};
 pub use connection::ssh;
 pub use connection::{Answer, Calls, Client, Force, Risks};
 pub use dashboard::DashboardLogin;

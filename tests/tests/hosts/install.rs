@@ -10,7 +10,7 @@ const STACK: &str = "services: {web: {image: 'box:1', command: [http, '80'], por
     deploy: {replicas: 3}}}";
 
 /// Gives the host its own copy of what dpkg changes, and an SSH server.
-fn prepare(lab: &Lab, host: &Host, key: &str) {
+pub(super) fn prepare(lab: &Lab, host: &Host, key: &str) {
     host.write_file("/usr/local/bin/systemctl", include_bytes!("systemctl.sh"));
     let layers = lab.folder().join(host.name()).display().to_string();
     let script = format!(
@@ -24,6 +24,14 @@ fn prepare(lab: &Lab, host: &Host, key: &str) {
     );
     host.shell(&script).ok();
     host.start_program("sshd", &["dropbear", "-FER"].map(str::to_owned));
+}
+
+/// Returns the public key.
+pub(super) fn create_ssh_key(laptop: &Host) -> String {
+    let script = "rm -rf .ssh .config/skep; mkdir .ssh
+        printf 'StrictHostKeyChecking no\nLogLevel ERROR' >.ssh/config
+        ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub";
+    laptop.shell(script).ok()
 }
 
 /// Returns the folder of the packages.
@@ -46,11 +54,7 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
     let lab = Lab::new("install", 4);
     let (laptop, nodes) = (lab.host(4), [1, 2, 3].map(|it| lab.host(it)));
     let packages = package(&lab);
-    let key = laptop.shell(
-        "rm -rf .ssh .config/skep; mkdir .ssh; printf 'StrictHostKeyChecking no\nLogLevel ERROR' >.ssh/config
-        ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub",
-    );
-    let key = key.ok();
+    let key = create_ssh_key(laptop);
     nodes.iter().for_each(|it| prepare(&lab, it, &key));
     nodes[0].load_image(&testbox("box:1").archive());
     laptop.write_file("/root/shop/compose.yml", STACK.as_bytes());
@@ -79,6 +83,10 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
             .refused()
             .contains("nothing was changed: rasp1")
     );
+    for without_address in ["skep add -y --agent rasp2", "skep upgrade -y"] {
+        let refusal = laptop.shell(without_address).refused();
+        assert!(refusal.contains("not from a release"), "{refusal}");
+    }
     laptop.shell("skep add -y --role manager rasp2").ok();
     laptop
         .shell(&format!(

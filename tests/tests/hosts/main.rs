@@ -35,6 +35,7 @@ mod quickstart;
 mod readiness;
 mod recovery;
 mod registry;
+mod release;
 mod remote;
 mod schedules;
 mod secrets;

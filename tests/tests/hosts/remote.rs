@@ -76,6 +76,13 @@ fn a_laptop_manages_a_cluster_over_ssh() {
             && !laptop.run(&["pgrep", "-x", "ssh"]).is_ok()
     });
 
+    // A busy board needs this long for its first answer.
+    let slow = "Host slow\nProxyCommand sh -c 'sleep 12; exec busybox nc rasp1 2222'";
+    shell(&format!(
+        "echo \"{slow}\" >>~/.ssh/config; skep -H ssh://member@slow node ls"
+    ))
+    .ok();
+
     let refusal = shell(&format!("SKEP_HOST={guest} skep node ls")).refused();
     assert!(refusal.contains("group `skep`"), "{refusal}");
     assert!(

@@ -39,6 +39,7 @@ use crate::args::format::{Format, ListFormat};
 use crate::args::objects::describe_names;
 use crate::error::CliError;
 use crate::terminal::events::print as print_event;
+use crate::terminal::password;
 use clap::{CommandFactory, Parser, Subcommand};
 use client::{Address, Client};
 use common::config::ConfigKind;
@@ -257,7 +258,9 @@ where
         Command::DialStdio => dial_stdio::run(host.unwrap_or_default()).await,
         command => {
             let address = context::address(context, host)?;
-            let client = Client::new(address).on_event(print_event);
+            let client = Client::new(address)
+                .on_event(print_event)
+                .on_password(password::ask);
             call(&client, command).await
         }
     }

@@ -63,6 +63,11 @@ impl fmt::Display for Address {
 }
 
 impl Destination {
+    /// Returns the destination as the user has written it, without `ssh://`.
+    pub fn login(&self) -> &str {
+        &self.0
+    }
+
     /// Returns the destination with the same user and port on another machine.
     pub fn with_host(&self, host: IpAddr) -> Destination {
         let host_start = self.0.rfind('@').map_or(0, |it| it + 1);

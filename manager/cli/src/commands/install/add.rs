@@ -1,30 +1,35 @@
 //! `skep add`.
 
 use super::health::wait_until_healthy;
-use super::installer::{check, install, probe};
+use super::installer::{check, install};
 use super::machine::Machine;
-use super::package::{NoPackage, Package, choose_package, own_program, parse_package};
+use super::package::{
+    NoPackage, Package, Program, Source, choose_package, own_program, parse_package,
+};
+use super::release::Release;
+use super::remote::Remote;
 use crate::args::choices::{ROLES, choice};
 use crate::error::CliError;
-use crate::render::one_line;
 use crate::terminal::out;
 use clap::Args;
 use client::{Client, Destination, Invitation};
 use common::node::Role;
-use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub(crate) struct Add {
     /// Role of the new nodes: worker or manager
     #[arg(long, default_value = "worker", value_parser = choice(ROLES))]
     role: Role,
-    /// Package to install; repeat it for several architectures [default: a copy of this program]
+    /// Install skep-agent, a smaller program that can only be a worker
+    #[arg(long, conflicts_with = "role")]
+    agent: bool,
+    /// Package to install instead of a download; repeat it for several architectures
     #[arg(long = "package", value_name = "FILE", value_parser = parse_package)]
     packages: Vec<Package>,
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Machine to add; the user must be root, or have sudo without a password
+    /// Machine to add; the user must be root, or be allowed to use sudo
     #[arg(value_name = "[USER@]HOST[:PORT]", required = true, value_parser = parse_destination)]
     machines: Vec<Destination>,
 }
@@ -35,53 +40,58 @@ fn parse_destination(text: &str) -> Result<Destination, &'static str> {
         .map_err(|_| "expected USER@HOST, such as pi@rasp2")
 }
 
-struct Step<'a> {
-    destination: &'a Destination,
+struct Step {
+    remote: Remote,
     /// The host name of the machine.
     name: String,
     source: Source,
 }
 
-/// A package or a copy of this program, and the program that it installs.
-struct Source {
-    path: PathBuf,
-    program: &'static str,
-}
-
 pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
     let invitation = client.join_token(given.role).await?;
 
-    let steps = plan(&given).await?;
+    let steps = plan(client, &given).await?;
     out::confirm(given.yes)?;
 
-    for step in &steps {
+    for step in steps {
         add(client, step, &invitation).await?;
     }
     Ok(())
 }
 
 /// Looks at all machines, and prints what would change on each.
-async fn plan(given: &Add) -> Result<Vec<Step<'_>>, CliError> {
+async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
     let mut steps = Vec::new();
     let mut obstacles = Vec::new();
 
     for destination in &given.machines {
-        let machine = probe(destination).await?;
-        let name = one_line(machine.fact("name"));
-        for obstacle in machine.obstacles_to_joining() {
-            obstacles.push(format!("{name}: {obstacle}"));
-        }
+        out::note(&format!("Checking {}", destination.login()));
+        let mut remote = Remote::log_in(client, destination).await?;
+        let machine = remote.probe().await?;
+        let name = machine.fact("name").to_owned();
         for warning in machine.warnings() {
             out::warning(&format!("{name}: {warning}"));
         }
 
-        let source = match choose_source(given, &machine) {
+        let own_obstacles = machine.obstacles_to_joining();
+        if !own_obstacles.is_empty() {
+            obstacles.extend(own_obstacles.iter().map(|it| format!("{name}: {it}")));
+            continue;
+        }
+
+        let source = match choose_source(given, &machine, &mut remote).await {
             Ok(source) => source,
             Err(obstacle) => {
                 obstacles.push(format!("{name}: {obstacle}"));
                 continue;
             }
         };
+        if source.program_version() != env!("CARGO_PKG_VERSION") {
+            out::warning(&format!(
+                "{name} gets another version than this skep has: `skep upgrade` brings all nodes \
+                 to the same one"
+            ));
+        }
 
         let engine = if machine.has("engine") {
             ""
@@ -89,15 +99,14 @@ async fn plan(given: &Add) -> Result<Vec<Step<'_>>, CliError> {
             "Docker Engine (apt) and "
         };
         out::line(&format!(
-            "{name} ({}, Linux {}): install {engine}{}, start {}.service, join as a {}",
+            "{name} ({}, Linux {}): install {engine}{source}, start {}.service, join as a {}",
             machine.architecture(),
             machine.fact("kernel"),
-            source.path.display(),
             source.program,
             given.role
         ))?;
         steps.push(Step {
-            destination,
+            remote,
             name,
             source,
         });
@@ -107,26 +116,27 @@ async fn plan(given: &Add) -> Result<Vec<Step<'_>>, CliError> {
     Ok(steps)
 }
 
-fn choose_source(given: &Add, machine: &Machine) -> Result<Source, NoPackage> {
-    if given.packages.is_empty() {
-        return Ok(Source {
-            path: own_program(machine)?,
-            program: "skep",
-        });
+async fn choose_source(
+    given: &Add,
+    machine: &Machine,
+    remote: &mut Remote,
+) -> Result<Source, NoPackage> {
+    let programs: &[Program] = match given.role {
+        Role::Manager => &[Program::Skep],
+        Role::Worker if given.agent => &[Program::Agent],
+        Role::Worker => &[Program::Skep, Program::Agent],
+    };
+    if !given.packages.is_empty() {
+        return choose_package(&given.packages, programs, machine);
     }
 
-    let programs: &[&str] = match given.role {
-        Role::Manager => &["skep"],
-        Role::Worker => &["skep", "skep-agent"],
-    };
-    let package = choose_package(&given.packages, programs, machine)?;
-    Ok(Source {
-        path: package.path.clone(),
-        program: package.program,
-    })
+    match Release::of_this_program() {
+        Some(release) => release.find(programs[0], remote).await,
+        None => own_program(programs[0], machine),
+    }
 }
 
-async fn add(client: &Client, step: &Step<'_>, invitation: &Invitation) -> Result<(), CliError> {
+async fn add(client: &Client, mut step: Step, invitation: &Invitation) -> Result<(), CliError> {
     out::line(&format!("{}: installing and joining", step.name))?;
     let before = client.nodes(&[]).await?.value;
 
@@ -134,7 +144,7 @@ async fn add(client: &Client, step: &Step<'_>, invitation: &Invitation) -> Resul
         "SKEP_TOKEN='{}' {} join '{}'",
         invitation.token, step.source.program, invitation.manager
     );
-    install(step.destination, &step.source.path, &command).await?;
+    install(&mut step.remote, &step.name, &step.source, &command).await?;
 
     let mut joined = client.nodes(&[]).await?.value;
     joined.retain(|node| before.iter().all(|old| old.id != node.id));

@@ -1,71 +1,70 @@
-//! Examines machines over SSH, and installs skep there with `deploy/install.sh`.
+//! Installs skep on another machine with `deploy/install.sh`.
 
-use super::machine::Machine;
+use super::package::{Origin, Source};
+use super::remote::{Echo, File, Remote};
 use crate::error::CliError;
-use client::{Destination, ssh};
 use std::path::Path;
 
-const PROBE: &str = include_str!("probe.sh");
-const INSTALLER: [(&str, &[u8]); 3] = [
-    (
-        "install",
-        include_bytes!("../../../../../deploy/install.sh"),
-    ),
-    (
-        "systemd/skep.service",
-        include_bytes!("../../../../../deploy/systemd/skep.service"),
-    ),
-    (
-        "systemd/skep.env",
-        include_bytes!("../../../../../deploy/systemd/skep.env"),
-    ),
-];
-/// `/tmp` may be in memory, or not allow programs.
-const UNPACK_AND_RUN: &str = r#"set -e; folder=$(mktemp -d -p /var/tmp); trap 'rm -rf "$folder"' EXIT
-tar -xmf - -C "$folder"; cd "$folder"; if [ "$(id -u)" = 0 ]; then sh -e steps; else sudo -n sh -e steps; fi"#;
+const INSTALLER: File<'_> = File {
+    name: "install.sh",
+    content: include_bytes!("../../../../../deploy/install.sh"),
+};
+const UNIT: File<'_> = File {
+    name: "systemd/skep.service",
+    content: include_bytes!("../../../../../deploy/systemd/skep.service"),
+};
+const SETTINGS: File<'_> = File {
+    name: "systemd/skep.env",
+    content: include_bytes!("../../../../../deploy/systemd/skep.env"),
+};
 
-pub(super) async fn probe(destination: &Destination) -> Result<Machine, CliError> {
-    let output = ssh::run(destination, PROBE, &[]).await?;
-    Ok(Machine::read(&output, runtime::clock::wall()))
-}
-
-/// Installs a package or a program. The shell command `then` runs as root afterwards. It appears in
-/// no command line, so it can contain a token.
+/// Prints the progress after the machine's `name`. The shell command `then` runs afterwards.
 pub(super) async fn install(
-    destination: &Destination,
-    source: &Path,
+    remote: &mut Remote,
+    name: &str,
+    source: &Source,
     then: &str,
 ) -> Result<(), CliError> {
-    let content = std::fs::read(source).map_err(|it| CliError::unreadable(source, it))?;
-    let is_package = source.extension().is_some_and(|it| it == "deb");
-    let name = if is_package { "skep.deb" } else { "skep" };
+    let content;
+    let (arguments, files) = match &source.origin {
+        Origin::Release(release) => {
+            // The release may have changed since the user has agreed to its version.
+            let option = source.program.installer_option();
+            let arguments = format!("{option} --version {}", source.version);
+            (arguments, vec![release.installer()])
+        }
+        Origin::Package(path) => {
+            content = read(path)?;
+            let package = File {
+                name: "skep.deb",
+                content: &content,
+            };
+            ("./skep.deb".to_owned(), vec![INSTALLER, package])
+        }
+        Origin::OwnProgram(path) => {
+            content = read(path)?;
+            let program = File {
+                name: "skep",
+                content: &content,
+            };
+            (".".to_owned(), vec![INSTALLER, UNIT, SETTINGS, program])
+        }
+    };
 
-    // The installer takes a package, or the directory with the program.
-    let argument = if is_package { name } else { "." };
-    let steps = format!("PATH=/usr/local/bin:/usr/bin:$PATH; sh ./install ./{argument}\n{then}\n");
-
-    let mut files = INSTALLER.to_vec();
-    files.push((name, &content));
-    files.push(("steps", steps.as_bytes()));
-
-    ssh::run(destination, UNPACK_AND_RUN, &pack(&files)).await?;
+    let script = format!(
+        "set -e; PATH=/usr/local/bin:/usr/bin:$PATH\nsh ./install.sh --no-advice {arguments}\n{then}\n"
+    );
+    let output = remote.run(&script, &files, Echo::As(name)).await?;
+    if !output.is_success {
+        return Err(CliError::Failed(format!(
+            "the installation on {name} has failed: the lines above have the cause"
+        )));
+    }
     Ok(())
 }
 
-/// Returns a tar archive of executable files, each given by its name and its content.
-fn pack(files: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut archive = tar::Builder::new(Vec::new());
-    for &(name, content) in files {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(content.len() as u64);
-        header.set_mode(0o700);
-        header.set_uid(0);
-        header.set_gid(0);
-        archive
-            .append_data(&mut header, name, content)
-            .expect("it is written to memory");
-    }
-    archive.into_inner().expect("it is written to memory")
+fn read(path: &Path) -> Result<Vec<u8>, CliError> {
+    std::fs::read(path).map_err(|it| CliError::unreadable(path, it))
 }
 
 /// Refuses to begin if any machine has an obstacle.

@@ -42,12 +42,15 @@ impl Machine {
         debian_architecture(self.fact("architecture"))
     }
 
+    /// Returns the version of the package `skep` or `skep-agent`, with its revision.
+    pub(super) fn package_version(&self) -> Option<&str> {
+        let mut packages = self.fact("packages").split(' ');
+        packages.find_map(|it| it.strip_prefix("installed:"))
+    }
+
     /// Returns what makes any installation impossible.
     pub(super) fn obstacles(&self) -> Vec<&'static str> {
         let mut obstacles = Vec::new();
-        if !self.has("root") {
-            obstacles.push("log in as root, or as a user with sudo without a password");
-        }
         if !self.has("systemd") {
             obstacles.push("it does not run systemd");
         }
@@ -121,13 +124,12 @@ pub(super) fn debian_architecture(name: &str) -> &str {
 mod tests {
     use super::*;
 
-    const GOOD: &str = "Welcome\nfact architecture aarch64\nfact kernel 6.6.31+rpt\nfact root yes\n\
+    const GOOD: &str = "Welcome\nfact architecture aarch64\nfact kernel 6.6.31+rpt\n\
         fact systemd yes\nfact dpkg yes\nfact memory-cgroup yes\nfact seconds 1000\n";
 
     #[test]
     fn each_fault_is_reported_alone() {
         for (removed, added, expected) in [
-            ("fact root yes", "", "sudo without a password"),
             ("fact systemd yes", "", "systemd"),
             ("fact dpkg yes", "", "install Docker Engine"),
             ("fact memory-cgroup yes", "", "cmdline.txt"),
