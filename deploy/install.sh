@@ -256,7 +256,7 @@ install_program() {
 	"$source/$program" --version >/dev/null || die "$source has no skep that runs on this machine"
 
 	# A running program cannot be overwritten.
-	install -m 755 "$source/$program" "/usr/local/bin/$program.new"
+	install -D -m 755 "$source/$program" "/usr/local/bin/$program.new"
 	mv "/usr/local/bin/$program.new" "/usr/local/bin/$program"
 
 	# `skep add` and `skep upgrade` find the release with this copy.

@@ -190,6 +190,11 @@ fn a_cluster_is_installed_and_upgraded_from_a_release_with_a_password_for_sudo()
     let installed = manager.shell(&install("")).ok();
     assert!(installed.ends_with("sudo skep init"), "{installed}");
     manager.shell("skep init").ok();
+
+    // `skep add` replaces this plain program with the package.
+    let installed = worker.shell(&install("--archive --agent")).ok();
+    assert!(installed.contains("sudo skep-agent join"), "{installed}");
+
     laptop.shell(&install("--client")).ok();
     laptop
         .shell("skep context create home ssh://pi@rasp1; skep context use home")
