@@ -136,6 +136,9 @@ pub enum OperationFailure {
     /// The lease expired between the request and the start.
     #[error("the node has no lease to start the task")]
     NoLease,
+    /// The operation was not sent to the engine, because the task is no longer desired.
+    #[error("the operation was withdrawn")]
+    Withdrawn,
     #[error("a container with this name already exists")]
     NameTaken,
     /// An earlier request has started it.

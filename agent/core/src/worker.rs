@@ -235,6 +235,11 @@ impl Worker {
             .map_or_else(|| self.is_incomplete(), Entry::may_run)
     }
 
+    /// Whether the managers want the task to be prepared or to run.
+    pub fn is_desired(&self, task: TaskId) -> bool {
+        is_desired(self.assignment(task).map(|it| it.desired))
+    }
+
     pub fn is_at_most_one(&self, task: TaskId) -> bool {
         self.tasks.get(&task).is_some_and(Entry::is_at_most_one)
     }

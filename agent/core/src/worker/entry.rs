@@ -18,6 +18,11 @@ use common::task::assignment::Assignment;
 use common::task::{DesiredState, Failure, Observation, TaskState};
 use std::sync::Arc;
 
+/// The engine reserves a name when it begins to create a container, and lists the container only
+/// when it has finished. With a listing every 5 s, this many conflicts take ten minutes. Then the
+/// name belongs to a container of another program.
+const NAME_CONFLICTS_MAX: u8 = 120;
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Entry {
     pub(super) task: TaskId,
@@ -34,8 +39,8 @@ pub(super) struct Entry {
     /// End reason to report once the current stop has finished.
     stop_reason: EndReason,
     pub(super) observed: Option<Observation>,
-    /// The engine has already reported a name conflict once.
-    name_taken: bool,
+    /// How often the engine has reported that the container's name is in use.
+    name_conflicts: u8,
     /// Number of the probe in progress.
     probing: Option<u64>,
     probes: u64,
@@ -208,12 +213,14 @@ impl Entry {
 
         let has_reason = matches!(&self.container, ContainerStatus::Ended(it, _) if *it == id);
         self.container = match phase {
+            // The engine may still carry out a start that has had no answer.
+            Phase::Created if self.is_starting() => ContainerStatus::Starting(id),
             Phase::Created => ContainerStatus::Created(id),
             Phase::Starting => ContainerStatus::Starting(id),
             Phase::Running(health) => self.running(id, health),
             Phase::KilledByWatchdog => ContainerStatus::Ended(id, EndReason::LeaseExpired),
             Phase::Exited(_) if has_reason => return,
-            Phase::Exited(exit) => ContainerStatus::Ended(id, end_reason(exit, interrupted)),
+            Phase::Exited(exit) => ContainerStatus::Ended(id, self.end_reason(exit, interrupted)),
         };
     }
 
@@ -242,10 +249,23 @@ impl Entry {
             (_, Died(_)) if self.busy == Some(OperationKind::Stop) => {
                 ContainerStatus::Ended(id, self.stop_reason.clone())
             }
-            (_, Died(exit)) => ContainerStatus::Ended(id, end_reason(exit, interrupted)),
+            (_, Died(exit)) => ContainerStatus::Ended(id, self.end_reason(exit, interrupted)),
         };
         self.has_changed = true;
         self.is_uncertain = false;
+    }
+
+    /// Returns why a container has exited while no stop was in progress.
+    fn end_reason(&self, exit: Exit, interrupted: bool) -> EndReason {
+        if self.stop_reason != EndReason::Stopped {
+            // The agent's own stop has finished after it was given up. Even with the exit code 0,
+            // the task has failed.
+            self.stop_reason.clone()
+        } else if interrupted {
+            EndReason::MachineRestarted
+        } else {
+            EndReason::Exited(exit)
+        }
     }
 
     pub(super) fn finished(&mut self, outcome: Outcome) -> Option<Action> {
@@ -421,8 +441,8 @@ impl Entry {
 
     fn failed(&mut self, failure: OperationFailure, operation: OperationKind) -> Option<Action> {
         match failure {
-            // The task starts with the next lease.
-            OperationFailure::NoLease => return None,
+            // The engine was not called. A task without a lease starts with the next one.
+            OperationFailure::NoLease | OperationFailure::Withdrawn => return None,
             OperationFailure::NoSuchContainer => {
                 self.container = ContainerStatus::Gone;
                 return None;
@@ -436,11 +456,15 @@ impl Entry {
                 self.image = ImageStatus::Missing;
                 return None;
             }
-            OperationFailure::NameTaken if self.name_taken => {}
-            OperationFailure::NameTaken
-            | OperationFailure::AlreadyExited
-            | OperationFailure::EngineUnreachable { .. } => {
-                self.name_taken |= failure == OperationFailure::NameTaken;
+            OperationFailure::NameTaken if self.name_conflicts < NAME_CONFLICTS_MAX => {
+                return Some(self.await_earlier_creation());
+            }
+            OperationFailure::AlreadyExited | OperationFailure::EngineUnreachable { .. } => {
+                if operation == OperationKind::Start
+                    && let ContainerStatus::Created(id) = &self.container
+                {
+                    self.container = ContainerStatus::Starting(id.clone());
+                }
                 self.is_uncertain = true;
                 return Some(Action::List);
             }
@@ -449,6 +473,7 @@ impl Entry {
             | OperationFailure::RegistryUnreachable { .. }
             | OperationFailure::ImageCopyFailed { .. }
             | OperationFailure::BindSourceMissing { .. }
+            | OperationFailure::NameTaken
             | OperationFailure::Refused { .. } => {}
         }
 
@@ -477,6 +502,19 @@ impl Entry {
         let failure = reason(failure, assignment);
         self.advance(Observation::failed(state, failure))
     }
+
+    /// The name contains the task's ID, so an earlier attempt has taken it. A listing finds its
+    /// container: at once, or when the engine has finished creating it.
+    fn await_earlier_creation(&mut self) -> Action {
+        self.name_conflicts += 1;
+        self.is_uncertain = true;
+
+        if self.name_conflicts == 1 {
+            Action::List
+        } else {
+            Action::ListLater
+        }
+    }
 }
 
 /// Whether an observation has a later state than the one before, or new details about the same one.
@@ -492,14 +530,6 @@ fn supersedes(new: &Observation, before: &Observation) -> bool {
     let has_new_ports =
         new.listening_ports.is_some() && new.listening_ports != before.listening_ports;
     has_new_message || has_new_ports
-}
-
-fn end_reason(exit: Exit, interrupted: bool) -> EndReason {
-    if interrupted {
-        EndReason::MachineRestarted
-    } else {
-        EndReason::Exited(exit)
-    }
 }
 
 fn operation_of(outcome: &Outcome) -> OperationKind {
@@ -544,6 +574,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
         | OperationFailure::NameTaken
         | OperationFailure::AlreadyExited
         | OperationFailure::NoLease
+        | OperationFailure::Withdrawn
         | OperationFailure::NoSuchContainer => Failure::EngineRefused {
             detail: failure.to_string(),
         },

@@ -1,6 +1,6 @@
 //! Table tests of the worker: inputs as text, and the resulting actions as text.
 
-use crate::worker_script::check;
+use crate::worker_script::{check, run};
 use expect_test::expect;
 
 #[test]
@@ -244,8 +244,8 @@ fn containers_are_adopted_and_kept_until_the_first_assignments() {
             listed 1=running 3=running: report 1 Running, create 2, report 3 Running, stop 3
             done 3 stopped: report 3 Shutdown"#]],
     );
-    // Name conflicts: an existing container of the task is adopted. Another program's container has
-    // no skep label.
+    // Name conflicts: an existing container of the task is adopted, and one that the engine is still
+    // creating is awaited.
     check(
         "restart; listing; listed; all 1=run 2=run; fail 1 create name-taken;
          fail 2 create name-taken; listing; listed 1=running; fail 2 create name-taken",
@@ -254,7 +254,59 @@ fn containers_are_adopted_and_kept_until_the_first_assignments() {
             fail 1 create name-taken: list
             fail 2 create name-taken: list
             listed 1=running: report 1 Running, create 2
-            fail 2 create name-taken: report 2 Rejected (a container with this name already exists)"#]],
+            fail 2 create name-taken: list later"#]],
+    );
+}
+
+#[test]
+fn a_name_that_stays_taken_for_ten_minutes_rejects_the_task() {
+    let conflicts = "fail 1 create name-taken; listing; listed;".repeat(120);
+    let script = format!("restart; listing; listed; all 1=run; {conflicts}");
+    assert!(!run(&script).contains("Rejected"));
+
+    let actions = run(&format!("{script} fail 1 create name-taken"));
+    assert!(actions.ends_with("report 1 Rejected (a container with this name already exists)"));
+}
+
+#[test]
+fn operations_that_finish_after_they_were_given_up_are_adopted() {
+    // The first attempt has reserved the name, and its container appears later.
+    check(
+        "restart; listing; listed; all 1=run; fail 1 create unreachable; listing; listed;
+         fail 1 create name-taken; listing; listed; fail 1 create name-taken; listing;
+         listed 1=created; fail 1 start unreachable; event 1 started",
+        expect![[r#"
+            all 1=run: report 1 Accepted, create 1
+            fail 1 create unreachable: list
+            listed: create 1
+            fail 1 create name-taken: list
+            listed: create 1
+            fail 1 create name-taken: list later
+            listed 1=created: report 1 Starting, start 1
+            fail 1 start unreachable: list
+            event 1 started: report 1 Running"#]],
+    );
+    // The container may still start, so only its removal ends the task.
+    check(
+        "restart; listing; listed 1=created; all 1=run; put 1=stop; fail 1 start unreachable;
+         listing; listed 1=created; done 1 removed",
+        expect![[r#"
+            all 1=run: report 1 Starting, start 1
+            fail 1 start unreachable: list
+            listed 1=created: remove 1
+            done 1 removed: report 1 Shutdown"#]],
+    );
+}
+
+#[test]
+fn an_unhealthy_task_has_failed_even_if_its_stop_was_given_up() {
+    let actions = run(
+        "restart; listing; listed 1=running; all 1=run; event 1 check:unhealthy:refused;
+         fail 1 stop refused; event 1 died:0",
+    );
+    assert!(
+        actions.contains("died:0: report 1 Failed (its health check failed"),
+        "{actions}"
     );
 }
 

@@ -20,9 +20,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) fn check(script: &str, expected: expect_test::Expect) {
+    expected.assert_eq(&run(script));
+}
+
 /// Steps are separated by `;`. Steps without an action are left out of the result. Every step runs
 /// twice, and the second time must have no effect.
-pub(crate) fn check(script: &str, expected: expect_test::Expect) {
+pub(crate) fn run(script: &str) -> String {
     let mut worker = Worker::new(AgentStart::Restart);
     let mut lines = Vec::new();
     for step in script.split(';').map(str::trim).filter(|it| !it.is_empty()) {
@@ -50,7 +54,7 @@ pub(crate) fn check(script: &str, expected: expect_test::Expect) {
             }
         }
     }
-    expected.assert_eq(&lines.join("\n"));
+    lines.join("\n")
 }
 
 fn read(words: &[&str]) -> Input {
