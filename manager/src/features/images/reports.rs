@@ -12,10 +12,17 @@ use futures_util::{StreamExt as _, stream};
 use manager_core::planner::reported_state::ReportedState;
 use proto::v1::{self, frame, open_stream::Request};
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::time::Duration;
+use tokio::time::{Instant, error::Elapsed, timeout, timeout_at};
 
 /// A node that has just failed delays commands by so much.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
+/// A node that has accepted the request is only slow. Without its list, a deployment could choose
+/// an older version of an image that was just built there.
+const LIST_LIMIT: Duration = Duration::from_secs(90);
+/// The report comes from the same engine as the list, but may wait for other queries.
+const REPORT_TIME_PER_LIST_TIME: u32 = 3;
 const CHECK_PERIOD: Duration = Duration::from_millis(20);
 /// Images of one node with the same version. The limit keeps the leader's work linear.
 const COPIES_MAX: usize = 8;
@@ -28,21 +35,48 @@ pub(crate) async fn refresh(cluster: &ClusterHandle) {
     };
 
     let nodes: Vec<NodeId> = cluster.state().nodes().map(|it| it.id).collect();
-    let refreshes = stream::iter(nodes).map(|node| refresh_node(cluster, &leader, node));
-    let all = refreshes.buffer_unordered(NODES_AT_ONCE).count();
+    let node_count = nodes.len();
+    let deadline = Instant::now() + REPORT_LIMIT;
 
-    if tokio::time::timeout(REPORT_LIMIT, all).await.is_err() {
+    // In a large cluster, the time may be over before each node has had its turn.
+    let refreshed = stream::iter(nodes)
+        .take_while(|_| ready(Instant::now() < deadline))
+        .map(|node| refresh_node(cluster, &leader, node, deadline))
+        .buffer_unordered(NODES_AT_ONCE)
+        .filter(|result| ready(result.is_ok()))
+        .count();
+
+    if refreshed.await < node_count {
         tracing::info!("not all nodes have reported their images in time");
     }
 }
 
-async fn refresh_node(cluster: &ClusterHandle, leader: &LeaderHandle, node: NodeId) {
-    let request = Request::ListImages(v1::Empty {});
-    let Ok(Some(frame::Of::Images(list))) = cluster.streams().ask(node, request).await else {
-        return;
+/// The node must accept the request until the deadline. A node that is down counts as done.
+async fn refresh_node(
+    cluster: &ClusterHandle,
+    leader: &LeaderHandle,
+    node: NodeId,
+    deadline: Instant,
+) -> Result<(), Elapsed> {
+    let asked_at = Instant::now();
+    let open = cluster
+        .streams()
+        .open(node, Request::ListImages(v1::Empty {}));
+    let Ok(mut stream) = timeout_at(deadline, open).await? else {
+        return Ok(());
     };
-    let mut expected = ExpectedReport::new(node, list);
 
+    let Ok(Some(frame::Of::Images(list))) = timeout(LIST_LIMIT, stream.next()).await? else {
+        return Ok(());
+    };
+    drop(stream);
+
+    let report_at = Instant::now() + asked_at.elapsed() * REPORT_TIME_PER_LIST_TIME;
+    let reported = wait_for_report(leader, ExpectedReport::new(node, list));
+    timeout_at(deadline.max(report_at), reported).await
+}
+
+async fn wait_for_report(leader: &LeaderHandle, mut expected: ExpectedReport) {
     loop {
         let checked = leader.query(move |leader| {
             let has_arrived = expected.check(leader.reported());
