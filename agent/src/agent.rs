@@ -306,7 +306,7 @@ impl<C: ContainerEngine> Agent<C> {
             SessionEvent::Configs(set) => self.executor.configs.update(set),
             SessionEvent::Map(update) => self.networks.update_map(update),
             SessionEvent::Assignments(_) if self.leaving.is_some() => {}
-            SessionEvent::Assignments(set) => self.decide(Input::Assignments(set)),
+            SessionEvent::Assignments(set) => self.assign(set),
             SessionEvent::VolumesToRemove(names) => {
                 self.engine.volumes_to_remove.send_replace(names);
             }
@@ -322,6 +322,13 @@ impl<C: ContainerEngine> Agent<C> {
                 self.leave(None);
                 self.is_removed.send_replace(true);
             }
+        }
+    }
+
+    fn assign(&mut self, set: AssignmentSet) {
+        self.decide(Input::Assignments(set));
+        for result in self.executor.withdraw_launches(&self.worker) {
+            self.decide(result);
         }
     }
 
@@ -386,7 +393,7 @@ impl<C: ContainerEngine> Agent<C> {
     /// Begins to remove all containers, unless that has begun already.
     fn leave(&mut self, done: Option<Done>) {
         if self.leaving.is_none() {
-            self.decide(Input::Assignments(AssignmentSet::Complete(Vec::new())));
+            self.assign(AssignmentSet::Complete(Vec::new()));
         }
         self.leaving.get_or_insert_default().extend(done);
     }

@@ -2,7 +2,6 @@
 
 pub mod docker;
 pub mod fake;
-pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod own_images;
 pub(crate) mod watch;

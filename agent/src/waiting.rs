@@ -1,7 +1,8 @@
 //! What event loops wait for: concurrent futures, optional timers and changed values.
 
+use common::Timestamp;
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use std::{collections::BTreeMap, convert::Infallible};
+use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -25,6 +26,28 @@ impl<T> Running<T> {
             Some(result) => result,
             None => std::future::pending().await,
         }
+    }
+}
+
+/// Converts between the times of the runtime and those of `agent_core`, which has no clock.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Clock {
+    origin: Instant,
+}
+
+impl Clock {
+    pub(crate) fn start() -> Clock {
+        Clock {
+            origin: Instant::now(),
+        }
+    }
+
+    pub(crate) fn now(self) -> Timestamp {
+        Timestamp::default() + self.origin.elapsed()
+    }
+
+    pub(crate) fn instant(self, time: Timestamp) -> Instant {
+        self.origin + Duration::from_millis(time.0)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The nodes of the cluster.
 
 pub mod load;
+pub mod overload;
 pub mod resources;
 
 use crate::id::{NodeId, Version};
@@ -164,6 +165,21 @@ pub struct NodeDescription {
     pub public_key: Option<PublicKey>,
     /// See [`crate::cluster::FEATURE_LEVEL`].
     pub feature_level: u32,
+}
+
+impl NodeDescription {
+    /// Whether the engine has answered. Otherwise only the machine is described.
+    pub fn has_engine(&self) -> bool {
+        !self.engine.version.is_empty()
+    }
+
+    /// Copies all properties that come from the engine.
+    pub fn copy_engine_from(&mut self, other: &NodeDescription) {
+        self.platform.clone_from(&other.platform);
+        self.resources = other.resources;
+        self.generic.clone_from(&other.generic);
+        self.engine.clone_from(&other.engine);
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -6,11 +6,13 @@
 
 pub mod container;
 pub mod dns;
+pub mod engine_health;
 pub mod health;
 pub mod lease;
 pub mod leased_state;
 pub mod manager_selector;
 pub mod network;
+pub mod pace;
 pub mod peers;
 pub mod readiness;
 pub mod reports;

@@ -1,41 +1,50 @@
-//! Runs container operations in four lanes, each with its own limit of concurrent operations. So
-//! stops do not wait for hanging starts, and neither of them waits for an image registry.
+//! Runs container operations in lanes, each with its own limit of concurrent operations. So stops
+//! do not wait for hanging starts, and neither of them waits for an image registry. The limits of
+//! most lanes follow the engine's [`Pace`].
 
 use crate::agent::task_io::TaskIo;
 use crate::engine::{ContainerEngine, OperationResult, Owner, PullProgress};
 use crate::images::Images;
-use crate::{
-    agent::configs::ConfigMounts, engine::watch::EngineRequest, network::Networks,
-    waiting::Running, watchdog::LeaseGuard,
-};
+use crate::waiting::{Clock, Running, send_if_new, sleep_until};
+use crate::{agent::configs::ConfigMounts, network::Networks, watchdog::LeaseGuard};
 use agent_core::container::{ContainerId, ImageRequest, Operation, OperationFailure, Outcome};
+use agent_core::pace::{Pace, Work};
 use agent_core::{health::Health, lease::GRACE, worker::Input};
 use common::image::platform::Platform;
+use common::node::overload::Overload;
 use common::service::placeholder::PlaceholderContext;
 use common::task::assignment::Assignment;
 use common::{NetworkId, TaskId, container::ImageShare};
-use std::collections::{BTreeMap, VecDeque};
-use std::{net::IpAddr, sync::Arc, time::Duration};
-use tokio::sync::mpsc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{net::IpAddr, num::NonZero, sync::Arc, time::Duration};
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
-/// After this long without a response, the engine is reported as unhealthy.
-const HANG_LIMIT: Duration = Duration::from_secs(30);
 /// A stop that takes this much longer than its grace period is tried again later, so that others
 /// can run. For example, the container may wait for a dead NFS server.
 const STOP_LIMIT: Duration = Duration::from_secs(70);
 const PROGRESS_MAX: usize = 64;
-
-/// The limit of concurrent operations in each [`Lane`], in the order of its variants.
-const RUNNING_MAX: [usize; 4] = [4, 16, 3, 8];
+const STOPS_MAX: usize = 16;
+const ONE_OFF_STARTS_MAX: usize = 8;
 
 #[derive(Clone, Copy)]
 enum Lane {
+    /// Creates and starts containers.
     Launch,
     Stop,
+    Remove,
     Pull,
     /// Starts for `skep run`, which wait for the client.
     OneOff,
 }
+
+const LANES: [Lane; 5] = [
+    Lane::Launch,
+    Lane::Stop,
+    Lane::Remove,
+    Lane::Pull,
+    Lane::OneOff,
+];
 
 pub(crate) struct Job {
     pub(crate) task: TaskId,
@@ -49,10 +58,10 @@ pub(crate) struct Job {
     pub(crate) addresses: BTreeMap<NetworkId, IpAddr>,
 }
 
+#[derive(Default)]
 struct Queue {
     waiting: VecDeque<Job>,
-    running: usize,
-    running_max: usize,
+    running: BTreeSet<TaskId>,
 }
 
 /// Tasks share a pull if they have the same key.
@@ -77,10 +86,15 @@ pub(crate) struct Operations<C> {
     executor: Arc<Executor<C>>,
     progress: mpsc::Receiver<PullProgress>,
     /// Each lane has its own queue.
-    queues: [Queue; 4],
+    queues: [Queue; LANES.len()],
     /// The tasks that wait for an image.
     pulling: BTreeMap<ImageKey, Vec<TaskId>>,
     running: Running<Finished>,
+    clock: Clock,
+    pace: Pace,
+    /// When the pace changes unless an operation ends before.
+    pace_changes_at: Option<Instant>,
+    overload: watch::Sender<Option<Overload>>,
 }
 
 impl<C: ContainerEngine> Operations<C> {
@@ -89,7 +103,7 @@ impl<C: ContainerEngine> Operations<C> {
         extras: Option<DockerExtras>,
         networks: Networks,
         owner: Owner,
-        engine: mpsc::Sender<EngineRequest>,
+        overload: watch::Sender<Option<Overload>>,
     ) -> Operations<C> {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
         let (images, task_io) = extras.unzip();
@@ -100,20 +114,19 @@ impl<C: ContainerEngine> Operations<C> {
             networks,
             owner,
             progress: sender,
-            engine,
         };
 
-        let queue = |running_max| Queue {
-            waiting: VecDeque::new(),
-            running: 0,
-            running_max,
-        };
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         Operations {
             executor: Arc::new(executor),
             progress,
-            queues: RUNNING_MAX.map(queue),
+            queues: Default::default(),
             pulling: BTreeMap::new(),
             running: Running::default(),
+            clock: Clock::start(),
+            pace: Pace::new(cores),
+            pace_changes_at: None,
+            overload,
         }
     }
 
@@ -127,14 +140,7 @@ impl<C: ContainerEngine> Operations<C> {
             }
         }
 
-        let waits_for_client = job.is_one_off && matches!(job.operation, Operation::Start(_));
-        let lane = if waits_for_client {
-            Lane::OneOff
-        } else {
-            lane(&job.operation)
-        };
-
-        let waiting = &mut self.queues[lane as usize].waiting;
+        let waiting = &mut self.queues[job.lane() as usize].waiting;
         // Start a created container before creating the next one. A quick stop is urgent.
         let goes_first = matches!(
             job.operation,
@@ -145,13 +151,41 @@ impl<C: ContainerEngine> Operations<C> {
         } else {
             waiting.push_back(job);
         }
-        self.fill(lane);
+        self.advance();
+    }
+
+    /// Withdraws the launches that have not begun and are no longer desired. A slow engine would
+    /// otherwise start containers only to stop them, while their replacements wait for that.
+    pub(crate) fn withdraw_launches(&mut self, is_desired: impl Fn(TaskId) -> bool) -> Vec<Input> {
+        let mut results = Vec::new();
+        self.queues[Lane::Launch as usize].waiting.retain(|job| {
+            if is_desired(job.task) {
+                return true;
+            }
+
+            let outcome = if matches!(job.operation, Operation::Create(_)) {
+                Outcome::Created(Err(OperationFailure::Withdrawn))
+            } else {
+                Outcome::Started(Err(OperationFailure::Withdrawn))
+            };
+            results.push(Input::Finished {
+                task: job.task,
+                outcome,
+            });
+            false
+        });
+
+        self.advance();
+        results
     }
 
     pub(crate) async fn next(&mut self) -> Vec<Input> {
-        tokio::select! {
-            Some(progress) = self.progress.recv() => self.progress(&progress),
-            finished = self.running.next() => self.finished(finished),
+        loop {
+            tokio::select! {
+                Some(progress) = self.progress.recv() => return self.progress(&progress),
+                finished = self.running.next() => return self.finished(finished),
+                () = sleep_until(self.pace_changes_at) => self.advance(),
+            }
         }
     }
 
@@ -176,8 +210,11 @@ impl<C: ContainerEngine> Operations<C> {
             outcome,
         } = finished;
 
-        self.queues[lane as usize].running -= 1;
-        self.fill(lane);
+        self.queues[lane as usize].running.remove(&task);
+        if matches!(lane, Lane::Launch | Lane::Remove) {
+            self.pace.ended(task, self.clock.now());
+        }
+        self.advance();
 
         let tasks = if let Operation::Pull(request) = operation {
             self.pulling.remove(&key(&request)).unwrap_or_default()
@@ -192,19 +229,44 @@ impl<C: ContainerEngine> Operations<C> {
         tasks.into_iter().map(finished).collect()
     }
 
-    /// Starts waiting jobs until the lane has reached its limit.
-    fn fill(&mut self, lane: Lane) {
+    /// Starts waiting jobs until each lane has reached its limit, and reports an overload.
+    fn advance(&mut self) {
+        let now = self.clock.now();
+        let limits = self.pace.limits(now);
+        for lane in LANES {
+            let running_max = match lane {
+                Lane::Launch => limits.launches,
+                Lane::Stop => STOPS_MAX,
+                Lane::Remove => limits.removals,
+                Lane::Pull => limits.pulls,
+                Lane::OneOff => ONE_OFF_STARTS_MAX,
+            };
+            self.fill(lane, running_max);
+        }
+
+        let overload = self.pace.slowness(now).map(|detail| Overload {
+            detail,
+            delayed_tasks: self.launching_tasks(),
+        });
+        send_if_new(&self.overload, overload);
+
+        let changes_at = self.pace.next_change_at(now);
+        self.pace_changes_at = changes_at.map(|it| self.clock.instant(it));
+    }
+
+    fn fill(&mut self, lane: Lane, running_max: usize) {
         let queue = &mut self.queues[lane as usize];
-        while queue.running < queue.running_max
+        while queue.running.len() < running_max
             && let Some(job) = queue.waiting.pop_front()
         {
-            queue.running += 1;
+            queue.running.insert(job.task);
+            if let Some(work) = job.measured_work() {
+                self.pace.begun(job.task, work, self.clock.now());
+            }
+
             let executor = Arc::clone(&self.executor);
             self.running.push(async move {
-                let outcome = match lane {
-                    Lane::Launch | Lane::OneOff => executor.launch(&job).await,
-                    Lane::Stop | Lane::Pull => executor.execute(&job).await,
-                };
+                let outcome = executor.execute(&job).await;
                 Finished {
                     lane,
                     task: job.task,
@@ -212,6 +274,35 @@ impl<C: ContainerEngine> Operations<C> {
                     outcome,
                 }
             });
+        }
+    }
+
+    fn launching_tasks(&self) -> BTreeSet<TaskId> {
+        let queue = &self.queues[Lane::Launch as usize];
+        let waiting = queue.waiting.iter().map(|it| it.task);
+        waiting.chain(queue.running.iter().copied()).collect()
+    }
+}
+
+impl Job {
+    fn lane(&self) -> Lane {
+        match self.operation {
+            Operation::Start(_) if self.is_one_off => Lane::OneOff,
+            Operation::Create(_) | Operation::Start(_) => Lane::Launch,
+            Operation::Stop(_) | Operation::StopQuickly(_) => Lane::Stop,
+            Operation::Remove(_) => Lane::Remove,
+            Operation::Pull(_) => Lane::Pull,
+        }
+    }
+
+    /// Returns `None` if the time of the operation says nothing about the engine.
+    fn measured_work(&self) -> Option<Work> {
+        match self.operation {
+            Operation::Create(_) => Some(Work::Create),
+            Operation::Start(_) if self.is_one_off => None,
+            Operation::Start(_) => Some(Work::Start),
+            Operation::Remove(_) => Some(Work::Remove),
+            Operation::Stop(_) | Operation::StopQuickly(_) | Operation::Pull(_) => None,
         }
     }
 }
@@ -224,14 +315,6 @@ fn key(request: &ImageRequest) -> ImageKey {
     }
 }
 
-fn lane(operation: &Operation) -> Lane {
-    match operation {
-        Operation::Create(_) | Operation::Start(_) => Lane::Launch,
-        Operation::Stop(_) | Operation::StopQuickly(_) | Operation::Remove(_) => Lane::Stop,
-        Operation::Pull(_) => Lane::Pull,
-    }
-}
-
 struct Executor<C> {
     containers: Arc<C>,
     /// This is `None` for a fake engine, which exchanges no images with other nodes.
@@ -240,7 +323,6 @@ struct Executor<C> {
     networks: Networks,
     owner: Owner,
     progress: mpsc::Sender<PullProgress>,
-    engine: mpsc::Sender<EngineRequest>,
 }
 
 impl<C: ContainerEngine> Executor<C> {
@@ -329,36 +411,6 @@ impl<C: ContainerEngine> Executor<C> {
         tracing::warn!("{detail}");
         Err(OperationFailure::Refused { detail })
     }
-
-    /// Creates or starts a container. Reports a hanging engine, and its recovery when the response
-    /// finally arrives.
-    async fn launch(&self, job: &Job) -> Outcome {
-        let done = self.execute(job);
-        tokio::pin!(done);
-        if let Ok(outcome) = tokio::time::timeout(HANG_LIMIT, &mut done).await {
-            return outcome;
-        }
-
-        let what = if let Operation::Create(assignment) = &job.operation {
-            format!("creating {}", assignment.container_name())
-        } else {
-            "starting a container".to_owned()
-        };
-        let detail = format!("{what}: no response for {} s", HANG_LIMIT.as_secs());
-
-        // If the queue is full, other operations have reported the same.
-        let is_reported = self
-            .engine
-            .try_send(EngineRequest::Hangs(detail.clone()))
-            .is_ok();
-
-        let outcome = done.await;
-        if is_reported {
-            // This fails only if the agent has stopped.
-            drop(self.engine.send(EngineRequest::Answers(detail)).await);
-        }
-        outcome
-    }
 }
 
 #[cfg(test)]
@@ -370,7 +422,7 @@ mod tests {
     use std::path::Path;
 
     #[tokio::test(start_paused = true)]
-    async fn hanging_stops_do_not_block_other_operations_for_ever() {
+    async fn hanging_stops_do_not_block_their_lane_for_ever() {
         let engine = FakeEngine::new();
         let owner = Owner {
             node: NodeId(1),
@@ -387,20 +439,21 @@ mod tests {
             Path::new(""),
             &<_>::default(),
         );
-        let mut operations =
-            Operations::new(Arc::new(engine), None, networks, owner, mpsc::channel(1).0);
+        let mut operations = Operations::new(
+            Arc::new(engine),
+            None,
+            networks,
+            owner,
+            watch::Sender::default(),
+        );
 
         let id = ContainerId("c".to_owned());
-        let started = tokio::time::Instant::now();
-        let stops = vec![Operation::Stop(id.clone()); RUNNING_MAX[Lane::Stop as usize]];
-        for (task, operation) in (0..)
-            .map(TaskId)
-            .zip(stops.into_iter().chain([Operation::Remove(id)]))
-        {
+        let started = Instant::now();
+        for task in (0..=STOPS_MAX as u64).map(TaskId) {
             let (node_name, platform) = Default::default();
             operations.begin(Job {
                 task,
-                operation,
+                operation: Operation::Stop(id.clone()),
                 config_mounts: None,
                 guard: None,
                 placeholder_context: PlaceholderContext {
@@ -413,16 +466,10 @@ mod tests {
             });
         }
 
-        let is_removal = |it: &Input| {
-            matches!(
-                it,
-                Input::Finished {
-                    outcome: Outcome::Removed(_),
-                    ..
-                }
-            )
-        };
-        while !operations.next().await.iter().any(is_removal) {}
-        assert_eq!(started.elapsed().as_secs(), STOP_LIMIT.as_secs());
+        // The last stop begins when the others are given up.
+        for _ in 0..=STOPS_MAX {
+            operations.next().await;
+        }
+        assert_eq!(started.elapsed().as_secs(), 2 * STOP_LIMIT.as_secs());
     }
 }

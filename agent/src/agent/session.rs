@@ -10,6 +10,7 @@ use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
 use common::node::load::ScalingMetrics;
+use common::node::overload::Overload;
 use common::node::{NodeKind, Role};
 use common::{
     IdGen, NodeId,
@@ -79,6 +80,7 @@ pub(crate) struct Session {
     /// The node report as the leader has it.
     pub(crate) reported: Option<NodeReport>,
     pub(crate) health: watch::Receiver<String>,
+    overload: watch::Receiver<Option<Overload>>,
     /// Nodes that have stopped sending heartbeats to this one.
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
     pub(crate) loads: watch::Receiver<v1::Loads>,
@@ -142,6 +144,7 @@ pub(crate) fn start(
         node_report: engine.node_report.clone(),
         reported: None,
         health: engine.health.clone(),
+        overload: engine.overload.clone(),
         unresponsive_peers: config.unresponsive_peers.subscribe(),
         loads,
         inspected_paths,

@@ -35,12 +35,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         run_dir: &Path,
     ) -> TaskExecutor<C> {
         let containers = Arc::clone(containers);
-        let requests = engine.requests.clone();
+        let overload = engine.slow_operations.clone();
         let socket = containers.docker().map(|it| it.socket().to_owned());
 
         TaskExecutor {
             watchdog: WatchdogHandle::open(run_dir, owner.node, socket),
-            operations: Operations::new(Arc::clone(&containers), extras, networks, owner, requests),
+            operations: Operations::new(Arc::clone(&containers), extras, networks, owner, overload),
             containers,
             probes: Running::default(),
             configs: ConfigStore::open(run_dir),
@@ -82,6 +82,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 .unwrap_or_default(),
         };
         self.operations.begin(job);
+    }
+
+    /// Returns the results of the waiting launches that the assignments have made needless.
+    pub(super) fn withdraw_launches(&mut self, worker: &Worker) -> Vec<Input> {
+        self.operations
+            .withdraw_launches(|task| worker.is_desired(task))
     }
 
     /// At-most-one tasks need a guard to start, and to stop before the lease expires.

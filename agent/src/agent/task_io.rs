@@ -21,8 +21,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-/// How long a one-off container waits for its client. This is shorter than the time after which a
-/// start counts as a hanging engine.
+/// How long a one-off container waits for its client.
 const ATTACH_LIMIT: Duration = Duration::from_secs(20);
 
 /// Why an operation has failed. The user sees the message.
@@ -136,7 +135,9 @@ impl TaskIo {
         let main_process = Resource::Process(Process::Main(id.clone()));
         let attached = self.cleanup.wait_for(main_process);
 
-        tokio::time::timeout(ATTACH_LIMIT, attached)
+        self.docker
+            .patience
+            .within(ATTACH_LIMIT, attached)
             .await
             .map_err(|_| TaskIoError::NotAttached)
     }

@@ -1,10 +1,12 @@
 //! A fake container engine for tests with a whole cluster in one process. Tests define how images,
-//! containers and the registry behave, and can crash or hang the engine.
+//! containers and the registry behave, and can crash, slow down or hang the engine.
 
 mod checks;
 mod fake_engine;
+mod slowness;
 
 pub use checks::Check;
+pub use slowness::Speed;
 
 use crate::engine::{EngineEvent, LogLine, LogStream, Owner};
 use agent_core::container::{
@@ -41,6 +43,9 @@ struct State {
     behaviours: BTreeMap<String, Behaviour>,
     checks: BTreeMap<String, Check>,
     delays: Delays,
+    speed: Speed,
+    slow_calls: usize,
+    late_requests: Vec<slowness::LateRequest>,
     refusals: BTreeMap<Call, OperationFailure>,
     containers: BTreeMap<ContainerId, FakeContainer>,
     created: u64,

@@ -7,16 +7,22 @@ use common::network::{is_own_interface, is_virtual_interface};
 use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription};
 use std::io::{self, ErrorKind};
-use std::{collections::BTreeSet, net::IpAddr, path::Path};
+use std::{collections::BTreeSet, net::IpAddr, path::Path, time::Duration};
 
 const BOOT_MARK_FILE: &str = "agent-ran";
 const ROUTES: &str = "/proc/net/route";
 const PREFIX_LENGTH_MIN: u32 = 8;
+const BOOT_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// Returns the time since the machine booted, suspend included.
 pub(crate) fn boot_time() -> BootTime {
     let nanos = runtime::clock::since_boot().as_nanos();
     BootTime(u64::try_from(nanos).unwrap_or(u64::MAX))
+}
+
+/// Whether the machine has booted so recently that its services may still be starting.
+pub(crate) fn is_booting() -> bool {
+    runtime::clock::since_boot() < BOOT_TIME_MAX
 }
 
 /// Returns the description of this node without the engine's part.

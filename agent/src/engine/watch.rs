@@ -1,26 +1,36 @@
 //! Watches the container engine: its health, its events, and its containers, images and volumes.
-//! One task with one timer, which wakes up every two seconds when the engine is idle.
+//! It is one task, which wakes up every two seconds when the engine is idle.
+//!
+//! Queries run one at a time. Pings run beside them, because they alone decide whether the engine
+//! has failed: a query may take minutes on a slow board.
 
 use crate::engine::{
-    ContainerEngine, EngineError, EngineEvent, EngineResult, Owner, health::HealthTracker, host,
-    own_images::OwnImages, within,
+    ContainerEngine, EngineError, EngineEvent, EngineResult, Owner, host, own_images::OwnImages,
+    within,
 };
-use crate::waiting::{Running, Schedule, send_if_new, sleep_until};
+use crate::waiting::{Clock, Running, Schedule, send_if_new, sleep_until};
 use agent_core::container::{ContainerEvent, ListedContainer};
+use agent_core::engine_health::EngineHealth;
 use common::network::{Protocol, PublicKey};
+use common::node::overload::Overload;
 use common::time::backoff;
-use common::{image::NodeImage, node::NodeDescription};
+use common::{Timestamp, image::NodeImage, node::NodeDescription};
 use overlay::{AddressChanges, WireGuardKeys};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 const PING_EVERY: Duration = Duration::from_secs(2);
 const PING_RETRY: Duration = Duration::from_millis(200);
-const PING_LIMIT: Duration = Duration::from_secs(2);
+/// [`EngineHealth`] reports a failure much earlier. The ping continues, so that a late answer shows
+/// how slow the engine is.
+const PING_LIMIT: Duration = Duration::from_secs(120);
+/// The session needs a node report, and the leader waits only a few seconds for an agent that has
+/// restarted. So after this time, the first report goes without the engine's description.
+const FIRST_REPORT_AFTER: Duration = Duration::from_secs(2);
 /// Docker drops events when a client reads slowly, so the containers are also listed periodically.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 const LIST_LATER: Duration = Duration::from_secs(5);
@@ -48,10 +58,6 @@ pub(crate) enum EngineWatchEvent {
 pub(crate) enum EngineRequest {
     List,
     ListLater,
-    /// An operation has hung for so long that the engine counts as unhealthy.
-    Hangs(String),
-    /// The operation that was reported as hanging, with the same text, has finished.
-    Answers(String),
 }
 
 /// What this node reports about itself to the managers.
@@ -68,7 +74,12 @@ pub(crate) struct EngineWatchHandle {
     pub(crate) events: mpsc::Receiver<EngineWatchEvent>,
     pub(crate) requests: mpsc::Sender<EngineRequest>,
     pub(crate) volumes_to_remove: watch::Sender<BTreeSet<String>>,
+    /// Why the engine has failed. It is empty if the engine answers.
     pub(crate) health: watch::Receiver<String>,
+    /// The overload that the operations on containers show.
+    pub(crate) slow_operations: watch::Sender<Option<Overload>>,
+    /// The overload that the operations or the pings show.
+    pub(crate) overload: watch::Receiver<Option<Overload>>,
     pub(crate) node_report: watch::Receiver<Option<NodeReport>>,
 }
 
@@ -80,12 +91,17 @@ struct EngineWatch<C> {
     events: mpsc::Sender<EngineWatchEvent>,
     requests: mpsc::Receiver<EngineRequest>,
     volumes_to_remove: watch::Receiver<BTreeSet<String>>,
-    health: HealthTracker,
+    clock: Clock,
+    health: EngineHealth,
     published_health: watch::Sender<String>,
+    slow_operations: watch::Receiver<Option<Overload>>,
+    overload: watch::Sender<Option<Overload>>,
     node_report: watch::Sender<Option<NodeReport>>,
     foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
     own_images: OwnImages,
     schedule: Schedule<EngineQuery>,
+    /// This is `None` while a ping is in progress.
+    next_ping: Option<Instant>,
 }
 
 /// The managers receive the public key of `keys`, and `foreign_ports`: the published ports that
@@ -102,6 +118,8 @@ pub(crate) fn start<C: ContainerEngine>(
     let (requests, received_requests) = mpsc::channel(REQUESTS_MAX);
     let (volumes_to_remove, received_volumes) = watch::channel(BTreeSet::new());
     let (published_health, health) = watch::channel(String::new());
+    let (slow_operations, received_operations) = watch::channel(None);
+    let (overload, received_overload) = watch::channel(None);
     let (node_report, received_report) = watch::channel(None);
 
     let watch = EngineWatch {
@@ -111,20 +129,28 @@ pub(crate) fn start<C: ContainerEngine>(
         events,
         requests: received_requests,
         volumes_to_remove: received_volumes,
-        health: HealthTracker::default(),
+        clock: Clock::start(),
+        health: EngineHealth::default(),
         published_health,
+        slow_operations: received_operations,
+        overload,
         node_report,
         foreign_ports,
         own_images,
         schedule: first_queries(Instant::now()),
+        next_ping: None,
     };
-    scope.spawn_until_cancelled("engine", OnFailure::StopScope, watch.run());
+    scope.spawn_until_cancelled("engine", OnFailure::StopScope, async {
+        let Err(AgentStopped) = watch.run().await;
+    });
 
     EngineWatchHandle {
         events: received_events,
         requests,
         volumes_to_remove,
         health,
+        slow_operations,
+        overload: received_overload,
         node_report: received_report,
     }
 }
@@ -139,7 +165,6 @@ enum EngineQuery {
     Describe,
     Images,
     Volumes,
-    Ping,
 }
 
 enum Done {
@@ -147,7 +172,6 @@ enum Done {
     Described(Box<NodeDescription>),
     Images(Vec<NodeImage>),
     Volumes(BTreeSet<String>),
-    Pinged,
 }
 
 fn first_queries(now: Instant) -> Schedule<EngineQuery> {
@@ -156,67 +180,64 @@ fn first_queries(now: Instant) -> Schedule<EngineQuery> {
     schedule.request(EngineQuery::Describe, now);
     schedule.request(EngineQuery::Images, now);
     schedule.request(EngineQuery::Volumes, now);
-    schedule.request(EngineQuery::Ping, now + PING_EVERY);
     schedule
 }
 
 impl<C: ContainerEngine> EngineWatch<C> {
-    async fn run(mut self) {
+    async fn run(mut self) -> Result<Infallible, AgentStopped> {
         let mut attempt = 0;
         loop {
-            let outcome = match within(PING_LIMIT, self.containers.ping()).await {
+            let ping = self.begin_ping();
+            let pinged = self.while_disconnected(ping).await?;
+            self.on_ping(&pinged);
+
+            match pinged {
                 Ok(()) => {
                     attempt = 0;
-                    self.while_connected().await
+                    self.while_connected().await?;
                 }
                 Err(error) => {
-                    let waited = self.back_off(&error, attempt).await;
+                    self.back_off(&error, attempt).await?;
                     attempt += 1;
-                    waited
                 }
-            };
-
-            if let Err(AgentStopped) = outcome {
-                return;
             }
         }
     }
 
     /// Watches the engine until the connection is lost, and reports that to the agent.
     async fn while_connected(&mut self) -> Result<(), AgentStopped> {
-        self.update_health(HealthTracker::answered);
-
         let error = self.watch_engine().await?;
         tracing::warn!(%error, "lost the connection to the engine");
         self.send(EngineWatchEvent::Lost).await
     }
 
-    /// Reports that the engine is unreachable, and waits before the next attempt.
+    /// Waits before the next attempt to reach the engine.
     async fn back_off(&mut self, error: &EngineError, attempt: u32) -> Result<(), AgentStopped> {
         if attempt == 0 {
             tracing::warn!("{error}");
         }
-        self.update_health(|it| it.failed(error.to_string(), Instant::now()));
-
-        // Without a report, the agent cannot open a session.
-        if self.node_report.borrow().is_none() {
-            self.update_report(|_| {});
-        }
+        self.ensure_report();
 
         let seed = runtime::clock::seed();
         let delay = backoff::delay(CONNECT_RETRY_FIRST, CONNECT_RETRY_MAX, attempt, seed);
-        self.wait(delay).await
+        self.while_disconnected(tokio::time::sleep(delay)).await
     }
 
-    /// Waits before the next attempt. Requests to list have no effect, because the containers are
-    /// listed anyway when the engine is available again.
-    async fn wait(&mut self, wait: Duration) -> Result<(), AgentStopped> {
-        let sleep = tokio::time::sleep(wait);
-        tokio::pin!(sleep);
+    /// Keeps the health up to date until `awaited` is done. Requests to list have no effect,
+    /// because the containers are listed anyway when the engine is available again.
+    async fn while_disconnected<T>(
+        &mut self,
+        awaited: impl Future<Output = T>,
+    ) -> Result<T, AgentStopped> {
+        tokio::pin!(awaited);
         loop {
+            let check_at = self.next_check_at();
             tokio::select! {
-                () = &mut sleep => return Ok(()),
-                request = self.requests.recv() => self.on_request(request.ok_or(AgentStopped)?),
+                biased;
+                result = &mut awaited => return Ok(result),
+                request = self.requests.recv() => self.on_request(&request.ok_or(AgentStopped)?),
+                Ok(()) = self.slow_operations.changed() => self.publish_health(),
+                () = sleep_until(check_at) => self.check(),
             }
         }
     }
@@ -231,6 +252,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
         self.schedule = first_queries(Instant::now());
         let mut running: Running<(EngineQuery, EngineResult<Done>)> = Running::default();
         let mut is_running = false;
+        let mut pings: Running<EngineResult> = Running::default();
 
         // Without notifications, the next listing finds a new address.
         let address_changes = AddressChanges::subscribe().ok();
@@ -238,13 +260,16 @@ impl<C: ContainerEngine> EngineWatch<C> {
 
         loop {
             let due = self.schedule.next();
-            // The order matters: the event stream opens before the first listing, so that no change
-            // is missed.
+            let check_at = self.next_check_at();
+
+            // The order matters. The event stream opens before the first listing, so that no change
+            // is missed. An answer that has arrived is read before a check can find it missing.
             tokio::select! {
                 biased;
                 error = &mut watching => return Ok(error),
                 Some(event) = events.recv() => self.on_event(event).await?,
-                request = self.requests.recv() => self.on_request(request.ok_or(AgentStopped)?),
+                request = self.requests.recv() => self.on_request(&request.ok_or(AgentStopped)?),
+                pinged = pings.next() => self.on_ping(&pinged),
                 (query, done) = running.next() => {
                     is_running = false;
                     self.on_result(query, done).await?;
@@ -266,6 +291,9 @@ impl<C: ContainerEngine> EngineWatch<C> {
                         (query, run_query(&*engine, owner, query, &to_remove).await)
                     });
                 }
+                () = sleep_until(self.next_ping) => pings.push(self.begin_ping()),
+                () = sleep_until(check_at) => self.check(),
+                Ok(()) = self.slow_operations.changed() => self.publish_health(),
                 Ok(()) = self.volumes_to_remove.changed() => {
                     self.schedule.request(EngineQuery::Volumes, Instant::now());
                 }
@@ -295,13 +323,11 @@ impl<C: ContainerEngine> EngineWatch<C> {
         Ok(())
     }
 
-    fn on_request(&mut self, request: EngineRequest) {
+    fn on_request(&mut self, request: &EngineRequest) {
         let now = Instant::now();
         match request {
             EngineRequest::List => self.schedule.request(EngineQuery::List, now),
             EngineRequest::ListLater => self.schedule.request(EngineQuery::List, now + LIST_LATER),
-            EngineRequest::Hangs(detail) => self.update_health(|it| it.hangs(detail)),
-            EngineRequest::Answers(detail) => self.update_health(|it| it.finished(&detail)),
         }
     }
 
@@ -334,20 +360,90 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 }
                 self.update_report(|node_report| node_report.volumes = Some(names));
             }
-            Ok(Done::Pinged) => {}
             Err(error) => {
+                tracing::debug!(?query, %error, "a query to the engine has failed");
                 self.schedule.request(query, now + LIST_RETRY);
-                self.schedule.request(EngineQuery::Ping, now + PING_RETRY);
-                self.update_health(|it| it.failed(error.to_string(), now));
+                self.next_ping = self.next_ping.map(|it| it.min(now + PING_RETRY));
+                self.publish_health();
                 return Ok(());
             }
         }
 
         // Each response is as good as a ping, so it postpones the next one.
-        let next_ping = nearest_timer_tick(now + PING_EVERY);
-        self.schedule.0.insert(EngineQuery::Ping, next_ping);
-        self.update_health(HealthTracker::answered);
+        if let Some(next_ping) = &mut self.next_ping {
+            *next_ping = nearest_timer_tick(now + PING_EVERY);
+        }
+        self.health.answered(self.clock.now());
+        self.publish_health();
         Ok(())
+    }
+
+    fn begin_ping(&mut self) -> impl Future<Output = EngineResult> + use<C> {
+        self.next_ping = None;
+        self.health.ping_sent(self.clock.now());
+
+        let engine = Arc::clone(&self.containers);
+        async move { within(PING_LIMIT, engine.ping()).await }
+    }
+
+    fn on_ping(&mut self, pinged: &EngineResult) {
+        let now = Instant::now();
+        match pinged {
+            Ok(()) => {
+                self.health.ping_answered(self.clock.now());
+                self.next_ping = Some(nearest_timer_tick(now + PING_EVERY));
+            }
+            Err(error) => {
+                self.health.ping_failed(error.to_string(), self.clock.now());
+                self.next_ping = Some(now + PING_RETRY);
+            }
+        }
+        self.publish_health();
+    }
+
+    /// Returns when a ping or the first node report is overdue.
+    fn next_check_at(&self) -> Option<Instant> {
+        let has_report = self.node_report.borrow().is_some();
+        let report_at = (!has_report).then(first_report_at);
+
+        let times = [self.health.next_check_at(), report_at];
+        let earliest = times.into_iter().flatten().min()?;
+        Some(self.clock.instant(earliest))
+    }
+
+    fn check(&mut self) {
+        let now = self.clock.now();
+        self.health.check(now);
+        self.publish_health();
+
+        if now >= first_report_at() {
+            self.ensure_report();
+        }
+    }
+
+    fn publish_health(&mut self) {
+        let of_operations = self.slow_operations.borrow_and_update().clone();
+        self.health.set_operations_slow(of_operations.is_some());
+
+        let of_pings = self.health.slowness().map(|detail| Overload {
+            detail,
+            delayed_tasks: BTreeSet::new(),
+        });
+        let overload = of_operations.or(of_pings);
+        if let Some(docker) = self.containers.docker() {
+            docker.patience.set_overloaded(overload.is_some());
+        }
+        send_if_new(&self.overload, overload);
+
+        let failure = self.health.failure().unwrap_or_default();
+        send_if_new(&self.published_health, failure.to_owned());
+    }
+
+    /// Describes the machine without its engine if there is no report yet.
+    fn ensure_report(&self) {
+        if self.node_report.borrow().is_none() {
+            self.update_report(|_| {});
+        }
     }
 
     fn update_report(&self, change: impl FnOnce(&mut NodeReport)) {
@@ -367,7 +463,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
     }
 
     /// Updates what does not depend on the engine, the public key included. Does nothing without a
-    /// report, because the first one must describe the engine.
+    /// report, because the first one should describe the engine.
     fn update_host_properties(&mut self) {
         let foreign_ports = self.foreign_ports.borrow_and_update().clone();
         if self.node_report.borrow().is_none() {
@@ -388,11 +484,11 @@ impl<C: ContainerEngine> EngineWatch<C> {
             .inspect_err(|error| tracing::warn!(%error, "cannot store the WireGuard key"))
             .ok()
     }
+}
 
-    fn update_health(&mut self, update: impl FnOnce(&mut HealthTracker)) {
-        update(&mut self.health);
-        send_if_new(&self.published_health, self.health.failure().to_owned());
-    }
+/// The clock starts with the agent.
+fn first_report_at() -> Timestamp {
+    Timestamp::default() + FIRST_REPORT_AFTER
 }
 
 async fn run_query<C: ContainerEngine>(
@@ -406,10 +502,6 @@ async fn run_query<C: ContainerEngine>(
         EngineQuery::Describe => Done::Described(Box::new(containers.describe().await?)),
         EngineQuery::Images => Done::Images(containers.images().await?),
         EngineQuery::Volumes => Done::Volumes(remaining_volumes(containers, to_remove).await?),
-        EngineQuery::Ping => {
-            within(PING_LIMIT, containers.ping()).await?;
-            Done::Pinged
-        }
     })
 }
 
@@ -449,7 +541,7 @@ mod tests {
             assert_eq!(schedule.next(), Some(begin));
             assert_eq!(schedule.take_due(begin), Some(query));
         }
-        assert_eq!(schedule.next(), Some(begin + PING_EVERY));
+        assert_eq!(schedule.next(), None);
         // Requests and events change the schedule like this, even while a query is running.
         schedule.request(EngineQuery::List, begin + LIST_EVERY);
         schedule.request(EngineQuery::List, begin);

@@ -12,3 +12,4 @@ mod engine;
 mod fake_manager;
 mod readiness;
 mod sessions;
+mod slow_engine;

@@ -45,6 +45,8 @@ string_enum! {
         Progressing = "progressing",
         Unbalanced = "unbalanced",
         NoRoom = "no-room",
+        /// A node's engine answers, but is very slow or hangs on some containers.
+        Overloaded = "overloaded",
         DiskFull = "disk-full",
         TooHot = "too-hot",
         UnderVoltage = "under-voltage",
@@ -123,7 +125,7 @@ impl ProblemKind {
 
         match self {
             Kind::Quorum | Kind::FailoverDelayed | Kind::Versions => ProblemOrigin::Cluster,
-            Kind::NodeDown | Kind::NodeWarning => ProblemOrigin::Node,
+            Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
             Kind::DiskFull | Kind::TooHot | Kind::UnderVoltage | Kind::Certificate => {
                 ProblemOrigin::NodeLoad
             }

@@ -89,6 +89,8 @@ pub struct NodeView {
     pub obstacles: Vec<String>,
     /// `None` means that the node is down, or has not reported its load yet.
     pub load: Option<v1::NodeLoad>,
+    /// What is slow, if the node is up but overloaded.
+    pub overload: Option<String>,
 }
 
 fn missing(field: &'static str) -> Malformed {
@@ -197,6 +199,7 @@ impl TryFrom<v1::NodeView> for NodeView {
             images: view.images,
             obstacles: view.obstacles,
             load: view.load,
+            overload: view.overload,
         })
     }
 }

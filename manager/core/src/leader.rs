@@ -34,9 +34,10 @@ use crate::state::change::{Atomicity, Batch};
 use crate::state::outcome::Event;
 use common::image::NodeImage;
 use common::node::load::{Load, NodeLoad};
+use common::node::overload::Overload;
 use common::node::{DownReason, NodeDescription, NodeKind, NodeState};
+use common::task::Observation;
 use common::task::lease::QUORUM_ACK_AGE_MAX;
-use common::task::{Observation, Task};
 use common::volume::PathState;
 use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, Version};
 use network_faults::{ELECTION_MAX, NetworkObservations};
@@ -453,6 +454,12 @@ impl Leader {
             return;
         };
 
+        // An agent connects before a slow engine has described itself. Without the engine's labels
+        // and platform, the node would no longer suit tasks that run on it.
+        if !description.has_engine() && node.description.has_engine() {
+            description.copy_engine_from(&node.description);
+        }
+
         // WireGuard has one peer for each key, so a copied key would disconnect its owner.
         let mut others = self.state.nodes().filter(|it| it.id != id);
         if let Some(key) = description.public_key
@@ -493,17 +500,16 @@ impl Leader {
             .on_heartbeat(node, &heartbeat.engine_failure, now.at);
         self.liveness
             .set_silent_peers(node, &heartbeat.silent_peers);
+        let is_under_strain = heartbeat.is_booting || heartbeat.overload.is_some();
+        self.liveness.set_under_strain(node, is_under_strain);
         if !self.liveness.is_own(node) {
             self.check_gateway(now.at);
         }
 
+        self.overload_reported(node, heartbeat.overload.as_ref(), now.at);
+
         if number.is_multiple_of(HEARTBEATS_PER_STUCK_CHECK) {
-            let is_stuck =
-                |it: &&Arc<Task>| it.is_live() && eviction::is_stuck(&self.reported, it, now.at);
-            for task in self.state.tasks_on(node).filter(is_stuck) {
-                self.planner.mark_dirty(task.service);
-                self.plan_due = true;
-            }
+            self.mark_stuck_tasks(node, now.at);
         }
 
         let offset = i128::from(heartbeat.wall.0) - i128::from(now.wall.0);
@@ -512,6 +518,29 @@ impl Leader {
 
         if heartbeat.engine_failure.is_empty() && !self.sessions.is_disconnecting(session) {
             self.node_is_up(node, UpSignal::HealthyEngine);
+        }
+    }
+
+    fn overload_reported(&mut self, node: NodeId, overload: Option<&Overload>, now: Timestamp) {
+        if self.reported.overload(node) == overload {
+            return;
+        }
+
+        self.reported.set_overload(node, overload.cloned());
+        if overload.is_some() {
+            self.mark_stuck_tasks(node, now);
+        } else {
+            self.planner.on_overload_ended();
+            self.plan_due = true;
+        }
+    }
+
+    fn mark_stuck_tasks(&mut self, node: NodeId, now: Timestamp) {
+        for task in self.state.tasks_on(node) {
+            if task.is_live() && eviction::is_stuck(&self.reported, task, now) {
+                self.planner.mark_dirty(task.service);
+                self.plan_due = true;
+            }
         }
     }
 

@@ -238,6 +238,11 @@ impl Planner {
         self.autoscaler.mark_due(service);
     }
 
+    /// Call this when a node is no longer overloaded, so that tasks can spread to it.
+    pub fn on_overload_ended(&mut self) {
+        self.rebalancer.mark_all_due();
+    }
+
     pub fn mark_dirty(&mut self, service: ServiceId) {
         self.dirty.insert(service);
     }

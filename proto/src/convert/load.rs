@@ -2,15 +2,35 @@
 
 use super::Malformed;
 use super::field::{Field, same_messages};
-use crate::v1;
-use common::ServiceId;
+use crate::{limits, v1};
 use common::node::load::{Load, NodeLoad, ScalingMetrics};
+use common::node::overload::Overload;
+use common::{ServiceId, TaskId};
 use std::collections::BTreeMap;
 
 same_messages! {
     "load": Load;
     "node_load": NodeLoad;
     "scaling_metrics": ScalingMetrics;
+}
+
+impl From<v1::Overload> for Overload {
+    fn from(wire: v1::Overload) -> Overload {
+        let tasks = limits::list(wire.delayed_tasks);
+        Overload {
+            detail: limits::text(wire.detail),
+            delayed_tasks: tasks.into_iter().map(TaskId).collect(),
+        }
+    }
+}
+
+impl From<&Overload> for v1::Overload {
+    fn from(overload: &Overload) -> v1::Overload {
+        v1::Overload {
+            detail: overload.detail.clone(),
+            delayed_tasks: limits::list(overload.delayed_tasks.iter().map(|it| it.0)),
+        }
+    }
 }
 
 impl TryFrom<v1::ScaledServices> for BTreeMap<ServiceId, ScalingMetrics> {

@@ -199,6 +199,7 @@ impl Session {
                 Ok(()) = self.certificates.changed() => return SessionEnd::Leader(stream.manager),
                 Ok(()) = self.node_report.changed() => self.send_changes(&stream),
                 Ok(()) = self.health.changed() => self.send_heartbeat(&stream, &mut heartbeat),
+                Ok(()) = self.overload.changed() => self.send_heartbeat(&stream, &mut heartbeat),
                 Ok(()) = self.unresponsive_peers.changed() => {
                     self.send_heartbeat(&stream, &mut heartbeat);
                 }
@@ -253,6 +254,11 @@ impl Session {
     fn send_heartbeat(&mut self, stream: &Stream, heartbeat: &mut Heartbeat) {
         let number = heartbeat.send();
         let engine_failure = self.health.borrow_and_update().to_string();
+        let overload = self
+            .overload
+            .borrow_and_update()
+            .as_ref()
+            .map(v1::Overload::from);
         let silent_peers = self
             .unresponsive_peers
             .borrow_and_update()
@@ -265,6 +271,8 @@ impl Session {
             wall_millis: runtime::clock::wall().0,
             engine_failure,
             silent_peers,
+            overload,
+            is_booting: host::is_booting(),
         }));
     }
 

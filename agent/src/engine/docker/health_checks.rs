@@ -15,7 +15,9 @@ const API_VERSION_START_INTERVALS: ClientVersion = ClientVersion {
     major_version: 1,
     minor_version: 44,
 };
-const INSPECT_LIMIT: Duration = Duration::from_secs(10);
+/// An inspection waits for a start of the container. The limit is shorter than that of other calls,
+/// because the events of all containers wait for it.
+const INSPECT_LIMIT: Duration = Duration::from_secs(60);
 /// The engine's defaults for values that are missing or zero.
 const RETRIES_DEFAULT: u64 = 3;
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(30);

@@ -41,7 +41,7 @@ impl Docker {
         let login = login.map(|it| credentials(&registry, &it));
 
         let asked = Box::pin(client.inspect_registry_image(image.full(), login));
-        let Ok(found) = tokio::time::timeout(REGISTRY_LIMIT, asked).await else {
+        let Ok(found) = self.patience.within(REGISTRY_LIMIT, asked).await else {
             return Err(DigestError::Timeout(registry));
         };
 

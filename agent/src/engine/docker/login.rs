@@ -75,7 +75,7 @@ impl Docker {
         let body = body.expect("credentials contain only strings");
 
         let asked = authenticate(self.socket(), &body);
-        let Ok(answer) = tokio::time::timeout(CHECK_LIMIT, asked).await else {
+        let Ok(answer) = self.patience.within(CHECK_LIMIT, asked).await else {
             return Err(LoginError::Timeout(registry));
         };
         let answer = answer.map_err(LoginError::EngineUnresponsive)?;

@@ -18,6 +18,7 @@ mod inventory;
 mod listing;
 mod login;
 mod logs;
+mod patience;
 mod probe;
 mod processes;
 mod pull;
@@ -46,6 +47,7 @@ use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;
 pub(crate) use image_digests::DigestError;
 pub(crate) use inventory::FreeSpace;
+use patience::Patience;
 pub(crate) use processes::{Attached, Process};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -57,10 +59,12 @@ const API_VERSION_MIN: ClientVersion = ClientVersion {
     major_version: 1,
     minor_version: 40,
 };
-/// An engine that takes longer counts as unresponsive. The limit for stopping is in
-/// `agent::operations`, because it depends on the grace period.
-const QUICK_LIMIT: Duration = Duration::from_secs(10);
-const OPERATION_LIMIT: Duration = Duration::from_secs(120);
+/// These limits only end calls that hang. They are far longer than a slow board needs, because the
+/// engine continues a call that the agent has given up, and a second attempt adds to its load.
+/// Pings detect a dead engine. The limit for stopping is in `agent::operations`, because it depends
+/// on the grace period.
+const QUICK_LIMIT: Duration = Duration::from_secs(120);
+const OPERATION_LIMIT: Duration = Duration::from_secs(300);
 /// bollard has one timeout for all calls, and some of them take as long as a container runs.
 const CALL_LIMIT_SECONDS: u64 = 10 * 365 * 24 * 3_600;
 
@@ -78,6 +82,7 @@ pub struct Docker {
     has_leftovers: Arc<AtomicBool>,
     /// Whether a container may have been created since the last listing that found none.
     had_containers: Arc<AtomicBool>,
+    pub(crate) patience: Patience,
 }
 
 impl Docker {
@@ -95,6 +100,7 @@ impl Docker {
             data_root: Arc::default(),
             has_leftovers: Arc::default(),
             had_containers: Arc::new(true.into()),
+            patience: Patience::default(),
         }
     }
 
@@ -184,7 +190,7 @@ impl Docker {
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
         let client = self.client_for_task().await?;
-        pull::pull(&client, request, login, progress).await
+        pull::pull(&client, &self.patience, request, login, progress).await
     }
 
     pub(crate) async fn networks(&self, owner: Owner) -> EngineResult<Vec<ExistingNetwork>> {

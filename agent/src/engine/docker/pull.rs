@@ -2,6 +2,7 @@
 
 use super::error::{RegistryError, pull_failure};
 use super::login::credentials;
+use super::patience::Patience;
 use crate::engine::{OperationResult, PullProgress};
 use agent_core::container::ImageRequest;
 use bollard::{Docker, models::CreateImageInfo, query_parameters::CreateImageOptionsBuilder};
@@ -19,11 +20,12 @@ const STALL_LIMIT: Duration = Duration::from_secs(60);
 /// Docker Engine downloads three layers at a time, so layers may wait for other pulls.
 const QUEUE_LIMIT: Duration = Duration::from_secs(1_800);
 /// Unpacking reports nothing while a slow SD card writes a layer.
-const UNPACK_LIMIT: Duration = Duration::from_secs(120);
+const UNPACK_LIMIT: Duration = Duration::from_secs(600);
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn pull(
     client: &Docker,
+    patience: &Patience,
     request: &ImageRequest,
     login: Option<RegistryCredentials>,
     reports: mpsc::Sender<PullProgress>,
@@ -45,7 +47,7 @@ pub(super) async fn pull(
     let mut last_report = last_progress;
     loop {
         let limit = meter.limit();
-        let step = match tokio::time::timeout_at(last_progress + limit, steps.next()).await {
+        let step = match patience.until(last_progress + limit, steps.next()).await {
             Ok(Some(step)) => step.map_err(|error| pull_failure(&registry, &error))?,
             Ok(None) => return Ok(()),
             Err(_) => {

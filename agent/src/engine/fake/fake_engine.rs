@@ -1,6 +1,7 @@
 //! The fake engine's implementation of the interface for the agent.
 
-use super::{Behaviour, Call, Delays, FakeContainer, FakeEngine, Power, Registry, State};
+use super::slowness::Request;
+use super::{Behaviour, Call, FakeContainer, FakeEngine, Power, Registry, State};
 use crate::engine::{
     ContainerEngine, EngineError, EngineEvent, EngineResult, LogLine, LogQuery, NetworkAttachments,
     OperationResult, Owner, PullProgress, host,
@@ -33,7 +34,21 @@ impl FakeEngine {
         }
     }
 
-    async fn record_call(&self, call: Call, on: String, takes: Duration) -> OperationResult {
+    /// Waits until the engine answers a call that changes no container.
+    async fn answer(&self) -> EngineResult {
+        let takes = self.next_call_time();
+        if !takes.is_zero() {
+            tokio::time::sleep(takes).await;
+        }
+        self.check_power().await
+    }
+
+    pub(super) async fn record_call(
+        &self,
+        call: Call,
+        on: String,
+        takes: Duration,
+    ) -> OperationResult {
         let unreachable = |error: EngineError| OperationFailure::EngineUnreachable {
             detail: error.to_string(),
         };
@@ -50,11 +65,88 @@ impl FakeEngine {
         })
     }
 
-    fn delays(&self) -> Delays {
-        self.state().delays
+    pub(super) fn create_now(
+        &self,
+        owner: Owner,
+        assignment: &Assignment,
+    ) -> OperationResult<ContainerId> {
+        let name = assignment.container_name();
+        let image = assignment.spec.container.image.full().to_owned();
+        self.change(|state| {
+            if !state.images.contains(&image) {
+                return Err(OperationFailure::ImageMissing);
+            }
+            if state.containers.values().any(|it| it.name == name) {
+                return Err(OperationFailure::NameTaken);
+            }
+
+            for mount in &assignment.spec.container.mounts {
+                if let MountSource::Volume(volume) = &mount.source {
+                    state.volumes.extend(volume.name.clone());
+                }
+            }
+
+            state.created += 1;
+            let id = ContainerId(format!("{:012x}", state.created));
+            let container = FakeContainer {
+                task: assignment.task,
+                name,
+                image,
+                phase: Phase::Created,
+                mounts: assignment.spec.container.mounts.clone(),
+                owner,
+                log: Vec::new(),
+                ends: None,
+                check_interval: state.check_interval(&assignment.spec.container),
+                next_check: None,
+            };
+            state.containers.insert(id.clone(), container);
+            Ok(id)
+        })
     }
 
-    fn name_of(&self, id: &ContainerId) -> String {
+    pub(super) fn start_now(&self, id: &ContainerId) -> OperationResult<Health> {
+        let mut health = Health::Unchecked;
+        self.update_container(id, |state| {
+            let container = state.containers.get_mut(id)?;
+            if let Phase::Running(current) = &container.phase {
+                health = current.clone();
+                return None;
+            }
+
+            health = container.begin_checks();
+            container.phase = Phase::Running(health.clone());
+
+            let behaviour = state
+                .behaviours
+                .get(&container.image)
+                .copied()
+                .unwrap_or_default();
+            container.ends = match behaviour {
+                Behaviour::Runs => None,
+                Behaviour::Ends { after, exit_code } => Some((Instant::now() + after, exit_code)),
+            };
+            Some(ContainerEventKind::Started(health.clone()))
+        })?;
+        Ok(health)
+    }
+
+    pub(super) fn stop_now(&self, id: &ContainerId) -> OperationResult {
+        let exit = Exit {
+            code: 143,
+            out_of_memory: false,
+        };
+        self.update_container(id, |state| state.containers.get_mut(id)?.exit(exit))
+    }
+
+    pub(super) fn remove_now(&self, id: &ContainerId) -> OperationResult {
+        self.update_container(id, |state| {
+            state.containers.remove(id);
+            Some(ContainerEventKind::Removed)
+        })
+    }
+
+    pub(super) fn name_of(&self, id: &ContainerId) -> String {
         self.state()
             .containers
             .get(id)
@@ -142,11 +234,11 @@ impl ContainerEngine for FakeEngine {
     }
 
     async fn ping(&self) -> EngineResult {
-        self.check_power().await
+        self.answer().await
     }
 
     async fn describe(&self) -> EngineResult<NodeDescription> {
-        self.check_power().await?;
+        self.answer().await?;
         let engine = Engine {
             version: "20.10.24".to_owned(),
             api_version: "1.41".to_owned(),
@@ -164,7 +256,7 @@ impl ContainerEngine for FakeEngine {
     }
 
     async fn images(&self) -> EngineResult<Vec<NodeImage>> {
-        self.check_power().await?;
+        self.answer().await?;
         let platform = host::description().platform;
         let image = |it: &String| NodeImage {
             platform: platform.clone(),
@@ -174,18 +266,18 @@ impl ContainerEngine for FakeEngine {
     }
 
     async fn volumes(&self) -> EngineResult<BTreeSet<String>> {
-        self.check_power().await?;
+        self.answer().await?;
         Ok(self.state().volumes.clone())
     }
 
     async fn remove_volume(&self, name: &str) -> EngineResult {
-        self.check_power().await?;
+        self.answer().await?;
         self.state().volumes.remove(name);
         Ok(())
     }
 
     async fn list(&self, owner: Owner) -> EngineResult<Vec<ListedContainer>> {
-        self.check_power().await?;
+        self.answer().await?;
         let state = self.state();
         let ours = state.containers.iter().filter(|(_, it)| it.owner == owner);
         Ok(ours
@@ -221,6 +313,7 @@ impl ContainerEngine for FakeEngine {
                         self.run_scheduled(scheduled);
                     }
                 }
+                () = sleep_until(self.next_late_request_at()) => self.run_late_requests(),
                 // The next scheduled event may have changed.
                 _ = changes.changed() => {}
             }
@@ -267,42 +360,9 @@ impl ContainerEngine for FakeEngine {
         assignment: &Assignment,
         _: &NetworkAttachments,
     ) -> OperationResult<ContainerId> {
-        let name = assignment.container_name();
-        self.record_call(Call::Create, name.clone(), self.delays().create)
-            .await?;
-
-        let image = assignment.spec.container.image.full().to_owned();
-        self.change(|state| {
-            if !state.images.contains(&image) {
-                return Err(OperationFailure::ImageMissing);
-            }
-            if state.containers.values().any(|it| it.name == name) {
-                return Err(OperationFailure::NameTaken);
-            }
-
-            for mount in &assignment.spec.container.mounts {
-                if let MountSource::Volume(volume) = &mount.source {
-                    state.volumes.extend(volume.name.clone());
-                }
-            }
-
-            state.created += 1;
-            let id = ContainerId(format!("{:012x}", state.created));
-            let container = FakeContainer {
-                task: assignment.task,
-                name,
-                image,
-                phase: Phase::Created,
-                mounts: assignment.spec.container.mounts.clone(),
-                owner,
-                log: Vec::new(),
-                ends: None,
-                check_interval: state.check_interval(&assignment.spec.container),
-                next_check: None,
-            };
-            state.containers.insert(id.clone(), container);
-            Ok(id)
-        })
+        let request = Request::Create(owner, Box::new(assignment.clone()));
+        self.wait_for_turn(request).await?;
+        self.create_now(owner, assignment)
     }
 
     async fn connect_networks(&self, _: &ContainerId, _: &NetworkAttachments) -> OperationResult {
@@ -310,27 +370,8 @@ impl ContainerEngine for FakeEngine {
     }
 
     async fn start(&self, id: &ContainerId) -> OperationResult<Health> {
-        self.record_call(Call::Start, self.name_of(id), self.delays().start)
-            .await?;
-
-        let mut health = Health::Unchecked;
-        self.update_container(id, |state| {
-            let container = state.containers.get_mut(id)?;
-            health = container.begin_checks();
-            container.phase = Phase::Running(health.clone());
-
-            let behaviour = state
-                .behaviours
-                .get(&container.image)
-                .copied()
-                .unwrap_or_default();
-            container.ends = match behaviour {
-                Behaviour::Runs => None,
-                Behaviour::Ends { after, exit_code } => Some((Instant::now() + after, exit_code)),
-            };
-            Some(ContainerEventKind::Started(health.clone()))
-        })?;
-        Ok(health)
+        self.wait_for_turn(Request::Start(id.clone())).await?;
+        self.start_now(id)
     }
 
     async fn probe(&self, id: &ContainerId) -> OperationResult<Health> {
@@ -341,22 +382,13 @@ impl ContainerEngine for FakeEngine {
     }
 
     async fn stop(&self, id: &ContainerId, _: Option<Duration>) -> OperationResult {
-        self.record_call(Call::Stop, self.name_of(id), self.delays().stop)
-            .await?;
-        let exit = Exit {
-            code: 143,
-            out_of_memory: false,
-        };
-        self.update_container(id, |state| state.containers.get_mut(id)?.exit(exit))
+        self.wait_for_turn(Request::Stop(id.clone())).await?;
+        self.stop_now(id)
     }
 
     async fn remove(&self, id: &ContainerId) -> OperationResult {
-        self.record_call(Call::Remove, self.name_of(id), Duration::ZERO)
-            .await?;
-        self.update_container(id, |state| {
-            state.containers.remove(id);
-            Some(ContainerEventKind::Removed)
-        })
+        self.wait_for_turn(Request::Remove(id.clone())).await?;
+        self.remove_now(id)
     }
 
     async fn logs(
@@ -365,7 +397,7 @@ impl ContainerEngine for FakeEngine {
         query: LogQuery,
         lines: mpsc::Sender<LogLine>,
     ) -> EngineResult {
-        self.check_power().await?;
+        self.answer().await?;
 
         let _reader = self.log_readers.subscribe();
         let mut changes = self.changes.subscribe();

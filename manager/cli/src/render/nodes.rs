@@ -33,7 +33,8 @@ pub(crate) fn list(nodes: &[NodeView]) -> List {
         ("", "ID", &|it| it.id.to_string().into()),
         ("", "Self", &|it| it.is_self.into()),
         ("HOSTNAME", "Hostname", &|it| it.name.as_str().into()),
-        ("STATUS", "Status", &|it| format!("{:?}", it.state).into()),
+        ("STATUS", "", &|it| status_in_table(it).into()),
+        ("", "Status", &|it| format!("{:?}", it.state).into()),
         ("AVAILABILITY", "Availability", &|it| {
             format!("{:?}", it.spec.availability).into()
         }),
@@ -45,6 +46,14 @@ pub(crate) fn list(nodes: &[NodeView]) -> List {
         }),
     ];
     List::new(nodes, columns)
+}
+
+/// JSON and templates have only the state, which scripts compare with Docker's words.
+fn status_in_table(node: &NodeView) -> String {
+    match node.overload {
+        Some(_) => format!("{:?} (overloaded)", node.state),
+        None => format!("{:?}", node.state),
+    }
 }
 
 /// Docker's words are the names of the variants, here and for other states.
@@ -133,6 +142,7 @@ fn status(node: &NodeView, now: Stamp) -> String {
     lines(&[
         (" State", &format!("{:?} for {age}", node.state)),
         (" Message", &message),
+        (" Overloaded", &node.overload),
         (" Availability", &format!("{:?}", node.spec.availability)),
         (" Address", &node.address),
         (" Down After", &down_after),
@@ -171,6 +181,17 @@ mod tests {
         "#]]
         .assert_eq(&list(&nodes()).table());
         expect_file!["expected/node_ls.json"].assert_eq(&list(&nodes()).json());
+    }
+
+    #[test]
+    fn an_overloaded_node_is_still_ready() {
+        let mut node = nodes().remove(0);
+        node.overload = Some("Docker Engine is slow".to_owned());
+
+        assert!(pretty(&node, NOW).contains(" Overloaded:            Docker Engine is slow\n"));
+        let list = list(&[node]);
+        assert!(list.table().contains("   Ready (overloaded)   "));
+        assert!(list.json().contains(r#""Status":"Ready""#));
     }
 
     #[test]

@@ -376,6 +376,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
         clock_offset_millis: None,
         images: Vec::new(),
         obstacles: Vec::new(),
+        overload: None,
         load: None,
     }
 }

@@ -41,6 +41,7 @@ pub fn node(node: &NodeView) -> Object {
         ("ClockOffsetMillis", &node.clock_offset_millis),
         ("Images", &Some(node.images.clone())),
         ("Obstacles", &node.obstacles),
+        ("Overload", &node.overload),
     ])
 }
 

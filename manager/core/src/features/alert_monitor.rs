@@ -86,6 +86,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         ProblemKind::ReplicasMissing => (120, 30),
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),
         ProblemKind::UnderVoltage => (0, 300),
+        ProblemKind::Overloaded => (600, 120),
         ProblemKind::Progressing
         | ProblemKind::FailoverDelayed
         | ProblemKind::Unbalanced

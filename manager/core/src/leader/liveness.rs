@@ -23,6 +23,9 @@ const DOWN_AFTER_AGREED_PERIODS: u32 = 2;
 /// One missing heartbeat is enough if other nodes confirm it, and the node's heartbeats were never
 /// later than this part of a period.
 const PUNCTUAL_PERIOD_DIVISOR: u32 = 3;
+/// A machine that boots or is overloaded can stall for seconds, before any lateness was measured.
+/// Its peers get no response then either, so their confirmation does not shorten this time.
+const DOWN_AFTER_UNDER_STRAIN: Duration = Duration::from_secs(6);
 /// A single witness may use the same bad link as the leader. In a cluster of two it always does.
 const WITNESSES_MIN: usize = 2;
 /// A node may be late again: by 3 times its worst recent lateness, or 1.5 times its worst older
@@ -84,6 +87,8 @@ struct Watched {
     /// Since when the engine is unavailable, and why.
     engine_failure: Option<(Timestamp, String)>,
     restarting: bool,
+    /// Its last heartbeat said that the machine boots or is overloaded.
+    is_under_strain: bool,
     /// When a check first found the node overdue.
     overdue_since: Option<Timestamp>,
     /// Nodes that this one monitors and that do not respond to it.
@@ -165,6 +170,9 @@ impl Watched {
             (_, _) if self.restarting => RESTART_GRACE,
             (Some(fixed), true) => fixed.max(period * 2),
             (Some(fixed), false) => fixed.max(reconnect_grace),
+            (None, _) if self.is_under_strain => DOWN_AFTER_UNDER_STRAIN
+                .max(reconnect_grace)
+                .max(down_after(period, self.allowance())),
             (None, true) => {
                 let alone = down_after(period, self.allowance());
                 let agreed = down_after_agreed(period, self.worst_lateness());
@@ -363,6 +371,12 @@ impl Liveness {
             .map_or(now, |(since, _)| since);
         watched.engine_failure =
             (!engine_failure.is_empty()).then(|| (since, engine_failure.to_owned()));
+    }
+
+    pub fn set_under_strain(&mut self, node: NodeId, is_under_strain: bool) {
+        if let Some(watched) = self.nodes.get_mut(&node) {
+            watched.is_under_strain = is_under_strain;
+        }
     }
 
     /// Sets which peers do not respond to this node. Its report counts while its own heartbeats

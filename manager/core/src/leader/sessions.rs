@@ -18,6 +18,7 @@ use common::config::ConfigSet;
 use common::image::NodeImage;
 use common::network::map::MapUpdate;
 use common::node::load::ScalingMetrics;
+use common::node::overload::Overload;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
 use common::secret::Secret;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
@@ -56,6 +57,9 @@ pub struct Heartbeat {
     pub number: u64,
     pub wall: WallTime,
     pub engine_failure: String,
+    pub overload: Option<Overload>,
+    /// The machine has booted in the last minutes.
+    pub is_booting: bool,
     /// Nodes that this one monitors and that do not respond.
     pub silent_peers: BTreeSet<NodeId>,
     /// When the leader sent the newest heartbeats to which a majority of managers has replied.

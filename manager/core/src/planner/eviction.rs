@@ -2,7 +2,8 @@
 
 use crate::planner::draft::Draft;
 use crate::planner::reported_state::ReportedState;
-use crate::state::homes;
+use crate::planner::{anonymous_volumes, scheduler, scheduler::TaskGroup};
+use crate::state::homes::{self, Tie};
 use common::Timestamp;
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 /// A node that is down for this long is given up: its tasks become orphaned.
 const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// A task whose node has neither created its container nor begun to get its image is replaced.
+/// A task that has waited so long for its node is replaced. See [`is_stuck`].
 const STUCK_AFTER: Duration = Duration::from_secs(300);
 /// A job on a node that has stopped responding may still run, and would lose its work.
 const JOB_WAIT: Duration = Duration::from_secs(60);
@@ -128,20 +129,51 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
     let constraints = &service.task_spec(task.template).constraints;
     let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()))
         || homes::forbidding_volume(draft.state, task, node.id).is_some();
-    let is_stuck =
-        is_stuck(draft.reported, task, draft.now.at) && can_move(draft, service, task, node);
-    is_stuck || node.spec.availability == Availability::Drain || no_longer_fits
+    let is_given_up = is_stuck(draft.reported, task, draft.now.at)
+        && can_move(draft, service, task, node)
+        && starts_sooner_elsewhere(draft, service, task, node);
+    is_given_up || node.spec.availability == Availability::Drain || no_longer_fits
 }
 
-/// Whether the task's node is connected, but has not begun to start the task for a long time.
+/// Whether the task's node is connected, but has not started the task for a long time: it has not
+/// even begun, or its engine is overloaded. Pulls and health checks may take any time.
 pub(crate) fn is_stuck(reported: &ReportedState, task: &Task, now: Timestamp) -> bool {
     let waiting_since = task.status.since.at.max(reported.leader_since);
     let node = task.placement.node();
-
-    task.status.state == TaskState::Assigned
+    let is_overdue = task.status.state == TaskState::Assigned
         && now.since(waiting_since) > STUCK_AFTER
-        && node.is_some_and(|it| reported.is_up_to_date(it))
-        && reported.newer_than(task.id, TaskState::Accepted).is_none()
+        && node.is_some_and(|it| reported.is_up_to_date(it));
+    if !is_overdue {
+        return false;
+    }
+
+    let has_begun = reported.newer_than(task.id, TaskState::Accepted).is_some();
+    !has_begun || reported.delaying_overload(task).is_some()
+}
+
+/// Whether a replacement of the stuck task would help. An overloaded node still works through its
+/// queue, so a replacement that goes to the end of such a queue only loses time.
+fn starts_sooner_elsewhere(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> bool {
+    if draft.reported.overload(node.id).is_none() {
+        return true;
+    }
+    if has_data_on(draft, service, task, node) {
+        return false;
+    }
+
+    let group = TaskGroup::of(service, task.template);
+    let best = scheduler::best_nodes(draft, group, 1, |_| true).pop();
+    best.is_some_and(|it| draft.reported.overload(it).is_none())
+}
+
+/// Whether the node has data that the task prefers. Only a failure of the node is a reason to start
+/// without it.
+fn has_data_on(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> bool {
+    let has_preferred_home = homes::volumes_of_task(draft.state, task)
+        .iter()
+        .any(|it| it.tie == Tie::PreferHome && draft.state.home(&it.name) == Some(node.id));
+    let anonymous_volumes = anonymous_volumes::nodes_by_slot(draft, service);
+    has_preferred_home || anonymous_volumes.get(&task.slot) == Some(&node.id)
 }
 
 /// When a task becomes orphaned that should have stopped on a node that is down.

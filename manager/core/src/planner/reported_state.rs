@@ -4,6 +4,7 @@
 use common::image::{ImageRef, NodeImage};
 use common::node::Node;
 use common::node::load::{Load, NodeLoad};
+use common::node::overload::Overload;
 use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{Observation, Task, TaskState};
 use common::volume::{PathState, VolumeKind, VolumeName};
@@ -31,6 +32,7 @@ pub struct ReportedState {
     leases: BTreeMap<NodeId, Timestamp>,
     node_loads: BTreeMap<NodeId, NodeLoad>,
     task_loads: BTreeMap<TaskId, Samples>,
+    overloads: BTreeMap<NodeId, Overload>,
 }
 
 /// The last two loads of an autoscaled task.
@@ -282,6 +284,26 @@ impl ReportedState {
         self.node_loads.get(&node).copied()
     }
 
+    pub fn set_overload(&mut self, node: NodeId, overload: Option<Overload>) {
+        match overload {
+            Some(overload) => self.overloads.insert(node, overload),
+            None => self.overloads.remove(&node),
+        };
+    }
+
+    pub fn overload(&self, node: NodeId) -> Option<&Overload> {
+        self.overloads.get(&node)
+    }
+
+    /// Returns the overload of the task's node if the task waits for the engine there.
+    pub(crate) fn delaying_overload(&self, task: &Task) -> Option<&Overload> {
+        let overload = self.overload(task.placement.node()?)?;
+        overload
+            .delayed_tasks
+            .contains(&task.id)
+            .then_some(overload)
+    }
+
     pub fn set_clock_offset(&mut self, node: NodeId, millis: i64) {
         self.clock_offset_millis.insert(node, millis);
     }
@@ -323,5 +345,6 @@ impl ReportedState {
         self.forget_paths(node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);
+        self.overloads.remove(&node);
     }
 }

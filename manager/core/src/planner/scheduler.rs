@@ -297,6 +297,7 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
         total: node.description.resources,
         load: *load,
         is_only_choice: group.service.spec.mode.is_per_node(),
+        is_overloaded: draft.reported.overload(node.id).is_some(),
         ..Candidate::default()
     };
     let mut candidates = Vec::with_capacity(loads.len());

@@ -238,7 +238,12 @@ fn of_task(
                 format!("on {}: {activity}", shown.node_name)
             };
 
-            (cause, remedies.of_slow_start(shown.state))
+            // A container that waits for the engine has no logs yet.
+            if view.reported.delaying_overload(task).is_some() {
+                (cause, Vec::new())
+            } else {
+                (cause, remedies.of_slow_start(shown.state))
+            }
         }
     };
 

@@ -15,6 +15,8 @@ pub struct NodeView {
     pub obstacles: Vec<String>,
     /// `None` means that the node is down, or has not reported its load yet.
     pub load: Option<NodeLoad>,
+    /// What is slow, if the node is up but overloaded.
+    pub overload: Option<String>,
 }
 
 pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
@@ -23,11 +25,13 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
     let ports = node.description.foreign_ports.iter().copied();
     obstacles.extend(obstacles::of_ports(view.state, ports));
 
-    let load = if view.state.is_up(node.id) {
-        view.reported.node_load(node.id)
-    } else {
-        None
-    };
+    // The last reports of a node that is down are outdated.
+    let mut load = None;
+    let mut overload = None;
+    if view.state.is_up(node.id) {
+        load = view.reported.node_load(node.id);
+        overload = view.reported.overload(node.id);
+    }
 
     NodeView {
         images: view
@@ -39,5 +43,6 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
         clock_offset_millis: view.reported.clock_offset_millis(node.id),
         obstacles,
         load,
+        overload: overload.map(|it| it.detail.clone()),
     }
 }

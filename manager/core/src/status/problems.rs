@@ -119,6 +119,15 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         });
     }
 
+    if let Some(detail) = status.overload {
+        let text = format!("node {name} is overloaded, so new tasks prefer other nodes");
+        let command = format!("skep node ps {name}");
+        problems.push(Problem {
+            reason: Some(detail),
+            ..problem(ProblemKind::Overloaded, name, text, command)
+        });
+    }
+
     let offset = status.clock_offset_millis.map(i64::unsigned_abs);
     let clock = offset.filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX).map(|it| {
         format!(

@@ -133,6 +133,11 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
     if let Some(failure) = &observed.failure {
         return failure.to_string();
     }
+    if let Some(overload) = view.reported.delaying_overload(task)
+        && task.placement.node().is_some_and(|it| view.state.is_up(it))
+    {
+        return format!("its node is overloaded: {}", overload.detail);
+    }
     if !observed.message.is_empty() {
         return observed.message.clone();
     }

@@ -68,6 +68,8 @@ fn granted(leader: &mut Leader, now: u64, quorum_at: u64) -> bool {
         number,
         wall: WallTime(0),
         engine_failure: String::new(),
+        overload: None,
+        is_booting: false,
         silent_peers: BTreeSet::new(),
         quorum_at,
     };

@@ -16,8 +16,10 @@ use agent_core::container::{
     Outcome,
 };
 use agent_core::leased_state;
+use agent_core::pace::{Pace, Work};
 use agent_core::reports::{Outbox, TaskReport};
 use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
+use common::node::overload::Overload;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::{NodeId, TaskId, Timestamp};
 use manager_core::leader::{AgentCommand, Digests, Disconnect, Heartbeat, Input, SessionId};
@@ -29,6 +31,7 @@ const REPLY_TIMEOUT_MS: u64 = 1_500;
 /// An engine that does not respond for this time counts as failed.
 const ENGINE_TIMEOUT_MS: u64 = 2_000;
 const LIST_LATER_MS: u64 = 5_000;
+const CORES: usize = 4;
 
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -71,6 +74,9 @@ pub(crate) struct Agent {
     life: u64,
     worker: Worker,
     outbox: Outbox,
+    pace: Pace,
+    /// The tasks whose containers are being created or started.
+    launching: BTreeSet<TaskId>,
     session: Option<Session>,
     /// `None` before the first complete assignments.
     assigned: Option<AssignedTasks>,
@@ -106,6 +112,8 @@ impl Agent {
             life,
             worker: Worker::new(boot_mark),
             outbox: Outbox::default(),
+            pace: Pace::new(CORES),
+            launching: BTreeSet::new(),
             session: None,
             assigned: None,
             heartbeats: 0,
@@ -156,6 +164,27 @@ impl Agent {
     pub(crate) fn has_ended(&self, task: TaskId) -> bool {
         let mut reports = self.worker.task_reports();
         reports.any(|it| it.task == task && it.observation.state.is_terminal())
+    }
+
+    fn operation_begun(&mut self, task: TaskId, operation: &Operation, now: u64) {
+        let work = match operation {
+            Operation::Create(_) => Work::Create,
+            Operation::Start(_) => Work::Start,
+            Operation::Remove(_) => Work::Remove,
+            Operation::Pull(_) | Operation::Stop(_) | Operation::StopQuickly(_) => return,
+        };
+
+        self.pace.begun(task, work, Timestamp(now));
+        if work != Work::Remove {
+            self.launching.insert(task);
+        }
+    }
+
+    fn overload(&self, now: u64) -> Option<Overload> {
+        Some(Overload {
+            detail: self.pace.slowness(Timestamp(now))?,
+            delayed_tasks: self.launching.clone(),
+        })
     }
 
     /// The reports for a new leader that no leader has acknowledged.
@@ -245,7 +274,11 @@ fn soon(world: &mut World, node: NodeId, (least, most): (u64, u64), event: Event
 }
 
 fn finished(world: &mut World, node: NodeId, task: TaskId, outcome: Outcome) {
+    let now = Timestamp(world.now);
     let machine = world.machine_mut(node);
+    machine.agent.pace.ended(task, now);
+    machine.agent.launching.remove(&task);
+
     if let Some(id) = machine.agent.worker.container(task).cloned() {
         if matches!(outcome, Outcome::Started(Ok(_))) {
             machine.watchdog.started(&id);
@@ -287,6 +320,12 @@ fn start_container(world: &mut World, node: NodeId, task: TaskId, id: ContainerI
 
 fn handle(world: &mut World, node: NodeId, input: WorkerInput) {
     for action in world.machine_mut(node).agent.worker.handle(input) {
+        if let Action::Begin { task, operation } = &action {
+            let now = world.now;
+            let agent = &mut world.machine_mut(node).agent;
+            agent.operation_begun(*task, operation, now);
+        }
+
         match action {
             Action::Begin {
                 task,
@@ -358,6 +397,8 @@ fn heartbeat(world: &mut World, node: NodeId) {
         number,
         wall,
         engine_failure,
+        overload: machine.agent.overload(now),
+        is_booting: false,
         silent_peers,
         quorum_at: Timestamp(0),
     };

@@ -1,5 +1,5 @@
 //! The simulated container engine of one machine. Its operations take time, its events are late or
-//! lost, and it hangs or restarts at random.
+//! lost, and it hangs, restarts or is slow at random.
 
 use crate::agent;
 use crate::bootstrap;
@@ -36,6 +36,9 @@ pub(crate) struct Engine {
     containers: BTreeMap<TaskId, Container>,
     status: Status,
     unresponsive_since: Option<u64>,
+    is_slow: bool,
+    /// When the last slow operation on each task's container is done. The next one waits for that.
+    locked_until: BTreeMap<TaskId, u64>,
     /// Number of starts.
     boot: u64,
     ids: u64,
@@ -61,8 +64,11 @@ pub(crate) struct Container {
 pub(crate) enum Event {
     Perform {
         life: u64,
-        /// The agent froze before it sent the request. If the agent stops, the request is lost.
+        /// The agent froze before it sent the request, or the engine is slow. If the agent stops,
+        /// the request is lost.
         is_late: bool,
+        /// The agent has stopped waiting, so it gets no answer.
+        is_given_up: bool,
         task: TaskId,
         operation: Operation,
     },
@@ -86,6 +92,8 @@ impl Engine {
             containers: BTreeMap::new(),
             status: Status::Healthy,
             unresponsive_since: None,
+            is_slow: false,
+            locked_until: BTreeMap::new(),
             boot: 1,
             ids: 0,
             started: 0,
@@ -156,6 +164,7 @@ impl Engine {
 
     fn kill_all(&mut self) -> Vec<TaskId> {
         self.boot += 1;
+        self.locked_until.clear();
         let running: Vec<TaskId> = self.running().collect();
         for task in &running {
             if let Some(it) = self.containers.get_mut(task) {
@@ -208,6 +217,12 @@ pub(crate) fn request(world: &mut World, node: NodeId, task: TaskId, operation: 
     let violations = checks::work::violations(world, node, task, &operation);
     world.violations.extend(violations);
     world.trace_line(|| format!("{node}: {task}: {operation:?}"));
+    let engine = &world.machine(node).engine;
+    let is_locked = engine.locked_until.get(&task) >= Some(&world.now);
+    if (engine.is_slow || is_locked) && !matches!(operation, Operation::Pull(_)) {
+        return request_slowly(world, node, task, operation);
+    }
+
     let by_lease = world.at_most_one.contains_key(&task);
     let is_late = by_lease && world.is_faulty() && world.one_in(10);
     let delay = match &operation {
@@ -222,6 +237,49 @@ pub(crate) fn request(world: &mut World, node: NodeId, task: TaskId, operation: 
     let event = Event::Perform {
         life,
         is_late,
+        is_given_up: false,
+        task,
+        operation,
+    };
+    world.after(delay, SimEvent::Engine { node, boot, event });
+}
+
+/// The operation takes 5 to 40 s. The agent often gives it up, and the engine still carries it out.
+fn request_slowly(world: &mut World, node: NodeId, task: TaskId, operation: Operation) {
+    let machine = world.machine(node);
+    let boot = machine.engine.boot;
+    let life = machine.agent.life();
+    let locked_until = machine.engine.locked_until.get(&task).copied();
+    let wait = locked_until.unwrap_or_default().saturating_sub(world.now);
+
+    // An earlier attempt has reserved the name, but its container is not listed yet.
+    if wait > 0 && matches!(operation, Operation::Create(_)) {
+        let outcome = Outcome::Created(Err(OperationFailure::NameTaken));
+        return answer(world, node, life, (task, outcome));
+    }
+
+    let takes = if world.machine(node).engine.is_slow {
+        world.between(5_000, 40_000)
+    } else {
+        1
+    };
+    let delay = wait + takes;
+    let done_at = world.now + delay;
+    let engine = &mut world.machine_mut(node).engine;
+    engine.locked_until.insert(task, done_at);
+
+    let is_given_up = wait == 0 && delay >= 5_000 && world.one_in(2);
+    if is_given_up {
+        let outcome = failed(&operation, "no answer in time".to_owned());
+        let event = agent::Event::Finished { task, outcome };
+        let limit = world.between(1_000, 4_000);
+        world.after(limit, SimEvent::Agent { node, life, event });
+    }
+
+    let event = Event::Perform {
+        life,
+        is_late: true,
+        is_given_up,
         task,
         operation,
     };
@@ -236,6 +294,9 @@ pub(crate) fn event(world: &mut World, node: NodeId, boot: u64, event: Event) {
     }
     let engine = &machine.engine;
     match event {
+        Event::Perform {
+            is_given_up: true, ..
+        } if engine.boot != boot => {}
         Event::Perform {
             life,
             task,
@@ -253,12 +314,15 @@ pub(crate) fn event(world: &mut World, node: NodeId, boot: u64, event: Event) {
             if (is_dropped || is_late) && machine.agent.life() != life => {}
         Event::Perform {
             life,
+            is_given_up,
             task,
             operation,
             ..
         } => {
             let outcome = perform(world, node, task, &operation);
-            answer(world, node, life, (task, outcome));
+            if !is_given_up {
+                answer(world, node, life, (task, outcome));
+            }
         }
         Event::Restarted if engine.boot == boot => {
             let engine = &mut world.machine_mut(node).engine;
@@ -374,11 +438,17 @@ fn pull(world: &mut World, node: NodeId, request: &ImageRequest) -> Result<(), O
 fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), OperationFailure> {
     let refuses = world.is_faulty() && world.one_in(40);
     let engine = &mut world.machine_mut(node).engine;
-    let (task, container) = engine.find(id)?;
+    let (task, _) = engine.find(id)?;
+    let was_slow = engine.locked_until.contains_key(&task);
+    let (_, container) = engine.find(id)?;
     if refuses && container.phase == Phase::Created {
         return Err(OperationFailure::Refused {
             detail: "no such device".to_owned(),
         });
+    }
+    // The agent's client of Docker checks this, in case a slow attempt has started it.
+    if was_slow && container.phase.has_ended() {
+        return Err(OperationFailure::AlreadyExited);
     }
     if !container.phase.is_running() {
         container.phase = Phase::Running(Health::Unchecked);
@@ -549,6 +619,14 @@ pub(crate) fn set_hung(world: &mut World, node: NodeId, hung: bool) {
     if engine.status != Status::Restarting && engine.status != status {
         (engine.status, engine.unresponsive_since) = (status, hung.then_some(now));
     }
+}
+
+pub(crate) fn set_slow(world: &mut World, node: NodeId, is_slow: bool) {
+    world.machine_mut(node).engine.is_slow = is_slow;
+}
+
+pub(crate) fn is_slow(world: &World, node: NodeId) -> bool {
+    world.machine(node).engine.is_slow
 }
 
 pub(crate) fn is_hung(world: &World, node: NodeId) -> bool {

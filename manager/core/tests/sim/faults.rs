@@ -28,7 +28,7 @@ pub(crate) fn inject(world: &mut World) {
     if world.one_in(2) {
         databases::join_again(world, id);
     }
-    match world.rng.below(37) {
+    match world.rng.below(38) {
         0 => lose_machine(world, id),
         1 => lose_agent(world, id),
         2 => toggle_cable(world, id),
@@ -60,6 +60,7 @@ pub(crate) fn inject(world: &mut World) {
         33 => world.cut_links.clear(),
         34 => upgrade(world, id),
         35 => users::use_newer_feature(world),
+        36 => toggle_slowness(world, id),
         _ => cut_all_power(world),
     }
 }
@@ -149,6 +150,12 @@ fn toggle_hang(world: &mut World, id: NodeId) {
     let hung = !engine::is_hung(world, id);
     world.trace_line(|| format!("{id}'s engine hangs: {hung}"));
     engine::set_hung(world, id, hung);
+}
+
+fn toggle_slowness(world: &mut World, id: NodeId) {
+    let is_slow = !engine::is_slow(world, id);
+    world.trace_line(|| format!("{id}'s engine is slow: {is_slow}"));
+    engine::set_slow(world, id, is_slow);
 }
 
 fn restart_engine(world: &mut World, id: NodeId) {
@@ -263,6 +270,7 @@ pub(crate) fn end(world: &mut World) {
         world.machine_mut(id).is_cut = false;
         world.thaw(id);
         engine::set_hung(world, id, false);
+        engine::set_slow(world, id, false);
         // Otherwise tasks could wait forever for a missing image.
         for image in bootstrap::all_images() {
             engine::set_image(world, id, &image, true);

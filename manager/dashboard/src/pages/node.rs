@@ -65,6 +65,7 @@ fn availability_form(session: &Session, name: &Name, node: &NodeView) -> Markup 
 pub(super) fn badges(node: &NodeView) -> Markup {
     let state = match (node.state, node.spec.availability) {
         (State::Down, _) => badge(Tone::Bad, "down"),
+        (_, Availability::Active) if node.overload.is_some() => badge(Tone::Busy, "overloaded"),
         (_, Availability::Drain) => badge(Tone::Busy, "drain"),
         (_, Availability::Pause) => badge(Tone::Busy, "pause"),
         (State::Ready, Availability::Active) => badge(Tone::Good, "ready"),

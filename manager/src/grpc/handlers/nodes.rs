@@ -102,6 +102,7 @@ fn view(call: &Context, node: &Node, status: NodeView) -> v1::NodeView {
         clock_offset_millis: status.clock_offset_millis,
         images: status.images,
         obstacles: status.obstacles,
+        overload: status.overload,
         load: status.load.as_ref().map(v1::NodeLoad::from),
     }
 }

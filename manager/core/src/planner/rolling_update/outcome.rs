@@ -10,13 +10,15 @@ use crate::planner::update_policy::{FailedTask, last_progress_at, policy};
 use crate::state::change::Change;
 use common::service::Service;
 use common::service::update::{FailureAction, Update, UpdateFailure, UpdateState};
-use common::task::Slot;
+use common::task::{Slot, TaskState};
 use common::{TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How soon to check again for nodes whose session is not up to date.
 const UP_TO_DATE_POLL: Duration = Duration::from_millis(500);
+/// An overloaded node gets more time to start a task. Its slowness says nothing about the new spec.
+const OVERLOADED_DEADLINE_FACTOR: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RolloutDecision {
@@ -169,13 +171,16 @@ pub(super) fn on_progress(
     }
 
     let progress_at = last_progress_at(service, update, last_ran);
-    let deadline = progress_at + policy.progress_deadline;
-    if deadline > draft.now.at {
-        return Some(deadline);
+    let mut limit = policy.progress_deadline;
+    if progress_at + limit <= draft.now.at && waits_for_overloaded_node(draft, stages) {
+        limit *= OVERLOADED_DEADLINE_FACTOR;
+    }
+    if progress_at + limit > draft.now.at {
+        return Some(progress_at + limit);
     }
 
     let trouble = UpdateFailure::NoProgress {
-        for_at_least: policy.progress_deadline,
+        for_at_least: limit,
     };
     fail(draft, service, update, trouble);
     None
@@ -183,6 +188,13 @@ pub(super) fn on_progress(
 
 fn live_tasks<'a>(stages: &'a [SlotStage<'_>]) -> impl Iterator<Item = &'a LiveTask> {
     stages.iter().flat_map(|it| &it.view.live)
+}
+
+fn waits_for_overloaded_node(draft: &Draft<'_>, stages: &[SlotStage<'_>]) -> bool {
+    live_tasks(stages)
+        .filter(|it| it.is_current && it.state < TaskState::Running)
+        .filter_map(|it| it.node)
+        .any(|node| draft.reported.overload(node).is_some())
 }
 
 /// Whether reports are missing from a node with a task, which may have failed there. Nodes that are

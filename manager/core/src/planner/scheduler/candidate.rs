@@ -23,9 +23,11 @@ pub(crate) struct Candidate {
     /// The task is of a global service, so it cannot go to a more stable node instead.
     pub(crate) is_only_choice: bool,
     pub(crate) image: ImageView,
-    /// The task would overload the node. It is set only for a task that replaces one on an
-    /// unreachable node.
+    /// The node has too little free memory for the task. It is set only for a task that replaces
+    /// one on an unreachable node.
     pub(crate) lacks_memory: bool,
+    /// The node's engine is slow, so the task goes there only for its data or as the last choice.
+    pub(crate) is_overloaded: bool,
     pub(crate) volume_affinity: VolumeAffinity,
     pub(crate) address_error: Option<AllocationError>,
     /// The free generic resources. They are set only if the spec requests some.

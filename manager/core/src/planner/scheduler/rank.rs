@@ -24,6 +24,8 @@ struct Rank {
     /// It follows the failures, because a preference must not keep a task on a node where it fails.
     volumes_elsewhere: u32,
     lacks_memory: bool,
+    /// This is no filter, or a cluster in which all nodes are slow would start nothing.
+    is_overloaded: bool,
     zone_tasks: Vec<u32>,
     service_tasks: u32,
     share_permille: u64,
@@ -81,6 +83,7 @@ fn rank(candidate: &Candidate, zones: &Zones) -> Rank {
         volumes_elsewhere: candidate.volume_affinity.volumes_elsewhere,
         failures: candidate.recent_failures / FAILURES_TOLERATED,
         lacks_memory: candidate.lacks_memory,
+        is_overloaded: candidate.is_overloaded,
         zone_tasks: zones.tasks(candidate),
         service_tasks: candidate.service_tasks,
         share_permille: share_permille(candidate),
@@ -121,7 +124,8 @@ pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates:
             candidate.service_tasks += 1;
         }
 
-        if eviction::is_stuck(draft.reported, task, now) {
+        // An overload has its own rank, which counts less than the data on the node.
+        if !candidate.is_overloaded && eviction::is_stuck(draft.reported, task, now) {
             candidate.recent_failures += FAILURES_TOLERATED;
         }
         let is_recent = now.since(task.status.since.at) <= FAILURES_WINDOW;

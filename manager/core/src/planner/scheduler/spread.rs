@@ -102,10 +102,12 @@ impl<'a> Spread<'a> {
         })
     }
 
-    /// Whether a task may leave the node. A paused node keeps its tasks.
+    /// Whether a task may leave the node. A paused or overloaded node keeps its tasks.
     fn may_give(&self, candidate: &Candidate) -> bool {
         let node = self.draft.node(candidate.node);
-        candidate.service_tasks > 0 && node.is_some_and(|it| filter::check_availability(it).is_ok())
+        candidate.service_tasks > 0
+            && !candidate.is_overloaded
+            && node.is_some_and(|it| filter::check_availability(it).is_ok())
     }
 
     fn may_take(&self, candidate: &Candidate) -> bool {
@@ -115,6 +117,7 @@ impl<'a> Spread<'a> {
             ..candidate.clone()
         };
         !candidate.image.is_last_choice
+            && !candidate.is_overloaded
             && filter::check(self.draft, self.group.spec, &without_wait).is_ok()
     }
 }

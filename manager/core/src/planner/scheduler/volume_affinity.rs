@@ -17,6 +17,9 @@ use std::time::Duration;
 
 /// How long the first task of a volume waits until all nodes have reported whether they have it.
 const REPORTS_WAIT: Duration = Duration::from_secs(10);
+/// A node that is connected lists its named volumes as soon as its slow engine answers. They may
+/// contain the user's data, so the wait for such a node is much longer.
+const SLOW_ENGINE_WAIT: Duration = Duration::from_secs(300);
 /// The wait is shorter for files that a task only reads, which must not hold back a failover.
 const READER_REPORTS_WAIT: Duration = Duration::from_millis(250);
 

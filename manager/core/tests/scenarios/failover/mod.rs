@@ -2,11 +2,13 @@
 
 mod jobs;
 mod outages;
+mod overload;
 mod rebalancing;
 
 use crate::invariants;
 use common::container::ContainerSpec;
 use common::node::load::NodeLoad;
+use common::node::overload::Overload;
 use common::node::resources::Resources;
 use common::node::{Node, NodeDescription, NodeKind, NodeSpec, Role};
 use common::service::{Mode, Service, ServiceSpec, TaskSpec};
@@ -19,6 +21,7 @@ use manager_core::requests;
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::status::{self, ClusterView, Quorum};
+use overload::Starts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,6 +53,12 @@ struct Cluster {
     loads: BTreeMap<u64, NodeLoad>,
     /// All tasks on these nodes exit.
     failing: BTreeSet<u64>,
+    overloaded: BTreeMap<u64, Starts>,
+    /// Starts hang on this node, but it does not report an overload yet.
+    unnoticed_hang: Option<u64>,
+    booting: Option<u64>,
+    /// This node connects before its engine has listed the volumes.
+    listing_volumes: Option<u64>,
     /// The time and the node of every task that was created.
     created: Vec<(u64, Option<NodeId>)>,
 }
@@ -90,6 +99,10 @@ impl Cluster {
             uplink: Uplink::GatewayAnswers,
             loads: BTreeMap::new(),
             failing: BTreeSet::new(),
+            overloaded: BTreeMap::new(),
+            unnoticed_hang: None,
+            booting: None,
+            listing_volumes: None,
             created: Vec::new(),
         };
 
@@ -309,7 +322,7 @@ impl Cluster {
                 images: Some(vec![common::image::NodeImage::named(
                     "docker.io/library/web:1",
                 )]),
-                volumes: Some(BTreeSet::new()),
+                volumes: (self.listing_volumes != Some(node)).then(BTreeSet::new),
                 kind: NodeKind::Full,
                 address: ADDRESS,
             });
@@ -336,6 +349,7 @@ impl Cluster {
                 out_of_memory: false,
             };
             let observed = match task.desired {
+                _ if self.is_start_hanging(node, &task) => Observation::of(TaskState::Starting),
                 DesiredState::Ready => Observation::of(TaskState::Ready),
                 DesiredState::Running if self.failing.contains(&node) && task.ran.is_some() => {
                     Observation::failed(TaskState::Failed, exit)
@@ -349,6 +363,22 @@ impl Cluster {
                 self.report(task.id, observed);
             }
         }
+    }
+
+    fn is_start_hanging(&self, node: u64, task: &Task) -> bool {
+        let hangs =
+            self.overloaded.get(&node) == Some(&Starts::Hang) || self.unnoticed_hang == Some(node);
+        hangs && task.status.state == TaskState::Assigned
+    }
+
+    fn overload_of(&self, node: u64) -> Option<Overload> {
+        self.overloaded.get(&node)?;
+        let tasks = self.state.tasks_on(NodeId(node));
+        let delayed = tasks.filter(|it| self.is_start_hanging(node, it));
+        Some(Overload {
+            detail: "it is slow".to_owned(),
+            delayed_tasks: delayed.map(|it| it.id).collect(),
+        })
     }
 
     fn send_heartbeat(&mut self, node: u64) {
@@ -365,6 +395,8 @@ impl Cluster {
             number: self.now,
             wall: self.stamp().wall,
             engine_failure: String::new(),
+            overload: self.overload_of(node),
+            is_booting: self.booting == Some(node),
             silent_peers: (1..=self.state.node_count() as u64)
                 .filter(is_unresponsive)
                 .map(NodeId)

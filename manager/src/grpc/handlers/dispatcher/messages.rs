@@ -59,6 +59,8 @@ pub(super) fn read(
                 number: heartbeat.number,
                 wall: WallTime(heartbeat.wall_millis),
                 engine_failure: limits::text(heartbeat.engine_failure),
+                overload: heartbeat.overload.map(Into::into),
+                is_booting: heartbeat.is_booting,
                 silent_peers: silent_peers.into_iter().map(NodeId).collect(),
                 quorum_at: quorum_at(),
             };

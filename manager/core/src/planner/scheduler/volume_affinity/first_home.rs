@@ -3,7 +3,7 @@
 //! This placement is permanent, and it also decides where all services run that share the volumes.
 //! So existing data comes first, and then the needs of that whole group.
 
-use super::{REPORTS_WAIT, TaskData, await_reports, has_content, prefer, refuse};
+use super::{REPORTS_WAIT, SLOW_ENGINE_WAIT, TaskData, await_reports, has_content, prefer, refuse};
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::candidate::Candidate;
@@ -11,9 +11,11 @@ use crate::planner::scheduler::filter;
 use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
 use common::NodeId;
 use common::node::resources::Resources;
+use common::node::{Node, NodeState};
 use common::service::Service;
 use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// A service, and the volumes whose home it needs.
 struct Member<'a> {
@@ -33,7 +35,8 @@ pub(super) fn annotate(
     let of_others = others.iter().flat_map(|it| &it.volumes);
     for name in homeless.iter().map(|it| &it.name).chain(of_others) {
         if draft.home(name).is_none() {
-            await_reports(draft, data, name, REPORTS_WAIT, candidates);
+            let wait = reports_wait(draft, name);
+            await_reports(draft, data, name, wait, candidates);
         }
     }
 
@@ -51,6 +54,20 @@ pub(super) fn annotate(
         narrow(draft, data, member, candidates, suits);
     }
     suit_reservations(draft, data, &others, candidates);
+}
+
+fn reports_wait(draft: &Draft<'_>, name: &VolumeName) -> Duration {
+    let is_listing = |node: &Node| {
+        node.status.state == NodeState::Ready
+            && draft.reported.is_up_to_date(node.id)
+            && draft.reported.volumes_of(node.id).is_none()
+    };
+
+    if name.kind() == VolumeKind::Named && draft.nodes().any(is_listing) {
+        SLOW_ENGINE_WAIT
+    } else {
+        REPORTS_WAIT
+    }
 }
 
 /// Refuses the nodes without the volume, if some node has it already.
