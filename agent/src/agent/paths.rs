@@ -2,6 +2,7 @@
 //!
 //! The leader asks only while a task waits for a node. Without such a task, nothing here runs.
 
+use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::waiting::sleep_until;
 use common::volume::PathState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +38,7 @@ pub(super) async fn report(
             continue;
         }
 
-        let states = inspections.run(paths, inspect).await;
+        let states = inspections.run(paths, inspect_on_host).await;
         if is_requested || states != *reports.borrow() {
             reports.send_replace(states);
         }
@@ -78,6 +79,11 @@ impl Inspections {
         }
         states
     }
+}
+
+/// In the sandbox of the systemd unit, `/tmp` and `/var/tmp` are not those that containers mount.
+fn inspect_on_host(path: &Path) -> PathState {
+    prefer_host_namespace(|| inspect(path))
 }
 
 fn inspect(path: &Path) -> PathState {

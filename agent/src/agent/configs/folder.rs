@@ -1,15 +1,18 @@
 //! The folders with the configs and secrets of tasks. Only their owner can open them: containers
 //! see the files through bind mounts.
 
+use crate::engine::mount_namespace::in_host_namespace;
 use common::{TaskId, config::ConfigRef};
-use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use runtime::{files, threads::run_blocking};
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
+};
 use std::path::{Path, PathBuf};
 
 const FOLDER_MODE: u32 = 0o700;
@@ -43,42 +46,75 @@ pub(super) fn remove(root: &Path, task: TaskId) -> io::Result<()> {
     files::if_exists(run_blocking(remove)).map(drop)
 }
 
-/// Mounts a tmpfs at `root` if it is on a disk. `/run` is a tmpfs only under some init systems.
+/// Mounts a tmpfs at `root` unless the file system there is suitable. `/run` is a tmpfs only under
+/// some init systems, and Debian mounts it with `noexec`. The bind mounts of containers inherit
+/// that option, but a config may be a script.
 pub(super) fn ensure_in_memory(root: &Path) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)
         .mode(FOLDER_MODE)
         .create(root)?;
-    if is_in_memory(root)? {
+    if is_suitable(root)? {
         return Ok(());
     }
 
-    // Docker Engine mounts the files into the containers. It would not see a tmpfs in a mount
-    // namespace of our own, as a sandboxed systemd unit has one.
-    if root_mount("self")? != root_mount("1")? {
-        return Err(io::Error::other("skep has a mount namespace of its own"));
+    match mount_tmpfs(root) {
+        // Secrets and all other configs work without the mount.
+        Err(error) if is_in_memory(root)? => {
+            tracing::warn!(
+                %error,
+                "containers cannot execute configs, because {} has the option noexec and no tmpfs \
+                 can be mounted there: start skep with a --run-dir on a tmpfs without that option",
+                root.display()
+            );
+            Ok(())
+        }
+        mounted => mounted,
     }
-
-    // The files stay executable, because a config may be a script.
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    mount(Some("skep"), root, Some("tmpfs"), flags, Some("mode=700"))?;
-    Ok(())
 }
 
-/// The id of a process's first mount, which differs between mount namespaces. `/proc/PID/ns/mnt`
-/// would name the namespace, but is closed to a process with fewer capabilities than PID.
-fn root_mount(process: &str) -> io::Result<String> {
-    let mounts = std::fs::read_to_string(format!("/proc/{process}/mountinfo"))?;
-    Ok(mounts.split(' ').next().unwrap_or_default().to_owned())
+fn is_suitable(root: &Path) -> io::Result<bool> {
+    let is_noexec = statvfs(root)?.flags().contains(FsFlags::ST_NOEXEC);
+    Ok(is_in_memory(root)? && !is_noexec)
+}
+
+/// The daemon writes the files and Docker Engine mounts them, so both must see the tmpfs.
+fn mount_tmpfs(root: &Path) -> io::Result<()> {
+    // A new mount would hide the files of running tasks, and they could not be removed.
+    if !tasks(root).is_empty() {
+        return Err(io::Error::other("it contains the files of other tasks"));
+    }
+
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    let mount = || mount(Some("skep"), root, Some("tmpfs"), flags, Some("mode=700"));
+    run_blocking(|| in_host_namespace(mount))??;
+
+    if !is_suitable(root)? {
+        unmount_in_host_namespace(root)?;
+        return Err(io::Error::other(
+            "the host's mounts do not propagate to skep's mount namespace",
+        ));
+    }
+    Ok(())
 }
 
 /// Undoes `ensure_in_memory`. Does nothing if it has mounted nothing.
 pub(super) fn unmount(root: &Path) -> io::Result<()> {
-    match umount2(root, MntFlags::MNT_DETACH) {
-        // EINVAL: not a mount point. EPERM: not root, who alone can have mounted anything.
-        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT | Errno::EPERM) => Ok(()),
-        Err(error) => Err(error.into()),
+    if files::if_exists(is_mount_point(root))? != Some(true) {
+        return Ok(());
     }
+    unmount_in_host_namespace(root)
+}
+
+fn unmount_in_host_namespace(root: &Path) -> io::Result<()> {
+    let unmount = || umount2(root, MntFlags::MNT_DETACH);
+    Ok(run_blocking(|| in_host_namespace(unmount))??)
+}
+
+fn is_mount_point(folder: &Path) -> io::Result<bool> {
+    let own = folder.metadata()?;
+    let parent = folder.join("..").metadata()?;
+    Ok(own.dev() != parent.dev())
 }
 
 /// Whether the folder is in memory, so that its files never reach a disk, except by swapping.

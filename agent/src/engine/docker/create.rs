@@ -4,6 +4,7 @@ use super::bridge_networks;
 use super::convert;
 use super::error::{Context, operation_failure};
 use super::health_checks::{StartIntervals, health_config};
+use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::{NetworkAttachments, OperationResult, Owner};
 use agent_core::container::{ContainerId, OperationFailure};
 use bollard::query_parameters::CreateContainerOptionsBuilder;
@@ -25,7 +26,8 @@ pub(super) async fn create(
     }
 
     for folder in convert::folders_to_create(spec) {
-        run_blocking(|| std::fs::create_dir_all(&folder)).map_err(|error| {
+        let create_folder = || std::fs::create_dir_all(&folder);
+        run_blocking(|| prefer_host_namespace(create_folder)).map_err(|error| {
             OperationFailure::Refused {
                 detail: format!("cannot create folder {folder}: {error}"),
             }

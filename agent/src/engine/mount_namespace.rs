@@ -1,0 +1,49 @@
+//! Works on the file system as Docker Engine sees it.
+//!
+//! The sandbox of the systemd unit gives the daemon a mount namespace of its own. There, `/tmp` is
+//! another folder, some folders are read-only, and a new mount is invisible to other programs.
+//! Mounts propagate in the other direction only: from the host's namespace into the daemon's.
+
+use nix::sched::{CloneFlags, setns, unshare};
+use std::fs::File;
+use std::{io, panic, thread};
+
+/// The engine shares its mounts with the first process.
+const HOST_PROCESS: &str = "1";
+
+/// Runs `work` in the mount namespace of the host, where paths must be absolute. Blocks meanwhile.
+pub(crate) fn in_host_namespace<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    if first_mount("self")? == first_mount(HOST_PROCESS)? {
+        return Ok(work());
+    }
+
+    // The thread ends afterwards, so all other work stays in the sandbox.
+    thread::scope(|scope| {
+        let worker = thread::Builder::new().spawn_scoped(scope, || {
+            enter_host_namespace()?;
+            Ok(work())
+        })?;
+        worker.join().unwrap_or_else(|it| panic::resume_unwind(it))
+    })
+}
+
+/// Like [`in_host_namespace`], but a daemon that may not enter that namespace uses its own.
+pub(crate) fn prefer_host_namespace<T: Send>(work: impl Fn() -> T + Sync) -> T {
+    in_host_namespace(&work).unwrap_or_else(|_| work())
+}
+
+fn enter_host_namespace() -> io::Result<()> {
+    let namespace = File::open(format!("/proc/{HOST_PROCESS}/ns/mnt"))?;
+
+    // The kernel refuses to move a thread that shares its root directory with other threads.
+    unshare(CloneFlags::CLONE_FS)?;
+    setns(namespace, CloneFlags::CLONE_NEWNS)?;
+    Ok(())
+}
+
+/// The ID of a process's first mount, which differs between mount namespaces. `/proc/PID/ns/mnt`
+/// would name the namespace, but needs `CAP_SYS_PTRACE` if the process has more capabilities.
+fn first_mount(process: &str) -> io::Result<String> {
+    let mounts = std::fs::read_to_string(format!("/proc/{process}/mountinfo"))?;
+    Ok(mounts.split(' ').next().unwrap_or_default().to_owned())
+}
