@@ -7,6 +7,7 @@ pub mod codec;
 pub mod command_line;
 pub mod files;
 pub mod identity;
+pub mod manager_files;
 pub mod net;
 pub mod sealing;
 pub mod store;

@@ -12,6 +12,7 @@ pub use writer::{WriteCallback, Writer, WriterThread};
 
 use crate::autolock::KeyFiles;
 use crate::codec::{CodecError, SealContext, SealKey};
+use crate::manager_files::ManagerFiles;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
@@ -190,9 +191,10 @@ pub struct Store {
 
 impl Store {
     pub fn open(data_dir: &Path, keys: &KeyFiles) -> Result<(Store, WriterThread), StoreError> {
-        let disk = SledDisk::open(&data_dir.join("store"))?;
+        let files = ManagerFiles::at(data_dir);
+        let disk = SledDisk::open(&files.store_folder())?;
         // The database's lock comes first: it prevents a second daemon from creating another key.
-        let key = SealKey::load_or_create(&data_dir.join("store.key"), keys)?;
+        let key = SealKey::load_or_create(&files.store_key(), keys)?;
         Store::with_disk(Arc::new(disk), key)
     }
 

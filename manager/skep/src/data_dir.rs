@@ -1,8 +1,9 @@
-//! The files of a manager in the data directory.
+//! The data directory of a full node: its lock, and the database with its reserve of disk space.
 
 use nix::sys::statvfs::statvfs;
 use runtime::autolock::KeyFiles;
 use runtime::files::if_exists;
+use runtime::manager_files::ManagerFiles;
 use runtime::store::{Store, StoreError, WriterThread};
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -16,6 +17,7 @@ const RESERVE_BYTES: i32 = 16 << 20;
 pub(crate) struct DataDir {
     path: PathBuf,
     pub(crate) keys: KeyFiles,
+    pub(crate) files: ManagerFiles,
     _lock: File,
 }
 
@@ -29,6 +31,7 @@ impl DataDir {
         match lock.try_lock() {
             Ok(()) => Ok(DataDir {
                 keys: KeyFiles::open(&path),
+                files: ManagerFiles::at(&path),
                 path,
                 _lock: lock,
             }),
@@ -51,7 +54,7 @@ impl DataDir {
         let disk = statvfs(&self.path)?;
         let free_bytes = i128::from(disk.blocks_free()) * i128::from(disk.fragment_size());
         let reserve_bytes = i128::from(RESERVE_BYTES);
-        let path = self.reserve_file();
+        let path = self.files.reserve();
 
         // The gap between the limits is larger than the reserve, so that taking it does not make
         // the disk count as full.
@@ -62,30 +65,5 @@ impl DataDir {
             nix::fcntl::posix_fallocate(file, 0, RESERVE_BYTES.into())?;
         }
         Ok(())
-    }
-
-    /// Erases the database and its key. Without the key, what remains on the disk is unreadable.
-    pub(crate) fn erase_store(&self) -> io::Result<()> {
-        if_exists(fs::remove_dir_all(self.store_folder()))?;
-        runtime::files::erase(&self.path.join("store.key"))
-    }
-
-    /// Erases the database, the reserve and the daily backups.
-    pub(crate) fn erase(&self) -> io::Result<()> {
-        self.erase_store()?;
-        if_exists(fs::remove_file(self.reserve_file()))?;
-        if_exists(fs::remove_dir_all(self.backups())).map(drop)
-    }
-
-    fn reserve_file(&self) -> PathBuf {
-        self.path.join("reserve")
-    }
-
-    pub(crate) fn store_folder(&self) -> PathBuf {
-        self.path.join("store")
-    }
-
-    pub(crate) fn backups(&self) -> PathBuf {
-        self.path.join("backups")
     }
 }

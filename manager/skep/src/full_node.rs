@@ -123,7 +123,7 @@ impl FullNode {
 
         let backups = backups::write_daily(
             manager.cluster().feed().clone(),
-            self.data_dir.backups(),
+            self.data_dir.files.backups(),
             self.data_dir.keys.clone(),
         );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
@@ -155,7 +155,7 @@ impl FullNode {
 
     async fn erase_store(&mut self) -> Result<(), LifecycleError> {
         self.stop(RaftLog::Keep).await;
-        self.data_dir.erase_store()?;
+        self.data_dir.files.erase_store()?;
         Ok(())
     }
 
@@ -189,7 +189,7 @@ impl FullNode {
     /// Refuses to overwrite a database that contains services. A manager that has lost only its
     /// identity still has the cluster's state.
     async fn check_store_is_dispensable(&mut self) -> Result<(), LifecycleError> {
-        let folder = self.data_dir.store_folder();
+        let folder = self.data_dir.files.store_folder();
         if !folder.exists() {
             return Ok(());
         }
@@ -319,8 +319,8 @@ impl ManagerLifecycle for FullNode {
 
         let erased = match log {
             RaftLog::Keep => Ok(()),
-            RaftLog::Replace => self.data_dir.erase_store(),
-            RaftLog::Erase => self.data_dir.erase(),
+            RaftLog::Replace => self.data_dir.files.erase_store(),
+            RaftLog::Erase => self.data_dir.files.erase(),
         };
         if let Err(error) = erased {
             tracing::error!(%error, "cannot erase the Raft log");
@@ -332,7 +332,7 @@ impl ManagerLifecycle for FullNode {
         old: Option<&Secret>,
         new: Option<&Secret>,
     ) -> std::io::Result<()> {
-        backups::change_passphrase(&self.data_dir.backups(), old, new)
+        backups::change_passphrase(&self.data_dir.files.backups(), old, new)
     }
 
     fn set_role(&self, role: NonManagerRole) {
