@@ -11,7 +11,7 @@ pub(crate) mod session;
 mod settings;
 pub(crate) mod streams;
 mod task_executor;
-mod task_io;
+pub(crate) mod task_io;
 
 pub use crate::membership::Membership;
 pub use handle::{AgentHandle, DisconnectReason};
@@ -144,7 +144,6 @@ pub fn start<C: ContainerEngine>(
     };
 
     let handle = AgentHandle {
-        networks: agent.networks.clone(),
         membership: agent.membership.subscribe(),
         engine: agent.engine.health.clone(),
         is_removed: agent.is_removed.subscribe(),
@@ -252,12 +251,10 @@ impl<C: ContainerEngine> Agent<C> {
 
         self.executor.retain(&self.worker);
 
-        // A node that leaves clears its networks after its last container is gone.
         if self.worker.is_empty()
-            && let Some(done) = &mut self.leaving
-            && !done.is_empty()
+            && let Some(waiting) = &mut self.leaving
         {
-            self.networks.clear(std::mem::take(done));
+            waiting.clear();
         }
     }
 

@@ -3,11 +3,12 @@
 use agent::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
-use agent::node::{NodeOptions, UnresponsivePeers};
+use agent::node::{NodeOptions, purge};
 use clap::{Parser, Subcommand};
 use common::{node::NodeKind, secret::Secret};
 use proto::v1;
-use runtime::command_line::{DaemonOptions, RejoinOptions};
+use runtime::command_line::{DaemonOptions, PurgeOptions, RejoinOptions};
+use runtime::{autolock::KeyFiles, manager_files::ManagerFiles};
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
 
 /// Run a worker of a skep cluster, on a machine that never becomes a manager
@@ -65,6 +66,10 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
+    /// Leave the cluster, and remove everything that skep has added to this machine
+    ///
+    /// The daemon must be stopped. Volumes and images stay. `apt purge` runs this command.
+    Purge(PurgeOptions),
 }
 
 fn main() -> ExitCode {
@@ -144,34 +149,39 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let request = v1::LeaveRequest { force };
 
             let mut client = connect(&socket).await?;
-            client.leave(request).await.map_err(request_error)?;
+            let left = client.leave(request).await.map_err(request_error)?;
 
-            print_line("This node left the cluster.")
+            print_line("This node left the cluster.")?;
+            purge::print_report(left.get_ref());
+            Ok(())
         }
+        Command::Purge(options) => Box::pin(run_purge(options.daemon, socket)).await,
     }
 }
 
 async fn run_daemon(options: DaemonOptions, default_socket: PathBuf) -> anyhow::Result<()> {
     runtime::telemetry::init(&options.log);
 
+    let node = NodeOptions::new(&options, KeyFiles::open(&options.data_dir));
+    let no_manager = NoManager(ManagerFiles::at(&options.data_dir));
     let socket = options.socket.unwrap_or(default_socket);
-    let environment = agent::node::daemon::environment(options.docker, options.run_dir.clone());
-    let keys = runtime::autolock::KeyFiles::open(&options.data_dir);
-    let usage = agent::usage::Usage::default();
-    let node = NodeOptions {
-        data_dir: options.data_dir,
-        run_dir: options.run_dir,
-        images: options.images,
-        keys,
-        usage: usage.clone(),
-        unresponsive_peers: UnresponsivePeers::default(),
-    };
+    let environment = agent::node::daemon::environment(options.docker, options.run_dir);
 
+    let usage = node.usage.clone();
     let serve = |scope: &_, socket: &_, routes| {
         agent::node::daemon::worker_socket(scope, socket, routes)?;
         agent::usage::metrics::serve(scope, options.metrics_addr, usage, |_| {})
     };
-    agent::node::daemon::run(node, environment, &socket, NoManager, serve).await
+    agent::node::daemon::run(node, environment, &socket, no_manager, serve).await
+}
+
+async fn run_purge(mut options: DaemonOptions, default_socket: PathBuf) -> anyhow::Result<()> {
+    options.socket.get_or_insert(default_socket);
+    purge::check(&options).await?;
+
+    let node = NodeOptions::new(&options, KeyFiles::open(&options.data_dir));
+    let no_manager = NoManager(ManagerFiles::at(&options.data_dir));
+    purge::run(&options, node, no_manager).await
 }
 
 type Local = v1::local_client::LocalClient<tonic::transport::Channel>;
@@ -188,9 +198,9 @@ fn print_line(text: &str) -> anyhow::Result<()> {
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }
 
-/// `skep-agent` contains no manager.
+/// `skep-agent` contains no manager, but may find the files of one that it has replaced.
 #[derive(Debug)]
-struct NoManager;
+struct NoManager(ManagerFiles);
 
 #[derive(Debug, thiserror::Error)]
 #[error("skep-agent can only be a worker: install `skep` to run a manager")]
@@ -234,7 +244,9 @@ impl ManagerLifecycle for NoManager {
         Err(WorkerOnly)
     }
 
-    async fn stop(&mut self, _log: RaftLog) {}
+    async fn stop(&mut self, log: RaftLog) {
+        log.apply_to(&self.0);
+    }
 
     fn change_backup_passphrase(
         &self,
@@ -252,7 +264,7 @@ impl ManagerLifecycle for NoManager {
 
     async fn hand_over(&self) {}
 
-    fn is_needed(&self) -> Option<String> {
+    fn other_voters(&self) -> Option<usize> {
         None
     }
 }

@@ -24,13 +24,13 @@ use dns_server::DnsServer;
 use handle::Request;
 use kernel_programmer::KernelProgrammer;
 use map_cache::NetworkMapCache;
-use overlay::WireGuardKeys;
+use overlay::{KernelError, KernelNetwork, WireGuardKeys};
 use peers::Peers;
 use process_watch::ProcessWatches;
 use reserved_ports::ReservedPorts;
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::{BTreeMap, BTreeSet};
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use withdrawals::Withdrawals;
@@ -44,6 +44,30 @@ const INSPECT_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) fn keys(run_dir: &Path) -> WireGuardKeys {
     WireGuardKeys::at(&run_dir.join("network-keys"))
+}
+
+/// The file with the kernel settings from before skep has changed them.
+fn original_settings(run_dir: &Path) -> PathBuf {
+    run_dir.join("network-before.json")
+}
+
+/// Removes what any agent has added to the kernel, and restores its settings. The controller must
+/// have stopped.
+pub(crate) async fn clear_kernel(run_dir: &Path) -> Result<(), KernelError> {
+    dns::release();
+
+    let mut kernel = KernelNetwork::open(&original_settings(run_dir), keys(run_dir)).await?;
+    match kernel.clear().await {
+        // No agent can have added anything here.
+        Err(KernelError::NoFirewall(_) | KernelError::NotAllowed(_)) => Ok(()),
+        cleared => cleared,
+    }
+}
+
+/// Erases the WireGuard keys and the network map, which contains the key of the heartbeats.
+pub(crate) fn erase_files(run_dir: &Path) -> io::Result<()> {
+    keys(run_dir).forget()?;
+    NetworkMapCache::at(run_dir).erase()
 }
 
 /// Nodes from which this one receives no heartbeats. The session and the node's manager read it.
@@ -85,7 +109,7 @@ pub(crate) fn start(
         peers,
         peer_map,
         bridges: Bridges::new(docker.clone(), owner),
-        kernel: KernelProgrammer::new(keys(run_dir), run_dir.join("network-before.json")),
+        kernel: KernelProgrammer::new(keys(run_dir), original_settings(run_dir)),
         dns_server: DnsServer::new(scope.child("names"), &view),
         process_watches: ProcessWatches::new(docker.clone()),
         map_cache,
@@ -157,11 +181,6 @@ impl NetworkController {
             // Handle all pending events first, so that the kernel is programmed only once for them.
             while let Some(current) = event.take() {
                 match current {
-                    Event::Request(Request::Clear { done }) => {
-                        self.clear().await;
-                        drop(done);
-                        return;
-                    }
                     Event::Request(Request::Diagnose { reply }) => {
                         // The receiver may have timed out.
                         drop(reply.send(self.diagnose().await));
@@ -224,8 +243,8 @@ impl NetworkController {
             }
             // `Withdrawals::next` has already published the tasks.
             Event::TasksWithdrawn => {}
-            // `run` handles these, because they have to wait.
-            Event::Request(Request::Clear { .. } | Request::Diagnose { .. }) => {}
+            // `run` handles this, because it has to wait.
+            Event::Request(Request::Diagnose { .. }) => {}
             Event::Timer => self.check_schedule(),
         }
     }
@@ -331,12 +350,5 @@ impl NetworkController {
             kernel_error: self.kernel.error().to_owned(),
             added,
         }
-    }
-
-    async fn clear(&mut self) {
-        self.bridges.clear().await;
-        self.kernel.clear().await;
-        self.map_cache.remove();
-        dns::release();
     }
 }

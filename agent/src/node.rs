@@ -2,12 +2,15 @@
 //! local socket, the agent and the signal handler send it events.
 
 mod autolock;
+mod cleanup;
 mod commands;
 pub mod daemon;
 pub mod join;
+mod leave;
 pub mod local;
 pub mod manager_lifecycle;
 pub mod member;
+pub mod purge;
 mod recovery;
 pub mod shutdown_signal;
 
@@ -20,10 +23,10 @@ use common::node::Role;
 use common::time::backoff;
 use proto::v1;
 use runtime::autolock::{KeyFiles, LOCKED, UnlockError};
-use runtime::command_line::ImageOptions;
+use runtime::command_line::{DaemonOptions, ImageOptions};
 use runtime::identity::{Identity, IdentityFolder};
 use runtime::{supervisor::Scope, tls::Credentials};
-use std::{path::PathBuf, time::Duration};
+use std::{path::Path, path::PathBuf, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -46,6 +49,19 @@ pub struct NodeOptions {
     pub unresponsive_peers: UnresponsivePeers,
 }
 
+impl NodeOptions {
+    pub fn new(daemon: &DaemonOptions, keys: KeyFiles) -> NodeOptions {
+        NodeOptions {
+            data_dir: daemon.data_dir.clone(),
+            run_dir: daemon.run_dir.clone(),
+            images: daemon.images,
+            keys,
+            usage: crate::usage::Usage::default(),
+            unresponsive_peers: UnresponsivePeers::default(),
+        }
+    }
+}
+
 /// What a node needs from outside. Tests use a fake engine and no signals.
 #[derive(Debug)]
 pub struct NodeEnvironment<E, S> {
@@ -60,7 +76,7 @@ pub enum Command {
     Join(v1::LocalJoinRequest, Reply<v1::LocalJoinResponse>),
     Recover(v1::RecoverRequest, Reply<v1::RecoverResponse>),
     Rejoin(v1::LocalJoinRequest, Reply<v1::LocalJoinResponse>),
-    Leave(v1::LeaveRequest, Reply<v1::Empty>),
+    Leave(v1::LeaveRequest, Reply<v1::LeaveResponse>),
     Unlock(v1::UnlockRequest, Reply<v1::Empty>),
     Status(Reply<v1::StatusResponse>),
     CheckLogin(v1::CheckLoginRequest, Reply<v1::Empty>),
@@ -140,18 +156,12 @@ where
     E: Fn() -> C,
     C: ContainerEngine,
 {
-    /// Resumes the membership and the role that the node had when the daemon last ran.
-    pub(crate) async fn open(
-        scope: &Scope,
-        options: NodeOptions,
-        engine: E,
-        managers: M,
-    ) -> Result<Self, NodeError> {
+    fn new(scope: &Scope, options: NodeOptions, engine: E, managers: M) -> Self {
         let identities =
-            IdentityFolder::at(options.data_dir.join("identity"), options.keys.clone());
+            IdentityFolder::at(identity_folder(&options.data_dir), options.keys.clone());
         let record = MemberFile::at(options.data_dir.join("member.json"));
 
-        let mut node = LocalNode {
+        LocalNode {
             options,
             engine,
             scope: scope.clone(),
@@ -160,12 +170,10 @@ where
             record,
             member: None,
             manager_failures: 0,
-        };
-        node.resume().await?;
-        Ok(node)
+        }
     }
 
-    /// Starts with the membership on the disk.
+    /// Resumes the membership and the role that are stored on the disk.
     async fn resume(&mut self) -> Result<(), NodeError> {
         if self.options.keys.is_locked() {
             tracing::warn!("{LOCKED}");
@@ -412,8 +420,13 @@ where
 
     async fn on_node_removed(&mut self) {
         tracing::warn!("this node was removed from its cluster");
-        if let Err(error) = self.wipe().await {
-            tracing::error!(%error, "cannot erase this node's membership");
+        match self.wipe().await {
+            Ok(cleanup) => {
+                for leftover in cleanup.leftovers {
+                    tracing::warn!("{leftover}");
+                }
+            }
+            Err(error) => tracing::error!(%error, "cannot erase this node's membership"),
         }
     }
 
@@ -461,6 +474,10 @@ async fn member_event(member: &mut Option<Member>) -> Event {
         () = tokio::time::sleep_until(member.renew_at) => Event::RenewalDue,
         () = crate::waiting::sleep_until(member.start_manager_at) => Event::ManagerStartDue,
     }
+}
+
+fn identity_folder(data_dir: &Path) -> PathBuf {
+    data_dir.join("identity")
 }
 
 async fn stop(scope: &Scope) {

@@ -6,8 +6,10 @@ mod container_processes;
 mod engine_api;
 mod process;
 mod register;
+mod shutdown;
 
 pub use process::run_if_requested;
+pub(crate) use shutdown::{WatchdogError, end_all};
 
 use crate::engine::{ContainerEngine, OperationResult, host};
 use agent_core::container::{ContainerId, OperationFailure};
@@ -19,6 +21,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::{collections::BTreeSet, io, time::Duration};
 use tokio::sync::watch;
+
+/// Contains a register for each membership.
+fn folder(run_dir: &Path) -> PathBuf {
+    run_dir.join("fence")
+}
 
 pub(crate) struct WatchdogHandle {
     register: Register,
@@ -35,7 +42,7 @@ impl WatchdogHandle {
     /// Takes over the containers and the lease of the agent that ran before. Every membership has
     /// its own directory: a new lease does not apply to the containers of an old membership.
     pub(crate) fn open(run_dir: &Path, node: NodeId, engine: Option<PathBuf>) -> WatchdogHandle {
-        let register = Register::at(run_dir.join("fence").join(node.to_string()));
+        let register = Register::at(folder(run_dir).join(node.to_string()));
         let registered: BTreeSet<ContainerId> = register.entries().into_keys().collect();
         let lease_end = if registered.is_empty() {
             BootTime::default()

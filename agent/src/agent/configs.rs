@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 use std::{io, sync::Arc};
 use zeroize::Zeroizing;
 
+const FOLDER: &str = "files";
+
 pub(crate) struct ConfigStore {
     /// Contains one folder per task.
     root: PathBuf,
@@ -27,7 +29,7 @@ pub(crate) struct ConfigStore {
 impl ConfigStore {
     /// Finds the folders of a previous agent: its tasks may still use them.
     pub(crate) fn open(run_dir: &Path) -> ConfigStore {
-        let root = run_dir.join("files");
+        let root = run_dir.join(FOLDER);
         let tasks = folder::tasks(&root);
         ConfigStore {
             root,
@@ -107,6 +109,17 @@ impl ConfigStore {
             tracing::warn!(%error, %root, "the tmpfs for secrets cannot be unmounted");
         }
     }
+}
+
+/// Erases the configs and secrets of all tasks, and unmounts their tmpfs.
+pub(crate) fn erase_all(run_dir: &Path) -> io::Result<()> {
+    let root = run_dir.join(FOLDER);
+    for task in folder::tasks(&root) {
+        folder::remove(&root, task)?;
+    }
+
+    folder::unmount(&root)?;
+    runtime::files::if_exists(std::fs::remove_dir(root)).map(drop)
 }
 
 /// The configs and secrets of one task, and where to write them.

@@ -1,7 +1,7 @@
 //! The handle with which the daemon controls and observes the agent.
 
 use crate::membership::Membership;
-use crate::{agent::session::Disconnect, network::Networks, waiting::send_and_wait};
+use crate::{agent::session::Disconnect, waiting::send_and_wait};
 pub use proto::v1::disconnect::Reason as DisconnectReason;
 use std::{convert::Infallible, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -9,13 +9,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// The agent drops this sender when no container is left.
 pub(super) type Done = oneshot::Sender<Infallible>;
 
-/// How long to wait until the networks are cleared. This is longer than the limit for a hanging
-/// engine, because the kernel's rules are removed after that.
-const CLEAR_LIMIT: Duration = Duration::from_secs(15);
-
 #[derive(Debug)]
 pub struct AgentHandle {
-    pub(super) networks: Networks,
     pub membership: watch::Receiver<Membership>,
     /// Why the engine is unhealthy. Empty if it is healthy.
     pub engine: watch::Receiver<String>,
@@ -35,26 +30,34 @@ impl AgentHandle {
         }
     }
 
+    /// Waits until the leader has accepted or refused this node.
+    pub(crate) async fn wait_for_session(&self, limit: Duration) {
+        let mut membership = self.membership.clone();
+        let mut is_removed = self.is_removed.clone();
+
+        // The leader sends the node's name at the start of each session.
+        tokio::select! {
+            _ = membership.wait_for(|it| !it.node_name.is_empty()) => {}
+            _ = is_removed.wait_for(|it| *it) => {}
+            () = tokio::time::sleep(limit) => {}
+        }
+    }
+
+    /// Like [`AgentHandle::stop_all`], but does not wait.
+    pub(crate) fn refuse_tasks(&self) {
+        let (done, _) = oneshot::channel();
+        // If the queue is full, the same was requested before.
+        drop(self.stops.try_send(done));
+    }
+
     /// Stops and removes all containers of the cluster, and accepts no more tasks. Gives up at once
     /// if the engine does not respond.
     pub async fn stop_all(&self, limit: Duration) {
         let mut engine = self.engine.clone();
         let stop = send_and_wait(&self.stops, |done| done);
-        let given_up = tokio::select! {
-            stopped = tokio::time::timeout(limit, stop) => stopped.is_err(),
-            Ok(_) = engine.wait_for(|it| !it.is_empty()) => true,
-        };
-
-        if given_up {
-            tracing::warn!(
-                "some containers of the cluster may be left on this machine; \
-                 list them with: docker ps -a --filter label=skep.task.id"
-            );
-
-            // Published ports must not forward to the old cluster, even if the engine hangs.
-            let (done, is_done) = oneshot::channel();
-            self.networks.clear(vec![done]);
-            drop(tokio::time::timeout(CLEAR_LIMIT, is_done).await);
+        tokio::select! {
+            _ = tokio::time::timeout(limit, stop) => {}
+            Ok(_) = engine.wait_for(|it| !it.is_empty()) => {}
         }
     }
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
+const CLEANUP_FOLDER: &str = "access";
 /// How long a one-off container waits for its client.
 const ATTACH_LIMIT: Duration = Duration::from_secs(20);
 
@@ -119,9 +120,15 @@ impl Output<'_> {
     }
 }
 
+/// Erases the list of what clients have left behind, after all containers are gone.
+pub(crate) fn erase_files(run_dir: &Path) -> io::Result<()> {
+    let removed = std::fs::remove_dir_all(run_dir.join(CLEANUP_FOLDER));
+    runtime::files::if_exists(removed).map(drop)
+}
+
 impl TaskIo {
     pub(crate) fn start(scope: &Scope, docker: &Docker, run_dir: &Path) -> TaskIo {
-        let cleanup = Cleanup::start(scope, docker.clone(), run_dir.join("access"));
+        let cleanup = Cleanup::start(scope, docker.clone(), run_dir.join(CLEANUP_FOLDER));
         TaskIo {
             docker: docker.clone(),
             cleanup,

@@ -140,6 +140,10 @@ pub(crate) fn write_boot_mark(run_dir: &Path) -> io::Result<()> {
     }
 }
 
+pub(crate) fn erase_boot_mark(run_dir: &Path) -> io::Result<()> {
+    runtime::files::erase(&run_dir.join(BOOT_MARK_FILE))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -108,6 +108,10 @@ impl OwnImages {
         self.changed.notified().await;
     }
 
+    pub(crate) fn erase(&self) -> std::io::Result<()> {
+        runtime::files::erase(&self.path)
+    }
+
     fn read(&self) -> Records {
         let json = std::fs::read(&self.path).unwrap_or_default();
         serde_json::from_slice(&json).unwrap_or_default()

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
-const CLEAR_LIMIT: Duration = Duration::from_secs(10);
 /// An engine that has just started may be busy.
 const LIST_RETRY: Duration = Duration::from_secs(1);
 
@@ -303,21 +302,5 @@ impl Bridges {
             networks,
             name_server: first_segment.map(|it| it.gateway),
         })
-    }
-
-    /// Removes all networks of the cluster, as far as the engine allows it.
-    pub(super) async fn clear(&mut self) {
-        let networks = self.docker.networks(self.owner);
-        let Ok(Ok(networks)) = tokio::time::timeout(CLEAR_LIMIT, networks).await else {
-            tracing::warn!("the engine does not respond; networks of the cluster may be left");
-            return;
-        };
-
-        for ExistingNetwork { name, .. } in networks {
-            let removal = self.docker.remove_network(&name);
-            if let Ok(Err(error)) = tokio::time::timeout(CLEAR_LIMIT, removal).await {
-                tracing::warn!(%error, network = %name, "cannot remove it: run docker network rm");
-            }
-        }
     }
 }

@@ -8,7 +8,7 @@ use common::network::map::{MapUpdate, NetworkMap};
 use common::network::{ListeningPorts, Protocol};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::{convert::Infallible, net::IpAddr, time::Duration};
+use std::{net::IpAddr, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 
 const REQUESTS_MAX: usize = 64;
@@ -31,10 +31,6 @@ pub(super) enum Request {
     },
     /// The engine has listed its containers. It may have been restarted or upgraded.
     EngineListed,
-    /// Removes all networks from this machine. `done` is dropped afterwards.
-    Clear {
-        done: Vec<oneshot::Sender<Infallible>>,
-    },
 }
 
 /// The state of the networks on this node, for `skep netcheck`.
@@ -192,11 +188,5 @@ impl Networks {
     pub(crate) fn engine_listed(&self) {
         // If the queue is full, the next container listing repeats this.
         drop(self.requests.try_send(Request::EngineListed));
-    }
-
-    /// Removes all networks from this machine. Called after the last container was removed.
-    pub(crate) fn clear(&self, done: Vec<oneshot::Sender<Infallible>>) {
-        // Without a controller, `done` is dropped at once.
-        drop(self.requests.try_send(Request::Clear { done }));
     }
 }

@@ -91,13 +91,4 @@ impl KernelProgrammer {
             Err(error) => vec![error.to_string()],
         }
     }
-
-    /// Removes what skep has added to the kernel. This is also needed if this agent has not used
-    /// the kernel, because a previous one may have left something.
-    pub(super) async fn clear(&mut self) {
-        let cleared = async { self.open().await?.clear().await };
-        if let Err(error) = cleared.await {
-            tracing::warn!(%error, "cannot remove all network rules; a reboot removes them");
-        }
-    }
 }

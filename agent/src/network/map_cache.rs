@@ -41,10 +41,8 @@ impl NetworkMapCache {
         }
     }
 
-    pub(super) fn remove(&self) {
-        if let Err(error) = files::erase(&self.path) {
-            tracing::warn!(%error, path = %self.path.display(), "cannot remove the network map");
-        }
+    pub(super) fn erase(&self) -> std::io::Result<()> {
+        files::erase(&self.path)
     }
 }
 
@@ -91,7 +89,7 @@ mod tests {
         assert_eq!(cache.load(), map);
         std::fs::write(folder.path().join("network.json"), "{\"peers\": 3").unwrap();
         assert_eq!(cache.load(), NetworkMap::default());
-        cache.remove();
+        cache.erase().unwrap();
         assert!(!folder.path().join("network.json").exists());
     }
 }

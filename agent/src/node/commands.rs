@@ -1,24 +1,17 @@
 //! Handles the requests of the local socket: init, join, leave and status, one at a time. A
 //! registry may respond slowly, so logins are checked in the background.
 
-use super::{Command, DISCONNECT_LIMIT, LocalNode, NodeError, Reply, stop};
+use super::{Command, LocalNode, NodeError, Reply};
 use crate::node::join::{self, JoinError};
-use crate::node::manager_lifecycle::{
-    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog,
-};
+use crate::node::manager_lifecycle::{InitParameters, InitResult, ManagerLifecycle, RaftLog};
 use crate::{
-    agent::DisconnectReason, engine::ContainerEngine, engine::host::hostname, network::address,
-    node::member::MemberRecord,
+    engine::ContainerEngine, engine::host::hostname, network::address, node::member::MemberRecord,
 };
 use common::cluster::token::JoinToken;
 use common::node::NodeKind;
 use proto::v1;
 use runtime::{identity::Identity, supervisor::OnFailure};
-use std::{net::SocketAddr, time::Duration};
-
-/// How long a node that leaves waits for its tasks to stop.
-const LEAVE_LIMIT: Duration = Duration::from_secs(60);
-const STOPPED_MANAGER: &str = "this node is a manager: use --force to erase its state and backups";
+use std::net::SocketAddr;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum JoinAs {
@@ -192,47 +185,6 @@ where
         saved
     }
 
-    async fn leave(&mut self, request: v1::LeaveRequest) -> Result<v1::Empty, NodeError> {
-        if request.force && self.options.keys.is_locked() {
-            self.erase_membership().await?;
-            return Ok(v1::Empty {});
-        }
-
-        self.check_unlocked()?;
-        let Some(member) = &self.member else {
-            return Err(NodeError::NotAMember);
-        };
-
-        let stopped = member.start_manager_at.map(|_| STOPPED_MANAGER.to_owned());
-        if let Some(why) = self.managers.is_needed().or(stopped)
-            && !request.force
-        {
-            return Err(NodeError::Refused(why));
-        }
-
-        if let Err(reason) = self.managers.resign().await {
-            tracing::warn!(%reason, "cannot remove this manager from the Raft group; leaving anyway");
-            self.managers.hand_over().await;
-        }
-        member
-            .agent
-            .disconnect(DisconnectReason::Leave, DISCONNECT_LIMIT)
-            .await;
-        self.wipe().await?;
-        Ok(v1::Empty {})
-    }
-
-    /// Stops all tasks, and erases the identity, the Raft log and the known managers.
-    pub(super) async fn wipe(&mut self) -> Result<(), NodeError> {
-        let Some(member) = self.member.take() else {
-            return Ok(());
-        };
-        member.agent.stop_all(LEAVE_LIMIT).await;
-        stop(&member.scope).await;
-        self.forget_network_keys();
-        self.erase_membership().await
-    }
-
     fn forget_network_keys(&self) {
         if let Err(error) = crate::network::keys(&self.options.run_dir).forget() {
             tracing::warn!(%error, "cannot erase the old WireGuard key; a reboot removes it");
@@ -261,17 +213,6 @@ where
             program_version,
             locked: false,
         }
-    }
-
-    /// Erases the identity, the Raft log and the known managers. Also works without the unlock key.
-    pub(super) async fn erase_membership(&mut self) -> Result<(), NodeError> {
-        self.managers.stop(RaftLog::Erase).await;
-        self.identities.erase()?;
-        self.record.erase()?;
-        let removed = self.options.keys.remove_lock();
-        removed.map_err(|error| NodeError::Failed(format!("cannot turn autolock off: {error}")))?;
-        self.managers.set_role(NonManagerRole::NotMember);
-        Ok(())
     }
 }
 

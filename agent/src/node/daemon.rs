@@ -51,7 +51,8 @@ where
     socket_server(&root, socket, local::routes(commands))?;
 
     let NodeEnvironment { engine, shutdown } = environment;
-    let node = LocalNode::open(&root, options, engine, managers).await?;
+    let mut node = LocalNode::new(&root, options, engine, managers);
+    node.resume().await?;
     tracing::info!(socket = %socket.display(), "ready");
 
     let node_scope = root.child("node");

@@ -84,7 +84,7 @@ impl Local for LocalService {
             .await
     }
 
-    async fn leave(&self, request: Request<v1::LeaveRequest>) -> Answer<v1::Empty> {
+    async fn leave(&self, request: Request<v1::LeaveRequest>) -> Answer<v1::LeaveResponse> {
         self.send(|reply| Command::Leave(request.into_inner(), reply))
             .await
     }

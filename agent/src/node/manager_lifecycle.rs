@@ -2,7 +2,7 @@
 
 use crate::node::member::MemberRecord;
 use common::{NodeId, Version, node::NodeKind, secret::Secret};
-use runtime::tls::Credentials;
+use runtime::{manager_files::ManagerFiles, tls::Credentials};
 use std::net::SocketAddr;
 
 pub trait ManagerLifecycle: Send + 'static {
@@ -61,8 +61,8 @@ pub trait ManagerLifecycle: Send + 'static {
     /// Transfers Raft leadership to another manager. Called before this one stops.
     fn hand_over(&self) -> impl Future<Output = ()> + Send;
 
-    /// Returns why this manager must not leave without `--force`, if there is one.
-    fn is_needed(&self) -> Option<String>;
+    /// Returns how many other managers vote in Raft, or `None` if no manager runs on this node.
+    fn other_voters(&self) -> Option<usize>;
 }
 
 /// Whether a manager keeps its local Raft log when it stops.
@@ -72,6 +72,20 @@ pub enum RaftLog {
     /// Erases the log, but keeps the daily backups.
     Replace,
     Erase,
+}
+
+impl RaftLog {
+    /// Erases the files that are not kept. The database must be closed.
+    pub fn apply_to(self, files: &ManagerFiles) {
+        let erased = match self {
+            RaftLog::Keep => Ok(()),
+            RaftLog::Replace => files.erase_store(),
+            RaftLog::Erase => files.erase(),
+        };
+        if let Err(error) = erased {
+            tracing::error!(%error, "cannot erase the Raft log");
+        }
+    }
 }
 
 #[derive(Debug, Clone)]

@@ -10,12 +10,13 @@ use std::process::ExitCode;
 
 /// Commands that are never suggested for a misspelled one: `skep leaf` must not propose `leave`.
 /// All are destructive, except the internal `dial-stdio`.
-const NEVER_SUGGESTED: [&str; 8] = [
+const NEVER_SUGGESTED: [&str; 9] = [
     "demote",
     "dial-stdio",
     "down",
     "leave",
     "prune",
+    "purge",
     "remove",
     "restore",
     "rm",
@@ -66,6 +67,16 @@ pub struct ImageOptions {
     )]
     #[arg(value_parser = parse_bytes)]
     pub min_free_space: u64,
+}
+
+// Options of `skep purge` and `skep-agent purge`.
+#[derive(Debug, Args)]
+pub struct PurgeOptions {
+    /// Confirm that this machine's membership, keys and backups are deleted
+    #[arg(long, short, required = true)]
+    yes: bool,
+    #[command(flatten, next_help_heading = "Options with which the daemon ran")]
+    pub daemon: DaemonOptions,
 }
 
 /// Options of `skep rejoin` and `skep-agent rejoin`.

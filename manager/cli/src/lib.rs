@@ -22,19 +22,18 @@ use runtime::command_line::{DaemonOptions, parse_command};
 use std::process::ExitCode;
 use terminal::out;
 
-/// Runs the command that the process was started with. The caller passes the daemon, so that this
-/// crate does not depend on it.
-pub async fn run<D, F>(daemon: D) -> ExitCode
-where
-    D: FnOnce(DaemonOptions) -> F,
-    F: Future<Output = anyhow::Result<()>>,
-{
+/// Runs the command that the process was started with. The caller passes the commands that start a
+/// node, `daemon` and `purge`, so that this crate does not depend on the node.
+pub async fn run(
+    daemon: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
+    purge: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
+) -> ExitCode {
     let arguments = match parse_command(commands::command()) {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
 
-    let Err(error) = commands::run(arguments, daemon).await else {
+    let Err(error) = commands::run(arguments, daemon, purge).await else {
         return ExitCode::SUCCESS;
     };
     if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {

@@ -73,7 +73,7 @@ pub use event::Event;
 pub use images::PrunedImages;
 pub use images::push::{ImageArchive, PushProgress, Pushed};
 pub use logs::{LogLine, LogOptions, LogSource, Logs};
-pub use membership::{DaemonStatus, Initialized, Invitation, Joined, Membership};
+pub use membership::{DaemonStatus, Initialized, Invitation, Joined, LeaveReport, Membership};
 pub use monitoring::{Events, LoadOf, Measure};
 pub use nodes::NodeChange;
 pub use operators::Access;

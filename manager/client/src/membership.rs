@@ -54,6 +54,15 @@ pub struct DaemonStatus {
     pub is_locked: bool,
 }
 
+/// What stays on a machine that has left its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaveReport {
+    /// What stays on purpose, such as volumes.
+    pub notes: Vec<String>,
+    /// What is lost, and what could not be removed, each with its remedy.
+    pub warnings: Vec<String>,
+}
+
 impl Client {
     /// Creates a cluster, with the daemon's machine as its first manager.
     pub async fn init(&self, membership: &Membership) -> Result<Initialized, Error> {
@@ -95,14 +104,14 @@ impl Client {
     }
 
     /// Leaves the cluster. A manager must be forced, because the others may lose their quorum.
-    pub async fn leave(&self, force: Force) -> Result<(), Error> {
+    pub async fn leave(&self, force: Force) -> Result<LeaveReport, Error> {
         let request = v1::LeaveRequest {
             force: force == Force::Yes,
         };
         let response = self.local().await?.leave(request).await?;
 
-        self.read(response);
-        Ok(())
+        let v1::LeaveResponse { notes, warnings } = self.read(response);
+        Ok(LeaveReport { notes, warnings })
     }
 
     /// Returns the join token for a role.

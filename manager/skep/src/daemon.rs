@@ -1,9 +1,10 @@
-//! `skep daemon`: starts all parts of a full node and stops them in order.
+//! `skep daemon`: starts all parts of a full node and stops them in order. `skep purge` starts them
+//! for the last time.
 
 use crate::data_dir::DataDir;
 use crate::full_node::FullNode;
 use agent::engine::ContainerEngine;
-use agent::node::{NodeEnvironment, NodeOptions, ShutdownReason, UnresponsivePeers};
+use agent::node::{NodeEnvironment, NodeOptions, ShutdownReason};
 use manager::grpc;
 use manager::grpc::local_role::LocalRole;
 use runtime::command_line::DaemonOptions;
@@ -16,6 +17,16 @@ pub async fn run(options: DaemonOptions) -> anyhow::Result<()> {
     let environment =
         agent::node::daemon::environment(options.docker.clone(), options.run_dir.clone());
     Box::pin(serve(options, environment, watch::Sender::default())).await
+}
+
+pub async fn purge(options: DaemonOptions) -> anyhow::Result<()> {
+    agent::node::purge::check(&options).await?;
+
+    let data = DataDir::lock(&options.data_dir)?;
+    let node = NodeOptions::new(&options, data.keys.clone());
+    let local_role = watch::Sender::default();
+    let full_node = FullNode::new(data, local_role, node.unresponsive_peers.clone());
+    Box::pin(agent::node::purge::run(&options, node, full_node)).await
 }
 
 /// Runs a full node with the given container engine and shutdown signal. `local_role` publishes
@@ -32,28 +43,12 @@ where
 {
     let roles = local_role.subscribe();
     let data = DataDir::lock(&options.data_dir)?;
-    let keys = data.keys.clone();
-    let unresponsive_peers = UnresponsivePeers::default();
-    let full_node = FullNode::new(data, local_role, unresponsive_peers.clone());
+    let node = NodeOptions::new(&options, data.keys.clone());
+    let full_node = FullNode::new(data, local_role, node.unresponsive_peers.clone());
 
     let socket = options.socket();
-    let DaemonOptions {
-        data_dir,
-        run_dir,
-        images,
-        metrics_addr,
-        ..
-    } = options;
-    let usage = agent::usage::Usage::default();
-    let node = NodeOptions {
-        data_dir,
-        run_dir,
-        images,
-        keys,
-        usage: usage.clone(),
-        unresponsive_peers,
-    };
-
+    let metrics_addr = options.metrics_addr;
+    let usage = node.usage.clone();
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;

@@ -317,14 +317,7 @@ impl ManagerLifecycle for FullNode {
             tracing::error!(%error, "cannot close the database");
         }
 
-        let erased = match log {
-            RaftLog::Keep => Ok(()),
-            RaftLog::Replace => self.data_dir.files.erase_store(),
-            RaftLog::Erase => self.data_dir.files.erase(),
-        };
-        if let Err(error) = erased {
-            tracing::error!(%error, "cannot erase the Raft log");
-        }
+        log.apply_to(&self.data_dir.files);
     }
 
     fn change_backup_passphrase(
@@ -359,17 +352,12 @@ impl ManagerLifecycle for FullNode {
         }
     }
 
-    fn is_needed(&self) -> Option<String> {
+    fn other_voters(&self) -> Option<usize> {
         let (_, manager) = self.running.as_ref()?;
-        let voters = manager.cluster().raft_node().voters().voters.len();
+        let cluster = manager.cluster();
 
-        let reason = if voters > 1 {
-            "this node is a manager: demote it first (skep node demote self), or use --force"
-        } else {
-            "this node is the only manager: if it leaves, the whole cluster ends; use --force to \
-             leave anyway"
-        };
-        Some(reason.to_owned())
+        let voters = cluster.raft_node().voters().voters;
+        Some(voters.iter().filter(|it| **it != cluster.node()).count())
     }
 }
 

@@ -9,7 +9,7 @@ fn main() -> ExitCode {
     }
 
     match runtime::threads::runtime() {
-        Ok(runtime) => runtime.block_on(cli::run(skep::daemon::run)),
+        Ok(runtime) => runtime.block_on(cli::run(skep::daemon::run, skep::daemon::purge)),
         Err(error) => {
             // If standard error is closed, there is nowhere to report the error.
             drop(writeln!(

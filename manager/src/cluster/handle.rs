@@ -52,7 +52,7 @@ impl ClusterHandle {
     }
 
     /// Returns the ID of this manager's node.
-    pub(crate) fn node(&self) -> NodeId {
+    pub fn node(&self) -> NodeId {
         self.node
     }
 

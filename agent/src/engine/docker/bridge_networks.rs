@@ -15,7 +15,7 @@ use std::{collections::HashMap, net::IpAddr};
 const MTU_DEFAULT: u16 = 1_500 - TUNNEL_OVERHEAD as u16;
 /// Encrypted packets also have the headers of WireGuard.
 const MTU_ENCRYPTED: u16 = MTU_DEFAULT - WIREGUARD_OVERHEAD as u16;
-const NETWORK_LABEL: &str = "skep.network.id";
+pub(super) const NETWORK_LABEL: &str = "skep.network.id";
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 /// Resolver options of containers. While the agent restarts, its DNS server is unavailable for a
 /// moment, so clients must retry after one second, not after five. Of two timeouts, glibc uses the

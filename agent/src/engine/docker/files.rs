@@ -15,6 +15,8 @@ use std::io;
 
 /// Where a helper container has its volume.
 pub(crate) const VOLUME_PATH: &str = "/volume";
+/// Marks a helper container. Its value is the name of the volume.
+pub(super) const HELPER_LABEL: &str = "skep.helper";
 /// The bit that marks a directory in Go's file modes.
 const MODE_DIRECTORY: u32 = 1 << 31;
 
@@ -37,6 +39,7 @@ impl Docker {
         let body = ContainerCreateBody {
             image: Some(image.id),
             cmd: Some(vec!["never-started".to_owned()]),
+            labels: Some([(HELPER_LABEL.to_owned(), volume.to_owned())].into()),
             network_disabled: Some(true),
             host_config: Some(HostConfig {
                 binds,

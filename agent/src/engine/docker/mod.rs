@@ -23,6 +23,7 @@ mod probe;
 mod processes;
 mod pull;
 mod readiness;
+mod removal;
 
 use crate::engine::{
     ContainerEngine, EngineError, EngineEvent, EngineResult, ExistingNetwork, LogLine, LogQuery,

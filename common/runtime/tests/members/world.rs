@@ -107,7 +107,10 @@ impl Local for CallerService {
         Err(Status::unimplemented("unlock"))
     }
 
-    async fn leave(&self, _: Request<v1::LeaveRequest>) -> Result<Response<v1::Empty>, Status> {
+    async fn leave(
+        &self,
+        _: Request<v1::LeaveRequest>,
+    ) -> Result<Response<v1::LeaveResponse>, Status> {
         Err(Status::unimplemented("leave"))
     }
 

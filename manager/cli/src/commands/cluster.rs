@@ -7,7 +7,7 @@ use crate::args::choices::{ROLES, choice};
 use crate::args::format::Format;
 use crate::error::CliError;
 use crate::render::{cluster, netcheck, status};
-use crate::terminal::out;
+use crate::terminal::{out, progress};
 use clap::Subcommand;
 use client::{Address, Autolock, Client, Force, Invitation, Membership, Recovery, RecoverySource};
 use common::node::Role;
@@ -54,7 +54,7 @@ Examples:
         #[arg(value_name = "HOST:PORT", value_parser = parse_manager)]
         manager: String,
     },
-    /// Leave the cluster
+    /// Leave the cluster, and remove its containers, networks and secrets; volumes stay
     Leave {
         /// Leave even if this node is a manager; the cluster may then lose its quorum
         #[arg(long, short)]
@@ -116,10 +116,7 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<(), 
             let joined = client.join(&invitation, &membership.into()).await?;
             out::write(cluster::joined(joined.role, &joined.name))
         }
-        ClusterCommand::Leave { force } => {
-            client.leave(Force::from(force)).await?;
-            out::line("Node left the cluster.")
-        }
+        ClusterCommand::Leave { force } => leave(client, Force::from(force)).await,
         ClusterCommand::JoinToken {
             quiet,
             rotate,
@@ -148,6 +145,19 @@ async fn init(client: &Client, membership: &Membership) -> Result<(), CliError> 
     let node = initialized.node.to_string();
     let Invitation { token, manager } = initialized.for_workers;
     out::write(cluster::initialized(&node, &token, &manager))
+}
+
+async fn leave(client: &Client, force: Force) -> Result<(), CliError> {
+    let status_line = progress::status_line();
+    status_line.set_message("Stopping the tasks of this node, and removing its networks");
+    let answer = client.leave(force).await;
+    status_line.finish_and_clear();
+
+    let report = answer?;
+    out::line("Node left the cluster.")?;
+    out::lines(&report.notes)?;
+    out::warnings(&report.warnings);
+    Ok(())
 }
 
 /// Tests the connections between nodes.

@@ -14,7 +14,10 @@ const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
         "Cluster",
         &["init", "join", "leave", "join-token", "node", "context"],
     ),
-    ("Installation", &["add", "upgrade", "daemon", "completion"]),
+    (
+        "Installation",
+        &["add", "upgrade", "purge", "daemon", "completion"],
+    ),
     (
         "Resources",
         &[

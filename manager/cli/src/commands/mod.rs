@@ -44,7 +44,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use client::{Address, Client};
 use common::config::ConfigKind;
 use common::image::registry::Registry;
-use runtime::command_line::DaemonOptions;
+use runtime::command_line::{DaemonOptions, PurgeOptions};
 
 /// Run containers on a cluster of small machines
 #[derive(Debug, Parser)]
@@ -227,6 +227,11 @@ Examples:
     Manual { directory: std::path::PathBuf },
     /// Run the daemon in the foreground; normally systemd starts it
     Daemon(DaemonOptions),
+    /// Leave the cluster, and remove everything that skep has added to this machine
+    ///
+    /// The daemon must be stopped. Volumes and images stay. `apt purge` runs this command.
+    #[command(after_help = "Example:\n  systemctl disable --now skep && skep purge --yes")]
+    Purge(PurgeOptions),
     /// Show the versions of the client and the daemon
     Version {
         /// Output format: table or json
@@ -239,11 +244,11 @@ pub(crate) fn command() -> clap::Command {
     help::group_commands(Arguments::command())
 }
 
-pub(crate) async fn run<D, F>(arguments: Arguments, daemon: D) -> Result<(), CliError>
-where
-    D: FnOnce(DaemonOptions) -> F,
-    F: Future<Output = anyhow::Result<()>>,
-{
+pub(crate) async fn run(
+    arguments: Arguments,
+    daemon: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
+    purge: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
+) -> Result<(), CliError> {
     let Arguments {
         host,
         context,
@@ -252,6 +257,7 @@ where
 
     match command {
         Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
+        Command::Purge(given) => purge(given.daemon).await.map_err(CliError::Daemon),
         Command::Context(given) => context::run(context, host, given),
         Command::Completion { shell } => help::completion(self::command(), shell),
         Command::Manual { directory } => help::manual(self::command(), &directory),
@@ -302,6 +308,7 @@ async fn call(client: &Client, command: Command) -> Result<(), CliError> {
         Command::Logout { registry } => login::logout(client, &registry).await,
         Command::Version { format } => cluster::version(client, format).await,
         Command::Daemon(_)
+        | Command::Purge(_)
         | Command::Context(_)
         | Command::DialStdio
         | Command::Completion { .. }

@@ -108,6 +108,7 @@ const GOOD: &[&str] = &[
     "service create --with-registry-auth ghcr.io/me/app",
     "service update --with-registry-auth --image ghcr.io/me/app:2 web",
     "daemon --data-dir /d",
+    "purge --yes --data-dir /d --log debug",
     "volume inspect data",
     "image ls -q --no-trunc --filter dangling=true --format json",
     "images --filter node=a",

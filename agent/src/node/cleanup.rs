@@ -1,0 +1,103 @@
+//! Removes what skep has added to a machine, for `skep leave` and `skep purge`. Volumes and images
+//! stay.
+//!
+//! It finds everything in the engine, the kernel and the run directory, so it needs neither an
+//! agent nor a manager. A step that fails does not prevent the others, and reports what is left.
+
+use crate::engine::{ContainerEngine as _, EngineError, docker::Docker, host};
+use crate::{agent::configs, agent::task_io, network, watchdog};
+use overlay::KernelError;
+use std::collections::BTreeSet;
+use std::{io, path::Path, path::PathBuf};
+
+#[derive(Debug, Default)]
+pub(super) struct Cleanup {
+    /// The named volumes on this machine. It is `None` if the engine has not listed them.
+    pub(super) volumes: Option<BTreeSet<String>>,
+    pub(super) leftovers: Vec<Leftover>,
+}
+
+/// Something that could not be removed, with the cause and the remedy.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Leftover {
+    #[error(
+        "skep's containers and networks are left, and containers that still run keep their \
+         secrets: {0}. Once the engine works, remove what these commands list: `docker ps -a \
+         --filter label=skep.task.id`, `docker network ls --filter label=skep.network.id`"
+    )]
+    InEngine(EngineError),
+    #[error(
+        "the network {name} is left: {source}. Disconnect your own containers from it, and run \
+         `docker network rm {name}`"
+    )]
+    Network { name: String, source: EngineError },
+    #[error("network devices, routes or firewall rules are left until the next reboot: {0}")]
+    InKernel(KernelError),
+    #[error(transparent)]
+    Watchdog(watchdog::WatchdogError),
+    #[error("cannot remove {what} from {}: {source}", run_dir.display())]
+    Files {
+        what: &'static str,
+        run_dir: PathBuf,
+        source: io::Error,
+    },
+}
+
+/// `docker` is `None` for a fake engine, for which skep does not change the kernel either. No agent
+/// may run meanwhile.
+pub(super) async fn clean_up(docker: Option<&Docker>, run_dir: &Path) -> Cleanup {
+    let mut cleanup = Cleanup::default();
+
+    // Containers go first, so that they have their networks and files while they shut down.
+    if let Some(docker) = docker {
+        if let Err(error) = Box::pin(cleanup.clear_engine(docker)).await {
+            cleanup.leftovers.push(Leftover::InEngine(error));
+        }
+        if let Err(error) = Box::pin(network::clear_kernel(run_dir)).await {
+            cleanup.leftovers.push(Leftover::InKernel(error));
+        }
+    }
+
+    if let Err(error) = watchdog::end_all(run_dir).await {
+        cleanup.leftovers.push(Leftover::Watchdog(error));
+    }
+    cleanup.clear_run_dir(run_dir);
+    cleanup
+}
+
+impl Cleanup {
+    async fn clear_engine(&mut self, docker: &Docker) -> Result<(), EngineError> {
+        docker.remove_all_containers().await?;
+
+        for name in docker.all_networks().await? {
+            match docker.remove_network(&name).await {
+                Ok(()) => {}
+                Err(error) if error.is_transient() => return Err(error),
+                Err(source) => self.leftovers.push(Leftover::Network { name, source }),
+            }
+        }
+
+        self.volumes = docker.volumes().await.ok();
+        Ok(())
+    }
+
+    /// Removes only skep's own files, because a user may have chosen a directory with others.
+    fn clear_run_dir(&mut self, run_dir: &Path) {
+        let removals = [
+            ("the configs and secrets", configs::erase_all(run_dir)),
+            ("the keys of the networks", network::erase_files(run_dir)),
+            ("the list of processes", task_io::erase_files(run_dir)),
+            ("the boot mark", host::erase_boot_mark(run_dir)),
+        ];
+
+        for (what, removed) in removals {
+            if let Err(source) = removed {
+                self.leftovers.push(Leftover::Files {
+                    what,
+                    run_dir: run_dir.to_owned(),
+                    source,
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! `skep purge`, which the packages run when they are purged: leaves the cluster while the daemon
+//! is stopped, and deletes skep's directories.
+//!
+//! The node starts once more for that, without the local socket and without accepting tasks. So the
+//! leader receives the same report as after `skep leave`, and a manager can give up its vote.
+
+use super::manager_lifecycle::ManagerLifecycle;
+use super::{LocalNode, NodeOptions, stop};
+use crate::engine::{docker::Docker, own_images::OwnImages};
+use anyhow::{Context as _, bail};
+use proto::v1;
+use runtime::command_line::DaemonOptions;
+use runtime::{files, supervisor::Scope};
+use std::io::{self, ErrorKind, Write as _};
+use std::{path::Path, time::Duration};
+
+/// The node leaves without a leader after this time. It is enough for an election on a slow board.
+const SESSION_LIMIT: Duration = Duration::from_secs(15);
+
+/// Refuses to begin if the purge would fail halfway, or disturb a daemon.
+pub async fn check(options: &DaemonOptions) -> anyhow::Result<()> {
+    if !nix::unistd::geteuid().is_root() {
+        bail!("this needs root: run it with sudo");
+    }
+
+    let socket = options.socket();
+    if runtime::net::connect_socket(&socket).await.is_ok() {
+        bail!(
+            "a daemon listens on {}: stop it first, with `systemctl stop skep` or `systemctl stop \
+             skep-agent`",
+            socket.display()
+        );
+    }
+    Ok(())
+}
+
+/// Prints its progress and its result.
+pub async fn run(
+    options: &DaemonOptions,
+    node_options: NodeOptions,
+    managers: impl ManagerLifecycle,
+) -> anyhow::Result<()> {
+    let scope = Scope::root("purge");
+    let engine = || Docker::exclusive(&options.docker);
+    let mut node = LocalNode::new(&scope, node_options, engine, managers);
+
+    if let Err(error) = Box::pin(node.resume()).await {
+        print_warning(&format!(
+            "cannot leave the cluster properly, so remove this node on a manager with `skep node \
+             rm`: {error}"
+        ));
+    }
+    if let Some(member) = &node.member {
+        print_line("Leaving the cluster");
+        member.agent.refuse_tasks();
+        member.agent.wait_for_session(SESSION_LIMIT).await;
+    }
+
+    print_line("Removing skep's containers, networks, firewall rules, secrets and keys");
+    let left = Box::pin(node.leave_and_clean_up()).await;
+    stop(&scope).await;
+    print_report(&left?);
+
+    remove_directories(options).context("cannot delete skep's directories")
+}
+
+fn remove_directories(options: &DaemonOptions) -> io::Result<()> {
+    OwnImages::at(&options.data_dir).erase()?;
+    files::erase(&options.socket())?;
+
+    remove_if_empty(&super::identity_folder(&options.data_dir))?;
+    remove_if_empty(&options.data_dir)?;
+    remove_if_empty(&options.run_dir)
+}
+
+/// A user may have chosen a mount point, or a directory that contains other files.
+fn remove_if_empty(directory: &Path) -> io::Result<()> {
+    use ErrorKind::{DirectoryNotEmpty, NotADirectory, NotFound, ResourceBusy};
+
+    match std::fs::remove_dir(directory) {
+        Ok(()) => Ok(()),
+        Err(error) => match error.kind() {
+            DirectoryNotEmpty | NotADirectory | NotFound | ResourceBusy => Ok(()),
+            _ => Err(error),
+        },
+    }
+}
+
+/// Prints what stays on the machine after it has left.
+pub fn print_report(report: &v1::LeaveResponse) {
+    for note in &report.notes {
+        print_line(note);
+    }
+    for warning in &report.warnings {
+        print_warning(warning);
+    }
+}
+
+/// A closed output must not interrupt the purge.
+fn print_line(text: &str) {
+    drop(writeln!(io::stdout(), "{text}"));
+}
+
+fn print_warning(text: &str) {
+    drop(writeln!(io::stderr(), "warning: {text}"));
+}
