@@ -9,8 +9,8 @@ use tests::images::testbox;
 const STACK: &str = "services: {web: {image: 'box:1', command: [http, '80'], ports: ['8080:80'], \
     deploy: {replicas: 3}}}";
 
-/// Gives the host its own copy of what dpkg changes, and an SSH server.
-pub(super) fn prepare(lab: &Lab, host: &Host, key: &str) {
+/// Gives the host its own copy of what dpkg changes, and the script that stands in for systemd.
+pub(super) fn isolate_dpkg(lab: &Lab, host: &Host) {
     host.write_file("/usr/local/bin/systemctl", include_bytes!("systemctl.sh"));
     let layers = lab.folder().join(host.name()).display().to_string();
     let script = format!(
@@ -18,8 +18,18 @@ pub(super) fn prepare(lab: &Lab, host: &Host, key: &str) {
             mkdir -p {layers}$path/upper {layers}$path/work
             mount -t overlay -o lowerdir=$path,upperdir={layers}$path/upper,workdir={layers}$path/work - $path
         done
-        rm -rf /var/lib/man-db/auto-update /usr/local/bin/skep* /etc/systemd/system/skep*.service .ssh
-        chmod 755 /usr/local/bin/systemctl; mkdir -p /run/systemd/system /etc/dropbear .ssh
+        rm -rf /var/lib/man-db/auto-update /usr/local/bin/skep* /etc/systemd/system/skep*.service
+        chmod 755 /usr/local/bin/systemctl; mkdir -p /run/systemd/system"
+    );
+    host.shell(&script).ok();
+}
+
+/// Makes the host ready for an installation over SSH.
+pub(super) fn prepare(lab: &Lab, host: &Host, key: &str) {
+    isolate_dpkg(lab, host);
+
+    let script = format!(
+        "rm -rf .ssh; mkdir -p /etc/dropbear .ssh
         echo '{key}' >.ssh/authorized_keys; echo 'PATH=/usr/local/bin:/usr/bin' >.bashrc"
     );
     host.shell(&script).ok();
@@ -35,7 +45,7 @@ pub(super) fn create_ssh_key(laptop: &Host) -> String {
 }
 
 /// Returns the folder of the packages.
-fn package(lab: &Lab) -> String {
+pub(super) fn package(lab: &Lab) -> String {
     let output = lab.folder().join("packages").display().to_string();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/release");
 

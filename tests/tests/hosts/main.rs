@@ -37,6 +37,8 @@ mod recovery;
 mod registry;
 mod release;
 mod remote;
+mod removal;
+mod sandbox;
 mod schedules;
 mod secrets;
 mod services;

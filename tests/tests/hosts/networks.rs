@@ -22,7 +22,7 @@ const POLLS_MAX: usize = 20;
 
 /// The network configuration of a host: interfaces, addresses, routes, firewall rules and sysctls.
 /// Without IPv6, because the kernel adds its addresses and routes with a delay.
-fn network_state(host: &Host) -> Vec<String> {
+pub(super) fn network_state(host: &Host) -> Vec<String> {
     let commands = [
         "ip -oneline link | sed 's/^[0-9]*: //; s/@.*//; s/:.*//' | grep -v ^veth | sort",
         "ip -4 -oneline address show | awk '{print $2, $4}' | grep -v ^veth | sort",
