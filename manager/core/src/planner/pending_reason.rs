@@ -90,7 +90,7 @@ pub enum Refusal {
     #[error("pulling the image")]
     ImageBeingPulled,
     #[error("without an address ({0})")]
-    Address(AllocationError),
+    Address(Box<AllocationError>),
 }
 
 fn lacking(shortage: &Shortage) -> &'static str {

@@ -4,6 +4,7 @@
 //! whatever its version. So a new allocation rule needs a new feature level.
 
 mod allocation;
+mod error;
 pub(crate) mod index;
 pub(crate) mod ingress;
 mod nodes;
@@ -12,6 +13,7 @@ mod subnets;
 mod tasks;
 
 pub use allocation::NetworkAllocation;
+pub use error::AllocationError;
 pub use subnets::overlay_node_subnet;
 pub(crate) use tasks::fixed_addresses;
 
@@ -35,11 +37,6 @@ pub struct Addresses {
     pub(crate) last_subnet: u32,
 }
 
-/// Why an address, a subnet or a port cannot be allocated.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct AllocationError(String);
-
 type Allocated<T> = Result<T, AllocationError>;
 
 impl State {
@@ -56,16 +53,16 @@ impl State {
     }
 
     fn allocation_or_error(&self, id: NetworkId) -> Allocated<&NetworkAllocation> {
-        let allocation = self.allocation(id).map(|it| &**it);
-        allocation.ok_or_else(|| no_subnet(&self.network_name(id)))
+        match self.allocation(id) {
+            Some(allocation) => Ok(allocation),
+            None => Err(AllocationError::NoSubnet {
+                network: self.network_name(id),
+            }),
+        }
     }
 
     fn network_name(&self, id: NetworkId) -> String {
         self.network(id)
             .map_or_else(|| id.to_string(), |it| it.spec.name.to_string())
     }
-}
-
-fn no_subnet(network: &str) -> AllocationError {
-    AllocationError(format!("network {network} has no subnet for tasks"))
 }

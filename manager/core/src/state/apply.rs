@@ -185,7 +185,7 @@ impl State {
 
     fn init_cluster(&mut self, cluster: &Cluster) -> Outcome {
         if self.tables.cluster.is_some() {
-            return Err(Conflict::Other("the cluster already exists".to_owned()));
+            return Err(Conflict::ClusterExists);
         }
 
         let cluster = Cluster {
@@ -301,9 +301,7 @@ impl State {
     fn place_task(&mut self, id: TaskId, node: NodeId) -> Outcome {
         let mut task = self.copy_of(id)?;
         if task.placement != Placement::Unplaced || !task.is_live() {
-            return Err(Conflict::Other(
-                "the task is already assigned to a node".to_owned(),
-            ));
+            return Err(Conflict::TaskAlreadyAssigned);
         }
 
         place_task(&mut task, node, self.clock());
@@ -329,9 +327,7 @@ impl State {
         let Observation { state, failure, .. } = observed;
         let mut task = self.copy_of(id)?;
         if task.placement != Placement::OnNode(node) {
-            return Err(Conflict::Other(format!(
-                "the task is not assigned to node {node}"
-            )));
+            return Err(Conflict::TaskNotOnNode(node));
         }
         task.check_transition(*state)?;
 

@@ -69,9 +69,7 @@ impl State {
     pub(super) fn start_ca_rotation(&mut self, new: &CertificateAuthority) -> Outcome {
         self.cluster().ok_or(Conflict::NoCluster)?;
         if self.ca_rotation().step.is_some() {
-            return Err(Conflict::Other(
-                "a rotation of the CA is in progress already".to_owned(),
-            ));
+            return Err(Conflict::CaRotationInProgress);
         }
 
         self.begin_step(Step::TrustNew { new: new.clone() });

@@ -75,10 +75,7 @@ impl State {
 
         let name = spec.name.clone();
         if is_version(&owner.spec, spec) {
-            return Err(Conflict::Other(format!(
-                "network {name}: the new settings require a new network, but the old one uses \
-                 {subnet} until all its tasks have been replaced; choose another subnet"
-            )));
+            return Err(Conflict::SubnetTakenByPreviousVersion { name, subnet });
         }
         Err(Conflict::SubnetTaken {
             name,

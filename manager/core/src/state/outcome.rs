@@ -5,6 +5,7 @@ use common::config::ConfigKind;
 use common::formats::units::display_bytes;
 use common::network::{Protocol, Subnet};
 use common::task::InvalidTransition;
+use common::volume::VolumeName;
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, TaskId};
 
 /// IDs of changed objects. Receivers read the new values from the state.
@@ -61,6 +62,11 @@ pub enum Conflict {
         owner: Name,
     },
     #[error(
+        "network {name}: the new settings require a new network, but the old one uses {subnet} \
+         until all its tasks have been replaced; choose another subnet"
+    )]
+    SubnetTakenByPreviousVersion { name: Name, subnet: Subnet },
+    #[error(
         "{name}: port {port}/{} is already published by {owner}; publish another port, or remove \
          this one from {owner} first",
         protocol.as_str()
@@ -80,8 +86,26 @@ pub enum Conflict {
     ConfigsTooLarge { bytes_max: usize },
     #[error(transparent)]
     Address(#[from] AllocationError),
-    #[error("{0}")]
-    Other(String),
+    #[error("the cluster already exists")]
+    ClusterExists,
+    #[error("a rotation of the CA is in progress already")]
+    CaRotationInProgress,
+    #[error("{0} replicas are too many")]
+    TooManyReplicas(u32),
+    #[error("a service cannot be renamed")]
+    ServiceRenamed,
+    #[error("version {number} of the service's specification is no longer stored")]
+    SpecNotStored { number: u32 },
+    #[error("the service still has tasks")]
+    ServiceHasTasks,
+    #[error("the task is already assigned to a node")]
+    TaskAlreadyAssigned,
+    #[error("the task is not assigned to node {0}")]
+    TaskNotOnNode(NodeId),
+    #[error("{0} is being removed there: try again")]
+    VolumeBeingRemoved(VolumeName),
+    #[error("no task on node {node} mounts {volume}")]
+    VolumeNotMounted { volume: VolumeName, node: NodeId },
 }
 
 impl Conflict {

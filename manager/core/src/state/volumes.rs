@@ -207,9 +207,7 @@ impl State {
         self.node(home.node)
             .ok_or(Conflict::NoSuchNode(home.node))?;
         if self.phase_on(name, home.node) == Some(VolumeHolderPhase::Leaving) {
-            return Err(Conflict::Other(format!(
-                "{name} is being removed there: try again"
-            )));
+            return Err(Conflict::VolumeBeingRemoved(name.clone()));
         }
         // A deployment was checked against a state without a home, and must not move one.
         let is_moved = self.home(name).is_some_and(|it| it != home.node);
@@ -233,9 +231,10 @@ impl State {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
         let mut mounted = self.tasks_on(node).flat_map(|it| self.mounted_by(it));
         let Some(Mounted { options, .. }) = mounted.find(|it| it.name == *name) else {
-            return Err(Conflict::Other(format!(
-                "no task on node {node} mounts {name}"
-            )));
+            return Err(Conflict::VolumeNotMounted {
+                volume: name.clone(),
+                node,
+            });
         };
         drop(mounted);
 

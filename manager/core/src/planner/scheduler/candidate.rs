@@ -29,7 +29,7 @@ pub(crate) struct Candidate {
     /// The node's engine is slow, so the task goes there only for its data or as the last choice.
     pub(crate) is_overloaded: bool,
     pub(crate) volume_affinity: VolumeAffinity,
-    pub(crate) address_error: Option<AllocationError>,
+    pub(crate) address_error: Option<Box<AllocationError>>,
     /// The free generic resources. They are set only if the spec requests some.
     pub(crate) generic_free: GenericResources,
     /// The host-mode ports in use. They are set only if the spec requests one.

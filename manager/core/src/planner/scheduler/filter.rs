@@ -56,7 +56,8 @@ pub(crate) fn annotate_addresses(draft: &Draft<'_>, spec: &TaskSpec, candidates:
         return;
     }
     for candidate in candidates {
-        candidate.address_error = draft.state.check_addresses(spec, candidate.node).err();
+        let checked = draft.state.check_addresses(spec, candidate.node);
+        candidate.address_error = checked.err().map(Box::new);
     }
 }
 

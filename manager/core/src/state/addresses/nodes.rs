@@ -45,10 +45,7 @@ impl State {
     pub(crate) fn assign_node_number(&mut self, node: NodeId) -> Allocated<()> {
         let taken: BTreeSet<u16> = self.tables.addresses.numbers.values().copied().collect();
         let Some(number) = self.free_node_number(&taken) else {
-            return Err(AllocationError(format!(
-                "the cluster already has {} nodes, the maximum",
-                taken.len()
-            )));
+            return Err(AllocationError::TooManyNodes { count: taken.len() });
         };
 
         self.tables.addresses.last_number = number;

@@ -12,8 +12,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Ports without a requested number get one from this range, as in Docker.
-const PORT_FIRST: u16 = 30_000;
-const PORT_LAST: u16 = 32_767;
+pub(super) const PORT_FIRST: u16 = 30_000;
+pub(super) const PORT_LAST: u16 = 32_767;
 
 impl State {
     /// Allocates what the service lacks. It keeps its addresses and ports as long as it needs them.
@@ -55,12 +55,8 @@ impl State {
         let allocation = self.allocation_or_error(network)?;
         let mut all = addresses_from(allocation.virtual_ips, self.version().0);
         let free = all.find(|it| allocation.is_usable(*it) && self.is_free(network, *it));
-        free.ok_or_else(|| {
-            AllocationError(format!(
-                "network {} has no free virtual IP for another service: remove unused services, or \
-                 create a larger network (`--subnet`)",
-                self.network_name(network)
-            ))
+        free.ok_or_else(|| AllocationError::NoFreeVirtualIp {
+            network: self.network_name(network),
         })
     }
 
@@ -78,10 +74,10 @@ impl State {
             let key = (port.protocol, port.target);
             if let Some(number) = port.published {
                 if ports::RESERVED.contains(&(number, port.protocol)) {
-                    return Err(AllocationError(format!(
-                        "port {number}/{} is reserved for skep on every node: publish another port",
-                        port.protocol.as_str()
-                    )));
+                    return Err(AllocationError::ReservedPort {
+                        port: number,
+                        protocol: port.protocol,
+                    });
                 }
                 continue;
             }
@@ -91,14 +87,11 @@ impl State {
             }
 
             let taken = taken.get_or_insert_with(|| self.taken_ports(service));
-            let number =
-                free_port(service.id, port.protocol, port.target, taken).ok_or_else(|| {
-                    AllocationError(format!(
-                        "no free port for service {} in 30000-32767: choose the published port \
-                     yourself",
-                        service.spec.name
-                    ))
-                })?;
+            let Some(number) = free_port(service.id, port.protocol, port.target, taken) else {
+                return Err(AllocationError::NoFreePort {
+                    service: service.spec.name.clone(),
+                });
+            };
             taken.insert((number, port.protocol));
             assigned.insert(key, number);
         }

@@ -1,7 +1,7 @@
 //! Allocates subnets for networks.
 
 use super::allocation::{NetworkAllocation, ipv4_pool};
-use super::{Allocated, AllocationError, no_subnet};
+use super::{Allocated, AllocationError};
 use crate::state::State;
 use common::NetworkId;
 use common::network::{NetworkSpec, Subnet};
@@ -58,15 +58,15 @@ impl State {
     pub(crate) fn allocate_subnet(&mut self, id: NetworkId, spec: &NetworkSpec) -> Allocated<()> {
         let allocation = match ipv4_pool(spec) {
             Some(pool) if pool.subnet.overlaps(overlay_node_subnet()) => {
-                return Err(AllocationError(format!(
-                    "network {}: {} is reserved for addresses of nodes; choose another subnet",
-                    spec.name,
-                    overlay_node_subnet()
-                )));
+                return Err(AllocationError::SubnetOfNodes {
+                    network: spec.name.clone(),
+                });
             }
             // No network has the subnet, but the addresses of further nodes may be in it.
             Some(pool) if self.is_allocated(pool.subnet) => {
-                return Err(no_subnet(spec.name.as_str()));
+                return Err(AllocationError::NoSubnet {
+                    network: spec.name.to_string(),
+                });
             }
             Some(pool) => NetworkAllocation::of_pool(pool),
             None => {
@@ -107,12 +107,9 @@ impl State {
             return Ok(least_routed);
         }
 
-        let name = &spec.name;
-        Err(AllocationError(format!(
-            "no free subnet for network {name}: all candidates are routed on a node or used by \
-             another network; choose one with `skep network create --subnet SUBNET {name}`, or \
-             with `ipam` in the compose file"
-        )))
+        Err(AllocationError::NoFreeSubnet {
+            network: spec.name.clone(),
+        })
     }
 }
 

@@ -90,14 +90,11 @@ impl State {
             });
         }
 
-        let found = self.free_block(network, allocation, free);
-        let (block, address) = found.ok_or_else(|| {
-            AllocationError(format!(
-                "network {} has no free address for a task on this node: remove unused services, \
-                 or create a larger network (`--subnet`)",
-                self.network_name(network)
-            ))
-        })?;
+        let Some((block, address)) = self.free_block(network, allocation, free) else {
+            return Err(AllocationError::NoFreeTaskAddress {
+                network: self.network_name(network),
+            });
+        };
         Ok(FreeAddress {
             network,
             address,
@@ -150,13 +147,12 @@ impl State {
                 AddressHolder::Task(id) if self.is_fixed(id, network) => {}
                 AddressHolder::Task(id) => {
                     let task = self.task(id).expect("indexes contain only existing tasks");
-                    return Err(AllocationError(format!(
-                        "{address} on network {} was assigned to {} automatically: `skep service \
-                         update --force {}` gives it another address",
-                        self.network_name(network),
-                        lookup::slot_name(self, task),
-                        lookup::service_name(self, task.service)
-                    )));
+                    return Err(AllocationError::AssignedAutomatically {
+                        address,
+                        network: self.network_name(network),
+                        service: lookup::service_name(self, task.service),
+                        slot: task.slot,
+                    });
                 }
                 AddressHolder::Service(id) => return Err(self.in_use(network, address, id)),
             }
@@ -165,11 +161,11 @@ impl State {
     }
 
     fn in_use(&self, network: NetworkId, address: IpAddr, holder: ServiceId) -> AllocationError {
-        let network = self.network_name(network);
-        let holder = lookup::service_name(self, holder);
-        AllocationError(format!(
-            "{address} on network {network} is already in use by {holder}"
-        ))
+        AllocationError::AddressInUse {
+            address,
+            network: self.network_name(network),
+            service: lookup::service_name(self, holder),
+        }
     }
 
     fn check_usable(&self, network: NetworkId, address: IpAddr) -> Allocated<()> {
@@ -177,14 +173,12 @@ impl State {
         if allocation.is_for_tasks(address) {
             return Ok(());
         }
-        Err(AllocationError(format!(
-            "{address} cannot be assigned to a task on network {}: choose an address in {}, but \
-             not the first, the last, the gateway, a reserved address, or one in {}, the range for \
-             virtual IPs (part of `ip_range`, if set)",
-            self.network_name(network),
-            allocation.subnet,
-            allocation.virtual_ips
-        )))
+        Err(AllocationError::NotForTasks {
+            address,
+            network: self.network_name(network),
+            subnet: allocation.subnet,
+            virtual_ips: allocation.virtual_ips,
+        })
     }
 
     /// Tasks by their fixed address. If several tasks have the same one, the task that runs or

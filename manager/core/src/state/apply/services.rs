@@ -37,7 +37,7 @@ impl State {
     fn prepare_spec(&mut self, spec: &ServiceSpec) -> Result<ServiceSpec, Conflict> {
         let count = spec.mode.slot_count();
         if count > REPLICAS_MAX {
-            return Err(Conflict::Other(format!("{count} replicas are too many")));
+            return Err(Conflict::TooManyReplicas(count));
         }
 
         let spec = self.with_ingress(spec)?;
@@ -70,7 +70,7 @@ impl State {
     ) -> Outcome {
         let mut service = self.active_service(id, Some(base))?;
         if spec.name != service.spec.name {
-            return Err(Conflict::Other("a service cannot be renamed".to_owned()));
+            return Err(Conflict::ServiceRenamed);
         }
 
         let spec = self.prepare_spec(spec)?;
@@ -114,9 +114,7 @@ impl State {
             return Err(Conflict::Outdated);
         }
         let Some(previous) = service.history.iter().find(|it| it.number == to) else {
-            return Err(Conflict::Other(format!(
-                "version {to} of the service's specification is no longer stored"
-            )));
+            return Err(Conflict::SpecNotStored { number: to });
         };
 
         let spec = self.prepare_spec(&previous.spec)?;
@@ -253,7 +251,7 @@ impl State {
             return Err(Conflict::Outdated);
         }
         if self.tasks_of(id).next().is_some() {
-            return Err(Conflict::Other("the service still has tasks".to_owned()));
+            return Err(Conflict::ServiceHasTasks);
         }
 
         let service = Arc::clone(service);
