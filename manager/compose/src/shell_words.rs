@@ -1,8 +1,18 @@
 //! Splits a command string into words like a shell.
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SplitError {
+    #[error("missing closing single quote")]
+    UnclosedSingleQuote,
+    #[error("missing closing double quote")]
+    UnclosedDoubleQuote,
+    #[error("missing character after the backslash")]
+    TrailingBackslash,
+}
+
 /// Splits the text at whitespace. Only quotes and backslashes have a special meaning. As in Docker
 /// Compose, `#` does not start a comment, which rules out the crate `shlex`.
-pub fn split(text: &str) -> Result<Vec<String>, &'static str> {
+pub fn split(text: &str) -> Result<Vec<String>, SplitError> {
     let mut words = Vec::new();
     // This is `None` between words. That differs from an empty word, which `''` produces.
     let mut word: Option<String> = None;
@@ -12,14 +22,14 @@ pub fn split(text: &str) -> Result<Vec<String>, &'static str> {
             c if c.is_whitespace() => words.extend(word.take()),
             '\'' => {
                 let quoted = rest.as_str().split_once('\'');
-                let (quoted, after) = quoted.ok_or("missing closing single quote")?;
+                let (quoted, after) = quoted.ok_or(SplitError::UnclosedSingleQuote)?;
                 word.get_or_insert_default().push_str(quoted);
                 rest = after.chars();
             }
             '"' => double_quoted(&mut rest, word.get_or_insert_default())?,
             '\\' => match rest.next() {
                 Some(c) => word.get_or_insert_default().push(c),
-                None => return Err("missing character after the backslash"),
+                None => return Err(SplitError::TrailingBackslash),
             },
             c => word.get_or_insert_default().push(c),
         }
@@ -31,12 +41,12 @@ pub fn split(text: &str) -> Result<Vec<String>, &'static str> {
 
 /// Appends the text up to the closing double quote to `word`. As in a shell, a backslash escapes
 /// only four characters here, and stays before all others.
-fn double_quoted(rest: &mut std::str::Chars<'_>, word: &mut String) -> Result<(), &'static str> {
-    const UNCLOSED: &str = "missing closing double quote";
+fn double_quoted(rest: &mut std::str::Chars<'_>, word: &mut String) -> Result<(), SplitError> {
+    let mut next = || rest.next().ok_or(SplitError::UnclosedDoubleQuote);
     loop {
-        match rest.next().ok_or(UNCLOSED)? {
+        match next()? {
             '"' => return Ok(()),
-            '\\' => match rest.next().ok_or(UNCLOSED)? {
+            '\\' => match next()? {
                 c @ ('"' | '\\' | '$' | '`') => word.push(c),
                 c => word.extend(['\\', c]),
             },
@@ -47,7 +57,7 @@ fn double_quoted(rest: &mut std::str::Chars<'_>, word: &mut String) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use super::split;
+    use super::{SplitError, split};
 
     #[test]
     fn splits_like_a_shell() {
@@ -69,8 +79,13 @@ mod tests {
                 "{text}"
             );
         }
-        for text in ["'a", "\"a", "a\\", "\"a\\"] {
-            assert!(split(text).is_err(), "{text}");
+        for (text, error) in [
+            ("'a", SplitError::UnclosedSingleQuote),
+            ("\"a", SplitError::UnclosedDoubleQuote),
+            ("a\\", SplitError::TrailingBackslash),
+            ("\"a\\", SplitError::UnclosedDoubleQuote),
+        ] {
+            assert_eq!(split(text), Err(error), "{text}");
         }
     }
 }
