@@ -38,16 +38,19 @@ hidden! {
 }
 
 /// Converts messages with a config or secret: protobuf has its kind and its content as two fields.
+/// The other fields are listed as `our name = protobuf name`.
 macro_rules! config_messages {
-    ($($wire:ident = $ours:ident { $($field:ident = $theirs:ident)* })*) => {$(
+    ($($wire:ident = $ours:ident { $($field:ident = $theirs:ident),* })*) => {$(
         impl TryFrom<v1::$wire> for $ours {
             type Error = Malformed;
+
             fn try_from(wire: v1::$wire) -> Result<$ours, Malformed> {
                 let blob = Blob::from(wire.content);
                 let content = match Field::read(wire.kind, "config.kind")? {
                     ConfigKind::Config => ConfigContent::Config(blob),
                     ConfigKind::Secret => ConfigContent::Secret(blob),
                 };
+
                 $(let $field = Field::read(wire.$theirs, concat!("config.", stringify!($field)))?;)*
                 Ok($ours { content, $($field),* })
             }
@@ -68,8 +71,8 @@ macro_rules! config_messages {
 }
 
 config_messages! {
-    CreateConfigRequest = NewConfig { name = name labels = labels stack = stack digest = digest }
-    DeliveredConfig = DeliveredConfig { file = id name = name }
+    CreateConfigRequest = NewConfig { name = name, labels = labels, stack = stack, digest = digest }
+    DeliveredConfig = DeliveredConfig { file = id, name = name }
 }
 
 /// A config or secret for display. It never contains the content of a secret.
@@ -119,12 +122,17 @@ impl ConfigView {
 
 impl TryFrom<v1::Configs> for ConfigSet {
     type Error = Malformed;
+
     fn try_from(wire: v1::Configs) -> Result<ConfigSet, Malformed> {
         let remove: Vec<ConfigId> = Field::read(wire.remove, "configs.remove")?;
-        let extent = match (wire.complete, remove.is_empty()) {
-            (false, _) => Extent::Changes { remove },
-            (true, true) => Extent::Complete,
-            (true, false) => return Err(Malformed::removals("configs.remove")),
+        if wire.complete && !remove.is_empty() {
+            return Err(Malformed::removals("configs.remove"));
+        }
+
+        let extent = if wire.complete {
+            Extent::Complete
+        } else {
+            Extent::Changes { remove }
         };
 
         let put = Field::read(wire.put, "configs.put")?;
@@ -135,12 +143,13 @@ impl TryFrom<v1::Configs> for ConfigSet {
 
 impl From<&ConfigSet> for v1::Configs {
     fn from(set: &ConfigSet) -> v1::Configs {
-        let (complete, remove) = match &set.extent {
-            Extent::Complete => (true, Vec::new()),
-            Extent::Changes { remove } => (false, remove.write()),
+        let remove = match &set.extent {
+            Extent::Complete => Vec::new(),
+            Extent::Changes { remove } => remove.write(),
         };
+
         v1::Configs {
-            complete,
+            complete: set.extent == Extent::Complete,
             key: set.key.as_ref().map(|it| it.reveal().to_vec()),
             put: set.put.write(),
             remove,
@@ -150,16 +159,10 @@ impl From<&ConfigSet> for v1::Configs {
 
 /// Checks the length of the cluster's key for secrets.
 pub fn read_secrets_key(bytes: Vec<u8>) -> Result<Secret, Malformed> {
-    if bytes.len() == SECRETS_KEY_BYTES {
-        return Ok(Secret::new(bytes));
+    let length = bytes.len();
+    if length != SECRETS_KEY_BYTES {
+        let reason = format!("{length} bytes where {SECRETS_KEY_BYTES} are expected");
+        return Err(Malformed::because("configs.key", reason));
     }
-
-    let reason = format!(
-        "{} bytes where {SECRETS_KEY_BYTES} are expected",
-        bytes.len()
-    );
-    Err(Malformed {
-        field: "configs.key",
-        reason,
-    })
+    Ok(Secret::new(bytes))
 }

@@ -1,6 +1,7 @@
 //! Container specs.
 
-use super::field::{Field, enums, fields, messages, oneof_messages, oneofs, same_messages};
+use super::Malformed;
+use super::field::{Field, enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::container_spec as container;
 use crate::v1::mount::bind;
 use crate::v1::{self, Empty, StringList, health_check, host_address, kernel, mount, probe};
@@ -77,11 +78,28 @@ oneofs! {
     }
 }
 
-fields! {
-    Vec<HostAddress> as v1::HostAddresses:
-        |wire, field| Field::read(wire.addresses, field),
-        |it| v1::HostAddresses { addresses: it.write() };
-    Access as bool:
-        |wire, _| Ok(if wire { Access::ReadOnly } else { Access::ReadWrite }),
-        |it| *it == Access::ReadOnly;
+impl Field<v1::HostAddresses> for Vec<HostAddress> {
+    fn read(wire: v1::HostAddresses, field: &'static str) -> Result<Self, Malformed> {
+        Field::read(wire.addresses, field)
+    }
+
+    fn write(&self) -> v1::HostAddresses {
+        v1::HostAddresses {
+            addresses: self.write(),
+        }
+    }
+}
+
+impl Field<bool> for Access {
+    fn read(is_read_only: bool, _: &'static str) -> Result<Access, Malformed> {
+        if is_read_only {
+            Ok(Access::ReadOnly)
+        } else {
+            Ok(Access::ReadWrite)
+        }
+    }
+
+    fn write(&self) -> bool {
+        *self == Access::ReadOnly
+    }
 }

@@ -28,7 +28,7 @@
 //! | enum with values | message with only a `oneof of` | `oneofs!` and `oneof_messages!` |
 //! | number in a newtype | number | `numbers!` |
 //! | type with `FromStr` and `Display` | string | `texts!` |
-//! | any other | any | `fields!`, or `TryFrom` and `From` by hand and `nested!` |
+//! | any other | any | `impl Field`, or `TryFrom` and `From` by hand and `nested!` |
 //!
 //! `Option`, `Vec`, `BTreeSet`, `BTreeMap`, `Arc` and `Box` of these types need no declaration.
 
@@ -54,100 +54,176 @@ pub(super) trait Field<W>: Sized {
     fn write(&self) -> W;
 }
 
-/// Implements `Field`: `OURS as PROTOBUF: |value, name for errors| read, |value| write;`.
-macro_rules! fields {
-    ($(
-        $ours:ty as $wire:ty: |$in:pat_param, $name:pat_param| $read:expr, |$out:ident| $write:expr;
-    )*) => {$(
-        impl $crate::convert::field::Field<$wire> for $ours {
-            fn read(
-                $in: $wire,
-                $name: &'static str,
-            ) -> Result<Self, $crate::convert::Malformed> {
-                $read
+/// Implements `Field` for types that are the same in protobuf.
+macro_rules! same {
+    ($($type:ty),*) => {$(
+        impl Field<$type> for $type {
+            fn read(wire: $type, _: &'static str) -> Result<Self, Malformed> {
+                Ok(wire)
             }
-            fn write(&self) -> $wire {
-                let $out = self;
-                $write
+
+            fn write(&self) -> $type {
+                self.clone()
             }
         }
     )*};
 }
 
-macro_rules! same {
-    ($($type:ty)*) => { fields! { $($type as $type: |wire, _| Ok(wire), |it| it.clone();)* } };
-}
-same! { bool i64 u32 u64 String }
+same! { bool, i64, u32, u64, String }
 
+/// Implements `Field` for newtypes around a number: `OURS as PROTOBUF`.
 macro_rules! numbers {
-    ($($ours:ident: $wire:ty)*) => {
-        fields! { $($ours as $wire: |wire, _| Ok($ours(wire)), |it| it.0;)* }
-    };
+    ($($ours:ident as $wire:ty,)*) => {$(
+        impl Field<$wire> for $ours {
+            fn read(wire: $wire, _: &'static str) -> Result<Self, Malformed> {
+                Ok($ours(wire))
+            }
+
+            fn write(&self) -> $wire {
+                self.0
+            }
+        }
+    )*};
 }
+
 numbers! {
-    ConfigId: u64 NetworkId: u64 NodeId: u64 ServiceId: u64 TaskId: u64
-    Timestamp: u64 Version: u64 WallTime: u64 Ratio: u32
+    ConfigId as u64,
+    NetworkId as u64,
+    NodeId as u64,
+    Ratio as u32,
+    ServiceId as u64,
+    TaskId as u64,
+    Timestamp as u64,
+    Version as u64,
+    WallTime as u64,
 }
 
+/// Implements `Field` for types that are sent as the text that `Display` prints.
 macro_rules! texts {
-    ($($type:ty)*) => {
-        fields! {$(
-            $type as String:
-                |wire, field| wire.parse().map_err(|error| Malformed::because(field, error)),
-                |it| it.to_string();
-        )*}
-    };
-}
-texts! { Constraint Cron ImageRef IpAddr Name Subnet }
+    ($($type:ty),*) => {$(
+        impl Field<String> for $type {
+            fn read(wire: String, field: &'static str) -> Result<Self, Malformed> {
+                wire.parse().map_err(|error| Malformed::because(field, error))
+            }
 
-fields! {
-    Duration as u64: |wire, _| Ok(Duration::from_millis(wire)), |it| millis(*it);
-    // All our 16-bit numbers start at 1: port numbers, node numbers and MTUs.
-    u16 as u32:
-        |wire, field| u16::try_from(wire).ok().filter(|it| *it > 0).ok_or_else(|| {
-            Malformed::because(field, format!("{wire} is not a number from 1 to 65535"))
-        }),
-        |it| (*it).into();
-    PublicKey as Vec<u8>:
-        |wire, field| read_32_bytes(&wire, field).map(PublicKey), |it| it.0.to_vec();
-    Digest as Vec<u8>: |wire, field| read_32_bytes(&wire, field).map(Digest), |it| it.0.to_vec();
-    Blob as Vec<u8>: |wire, _| Ok(Blob::from(wire)), |it| it.bytes().to_vec();
-    Vec<String> as v1::StringList:
-        |wire, _| Ok(wire.words), |it| v1::StringList { words: it.clone() };
+            fn write(&self) -> String {
+                self.to_string()
+            }
+        }
+    )*};
+}
+
+texts! { Constraint, Cron, ImageRef, IpAddr, Name, Subnet }
+
+impl Field<u64> for Duration {
+    fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {
+        Ok(Duration::from_millis(wire_millis))
+    }
+
+    fn write(&self) -> u64 {
+        millis(*self)
+    }
+}
+
+/// All our 16-bit numbers start at 1: port numbers, node numbers and MTUs.
+impl Field<u32> for u16 {
+    fn read(wire: u32, field: &'static str) -> Result<u16, Malformed> {
+        match u16::try_from(wire) {
+            Ok(0) | Err(_) => {
+                let reason = format!("{wire} is not a number from 1 to 65535");
+                Err(Malformed::because(field, reason))
+            }
+            Ok(number) => Ok(number),
+        }
+    }
+
+    fn write(&self) -> u32 {
+        u32::from(*self)
+    }
+}
+
+impl Field<Vec<u8>> for PublicKey {
+    fn read(wire: Vec<u8>, field: &'static str) -> Result<PublicKey, Malformed> {
+        read_32_bytes(&wire, field).map(PublicKey)
+    }
+
+    fn write(&self) -> Vec<u8> {
+        self.0.to_vec()
+    }
+}
+
+impl Field<Vec<u8>> for Digest {
+    fn read(wire: Vec<u8>, field: &'static str) -> Result<Digest, Malformed> {
+        read_32_bytes(&wire, field).map(Digest)
+    }
+
+    fn write(&self) -> Vec<u8> {
+        self.0.to_vec()
+    }
 }
 
 fn read_32_bytes(wire: &[u8], field: &'static str) -> Result<[u8; 32], Malformed> {
-    let wrong = |_| Malformed::because(field, format!("{} bytes, not 32", wire.len()));
-    wire.try_into().map_err(wrong)
+    let Ok(bytes) = wire.try_into() else {
+        let reason = format!("{} bytes, not 32", wire.len());
+        return Err(Malformed::because(field, reason));
+    };
+    Ok(bytes)
+}
+
+impl Field<Vec<u8>> for Blob {
+    fn read(wire: Vec<u8>, _: &'static str) -> Result<Blob, Malformed> {
+        Ok(Blob::from(wire))
+    }
+
+    fn write(&self) -> Vec<u8> {
+        self.bytes().to_vec()
+    }
+}
+
+impl Field<v1::StringList> for Vec<String> {
+    fn read(wire: v1::StringList, _: &'static str) -> Result<Self, Malformed> {
+        Ok(wire.words)
+    }
+
+    fn write(&self) -> v1::StringList {
+        v1::StringList {
+            words: self.clone(),
+        }
+    }
 }
 
 impl<W, T: Field<W>> Field<Option<W>> for Option<T> {
     fn read(wire: Option<W>, field: &'static str) -> Result<Self, Malformed> {
         wire.map(|it| T::read(it, field)).transpose()
     }
+
     fn write(&self) -> Option<W> {
         self.as_ref().map(T::write)
     }
 }
 
+/// Implements `Field` for pointers, which protobuf does not see.
 macro_rules! pointers {
-    ($($pointer:ident)*) => {$(
+    ($($pointer:ident),*) => {$(
         impl<W, T: Field<W>> Field<W> for $pointer<T> {
             fn read(wire: W, field: &'static str) -> Result<Self, Malformed> {
                 T::read(wire, field).map($pointer::new)
             }
+
             fn write(&self) -> W {
                 T::write(self)
             }
         }
     )*};
 }
-pointers! { Arc Box }
+
+pointers! { Arc, Box }
 
 impl<W, T: Field<W>> Field<Vec<W>> for Vec<T> {
     fn read(wire: Vec<W>, field: &'static str) -> Result<Self, Malformed> {
         wire.into_iter().map(|it| T::read(it, field)).collect()
     }
+
     fn write(&self) -> Vec<W> {
         self.iter().map(T::write).collect()
     }
@@ -157,20 +233,30 @@ impl<W, T: Field<W> + Ord> Field<Vec<W>> for BTreeSet<T> {
     fn read(wire: Vec<W>, field: &'static str) -> Result<Self, Malformed> {
         wire.into_iter().map(|it| T::read(it, field)).collect()
     }
+
     fn write(&self) -> Vec<W> {
         self.iter().map(T::write).collect()
     }
 }
 
-impl<A: Ord, B, K: Field<A> + Ord, V: Field<B>> Field<BTreeMap<A, B>> for BTreeMap<K, V> {
-    fn read(wire: BTreeMap<A, B>, field: &'static str) -> Result<Self, Malformed> {
-        wire.into_iter()
-            .map(|(key, it)| Ok((K::read(key, field)?, V::read(it, field)?)))
-            .collect()
+impl<WireKey, WireValue, K, V> Field<BTreeMap<WireKey, WireValue>> for BTreeMap<K, V>
+where
+    WireKey: Ord,
+    K: Field<WireKey> + Ord,
+    V: Field<WireValue>,
+{
+    fn read(wire: BTreeMap<WireKey, WireValue>, field: &'static str) -> Result<Self, Malformed> {
+        let read_entry = |(key, value)| {
+            let key = K::read(key, field)?;
+            let value = V::read(value, field)?;
+            Ok((key, value))
+        };
+        wire.into_iter().map(read_entry).collect()
     }
-    fn write(&self) -> BTreeMap<A, B> {
+
+    fn write(&self) -> BTreeMap<WireKey, WireValue> {
         self.iter()
-            .map(|(key, it)| (key.write(), it.write()))
+            .map(|(key, value)| (key.write(), value.write()))
             .collect()
     }
 }
@@ -181,13 +267,17 @@ where
     W: TryFrom<i32>,
     T: TryFrom<W, Error = Malformed>,
 {
-    let unknown = |_| {
-        let reason = "the other side may run a newer version of skep";
-        Malformed::because(field, format!("unknown value {number}: {reason}"))
+    let Ok(wire) = W::try_from(number) else {
+        let reason =
+            format!("unknown value {number}: the other side may run a newer version of skep");
+        return Err(Malformed::because(field, reason));
     };
-    T::try_from(W::try_from(number).map_err(unknown)?).map_err(|it| Malformed { field, ..it })
+
+    // Several fields can have the same enum, so the error gets the name of this one.
+    T::try_from(wire).map_err(|error| Malformed { field, ..error })
 }
 
+/// Converts a message with `TryFrom`, or with `From` if it cannot be malformed.
 pub(super) fn read_message<W, T>(wire: W) -> Result<T, Malformed>
 where
     T: TryFrom<W>,
@@ -215,8 +305,13 @@ macro_rules! if_missing {
             ) -> Result<Self, $crate::convert::Malformed> {
                 let missing: fn(&'static str) -> Result<Self, $crate::convert::Malformed> =
                     $missing;
-                wire.map_or_else(|| missing(field), |it| Self::read(it, field))
+
+                match wire {
+                    Some(value) => Self::read(value, field),
+                    None => missing(field),
+                }
             }
+
             fn write(&self) -> Option<$wire> {
                 Some(self.write())
             }
@@ -231,6 +326,7 @@ macro_rules! nested {
             fn read(wire: $wire, _: &'static str) -> Result<Self, $crate::convert::Malformed> {
                 $crate::convert::field::read_message(wire)
             }
+
             fn write(&self) -> $wire {
                 self.into()
             }
@@ -250,6 +346,7 @@ macro_rules! messages {
     )*) => {$(
         impl TryFrom<$wire> for $ours {
             type Error = $crate::convert::Malformed;
+
             fn try_from(wire: $wire) -> Result<Self, Self::Error> {
                 use $crate::convert::field::Field;
                 Ok(Self {
@@ -292,6 +389,7 @@ macro_rules! enums {
     ($($($default:ident)? $name:literal: $wire:path = $ours:path { $($variant:ident)* })*) => {$(
         impl TryFrom<$wire> for $ours {
             type Error = $crate::convert::Malformed;
+
             fn try_from(wire: $wire) -> Result<Self, Self::Error> {
                 use $wire as Wire;
                 match wire {
@@ -316,6 +414,7 @@ macro_rules! enums {
             fn read(wire: i32, field: &'static str) -> Result<Self, $crate::convert::Malformed> {
                 $crate::convert::field::read_enum::<$wire, Self>(wire, field)
             }
+
             fn write(&self) -> i32 {
                 <$wire>::from(*self).into()
             }
@@ -334,6 +433,8 @@ macro_rules! oneofs {
         impl $crate::convert::field::Field<$wire> for $ours {
             fn read(wire: $wire, name: &'static str) -> Result<Self, $crate::convert::Malformed> {
                 use $wire as Wire;
+
+                // A `oneof` whose variants have no values does not use the name.
                 let _ = name;
                 Ok(match wire {$(
                     Wire::$($theirs)* => {
@@ -342,6 +443,7 @@ macro_rules! oneofs {
                     }
                 )*})
             }
+
             fn write(&self) -> $wire {
                 use $ours as Ours;
                 use $wire as Wire;
@@ -363,6 +465,7 @@ macro_rules! oneof_messages {
     ($($name:literal: $wire:path = $ours:path;)*) => {$(
         impl TryFrom<$wire> for $ours {
             type Error = $crate::convert::Malformed;
+
             fn try_from(wire: $wire) -> Result<Self, Self::Error> {
                 $crate::convert::field::Field::read(wire.of, $name)
             }
@@ -379,5 +482,5 @@ macro_rules! oneof_messages {
 }
 
 pub(super) use {
-    enums, fields, if_missing, messages, nested, oneof_messages, oneofs, same_messages, with_fields,
+    enums, if_missing, messages, nested, oneof_messages, oneofs, same_messages, with_fields,
 };

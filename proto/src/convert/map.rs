@@ -7,6 +7,8 @@ use common::network::map::{
     Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, Peer, PublishedPort, Segment,
 };
 use common::secret::Secret;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 same_messages! {
     "peer": Peer;
@@ -20,9 +22,14 @@ messages! {
     "mapped_task": v1::MappedTask = MappedTask { slot node serves addresses, id = task }
 }
 
-fn edits<A, B, K: Field<A>, V>(put: B, gone: Vec<A>) -> Result<Edits<K, V>, Malformed>
+/// Combines the two fields that protobuf has for each part of the map.
+fn read_edits<WireMap, WireKey, K, V>(
+    put: WireMap,
+    gone: Vec<WireKey>,
+) -> Result<Edits<K, V>, Malformed>
 where
-    std::collections::BTreeMap<K, std::sync::Arc<V>>: Field<B>,
+    K: Field<WireKey>,
+    BTreeMap<K, Arc<V>>: Field<WireMap>,
 {
     Ok(Edits {
         put: Field::read(put, "map")?,
@@ -32,13 +39,14 @@ where
 
 impl TryFrom<v1::MapUpdate> for MapUpdate {
     type Error = Malformed;
+
     fn try_from(wire: v1::MapUpdate) -> Result<MapUpdate, Malformed> {
         Ok(MapUpdate {
             is_complete: wire.complete,
             key: wire.key.map(Secret::new),
-            peers: edits(wire.peers, wire.peers_gone)?,
-            segments: edits(wire.segments, wire.segments_gone)?,
-            services: edits(wire.services, wire.services_gone)?,
+            peers: read_edits(wire.peers, wire.peers_gone)?,
+            segments: read_edits(wire.segments, wire.segments_gone)?,
+            services: read_edits(wire.services, wire.services_gone)?,
             peers_digest: wire.peers_digest,
             keeps_peers: wire.keeps_peers,
         })

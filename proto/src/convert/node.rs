@@ -1,6 +1,7 @@
 //! Nodes and their descriptions.
 
-use super::field::{Field, enums, fields, nested, same_messages};
+use super::Malformed;
+use super::field::{Field, enums, nested, same_messages};
 use crate::v1;
 use common::image::NodeImage;
 use common::network::Protocol;
@@ -24,21 +25,36 @@ enums! {
     }
 }
 
-fields! {
-    (Protocol, u16) as v1::ForeignPort:
-        |wire, field| Ok((Field::read(wire.protocol, field)?, Field::read(wire.number, field)?)),
-        |it| v1::ForeignPort { protocol: it.0.write(), number: it.1.write() };
+impl Field<v1::ForeignPort> for (Protocol, u16) {
+    fn read(wire: v1::ForeignPort, field: &'static str) -> Result<Self, Malformed> {
+        let protocol = Field::read(wire.protocol, field)?;
+        let number = Field::read(wire.number, field)?;
+        Ok((protocol, number))
+    }
+
+    fn write(&self) -> v1::ForeignPort {
+        let (protocol, number) = self;
+        v1::ForeignPort {
+            protocol: protocol.write(),
+            number: number.write(),
+        }
+    }
 }
 
 impl From<v1::Engine> for Engine {
     fn from(wire: v1::Engine) -> Engine {
-        // Ignores unknown values: agents can be newer than this manager.
-        let limits = wire.unsupported_limits.into_iter();
+        // Unknown values are left out, because an agent can be newer than this manager.
+        let unsupported_limits = wire
+            .unsupported_limits
+            .into_iter()
+            .filter_map(|number| Field::read(number, "unsupported_limits").ok())
+            .collect();
+
         Engine {
             version: wire.version,
             api_version: wire.api_version,
             labels: wire.labels,
-            unsupported_limits: limits.filter_map(|it| Field::read(it, "").ok()).collect(),
+            unsupported_limits,
         }
     }
 }
@@ -59,11 +75,13 @@ nested! { : v1::Engine, Engine }
 impl From<&NodeStatus> for v1::NodeStatus {
     fn from(status: &NodeStatus) -> v1::NodeStatus {
         use v1::node_status::State;
+
         let (state, reason) = match &status.state {
             NodeState::Joining => (State::Joining, String::new()),
             NodeState::Ready => (State::Ready, String::new()),
             NodeState::Down(reason) => (State::Down, reason.to_string()),
         };
+
         v1::NodeStatus {
             state: state.into(),
             reason,
@@ -84,7 +102,7 @@ impl From<&Node> for v1::Node {
             address: node.address.to_string(),
             kind: node.kind.write(),
             description: node.description.write(),
-            status: Some((&node.status).into()),
+            status: Some(v1::NodeStatus::from(&node.status)),
         }
     }
 }

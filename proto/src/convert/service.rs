@@ -80,22 +80,28 @@ oneofs! {
     }
 }
 
+/// The assigned ports are a list in protobuf, whose maps cannot have a key with two parts.
 impl Field<Vec<v1::AssignedPort>> for BTreeMap<(Protocol, u16), u16> {
     fn read(wire: Vec<v1::AssignedPort>, field: &'static str) -> Result<Self, Malformed> {
-        let read = |it: v1::AssignedPort| {
-            let protocol = Field::read(it.protocol, field)?;
-            let target = Field::read(it.target, field)?;
-            let published = Field::read(it.published, field)?;
-            Ok(((protocol, target), published))
-        };
-        wire.into_iter().map(read).collect()
+        let mut ports = BTreeMap::new();
+        for port in wire {
+            let protocol = Field::read(port.protocol, field)?;
+            let target = Field::read(port.target, field)?;
+            let published = Field::read(port.published, field)?;
+            ports.insert((protocol, target), published);
+        }
+        Ok(ports)
     }
+
     fn write(&self) -> Vec<v1::AssignedPort> {
-        let write = |((protocol, target), published): (&(Protocol, u16), &u16)| v1::AssignedPort {
-            protocol: protocol.write(),
-            target: target.write(),
-            published: published.write(),
-        };
-        self.iter().map(write).collect()
+        let mut wire = Vec::new();
+        for ((protocol, target), published) in self {
+            wire.push(v1::AssignedPort {
+                protocol: protocol.write(),
+                target: target.write(),
+                published: published.write(),
+            });
+        }
+        wire
     }
 }

@@ -4,6 +4,7 @@ use super::Malformed;
 use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
 use crate::v1::failure::{Exited, ImageCopyFailed, NoSuchImage, RegistryUnreachable};
 use crate::v1::{self, Empty, failure, slot};
+use common::TaskId;
 use common::network::ListeningPorts;
 use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
@@ -52,29 +53,34 @@ oneofs! {
 
 impl TryFrom<v1::Assignments> for AssignmentSet {
     type Error = Malformed;
+
     fn try_from(wire: v1::Assignments) -> Result<AssignmentSet, Malformed> {
         let put = Field::read(wire.put, "assignments.put")?;
-        match (wire.complete, wire.remove.is_empty()) {
-            (false, _) => {
-                let remove = Field::read(wire.remove, "assignments.remove")?;
-                Ok(AssignmentSet::Changes { put, remove })
-            }
-            (true, true) => Ok(AssignmentSet::Complete(put)),
-            (true, false) => Err(Malformed::removals("assignments.remove")),
+        let remove: Vec<TaskId> = Field::read(wire.remove, "assignments.remove")?;
+
+        if !wire.complete {
+            return Ok(AssignmentSet::Changes { put, remove });
         }
+        if !remove.is_empty() {
+            return Err(Malformed::removals("assignments.remove"));
+        }
+        Ok(AssignmentSet::Complete(put))
     }
 }
 
 impl From<&AssignmentSet> for v1::Assignments {
     fn from(set: &AssignmentSet) -> v1::Assignments {
-        let (complete, put, remove) = match set {
-            AssignmentSet::Complete(put) => (true, put, Vec::new()),
-            AssignmentSet::Changes { put, remove } => (false, put, remove.write()),
-        };
-        v1::Assignments {
-            complete,
-            put: put.write(),
-            remove,
+        match set {
+            AssignmentSet::Complete(all) => v1::Assignments {
+                complete: true,
+                put: all.write(),
+                remove: Vec::new(),
+            },
+            AssignmentSet::Changes { put, remove } => v1::Assignments {
+                complete: false,
+                put: put.write(),
+                remove: remove.write(),
+            },
         }
     }
 }

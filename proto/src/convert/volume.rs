@@ -12,6 +12,7 @@ enums! {
 
 impl TryFrom<v1::PathStates> for BTreeMap<String, PathState> {
     type Error = Malformed;
+
     fn try_from(wire: v1::PathStates) -> Result<Self, Malformed> {
         Field::read(wire.paths, "paths")
     }
