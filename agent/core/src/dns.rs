@@ -65,17 +65,18 @@ impl NameIndex {
             return Answer::Refused;
         };
 
-        let name = question
-            .name
-            .strip_suffix('.')
-            .unwrap_or(question.name)
-            .to_ascii_lowercase();
-        let answer = match (question.kind, reverse::address(&name)) {
-            (QueryType::Ptr, Some(address)) => self.reverse_lookup(client, address),
-            (QueryType::Ptr | QueryType::A | QueryType::Aaaa | QueryType::Other, _) => {
-                self.forward_lookup(client, &name, question)
-            }
+        let without_dot = question.name.strip_suffix('.').unwrap_or(question.name);
+        let name = without_dot.to_ascii_lowercase();
+
+        let answer = if question.kind == QueryType::Ptr
+            && let Some(address) = reverse::address(&name)
+        {
+            self.reverse_lookup(client, address)
+        } else {
+            self.forward_lookup(client, &name, question)
         };
+
+        // Not every client may ask the upstream name servers.
         if answer == Answer::Forward {
             self.unknown_name(client)
         } else {
@@ -93,6 +94,7 @@ impl NameIndex {
                 task.addresses.keys().any(|it| self.has_outside_access(*it))
             }
         };
+
         // On internal networks, a forwarded query could leak data to the outside.
         if has_outside_access {
             Answer::Forward
@@ -107,24 +109,27 @@ impl NameIndex {
         }
 
         if let Some(service) = name.strip_prefix(TASKS_PREFIX) {
-            return match self.services(client, service) {
-                Some(found) => {
-                    let serving = found
-                        .services
-                        .iter()
-                        .map(|it| self.serving(client, *it, found.network));
-                    shuffled(serving, question, TASK_SECONDS)
-                }
-                // `tasks.example.com` may be a public name.
-                None if service.contains('.') => Answer::Forward,
-                None => Answer::NxDomain,
-            };
+            return self.task_addresses(client, service, question);
         }
 
-        match self.task(client, name) {
-            Some(address) => shuffled([&[address][..]].into_iter(), question, TASK_SECONDS),
-            None => Answer::Forward,
-        }
+        let Some(address) = self.task(client, name) else {
+            return Answer::Forward;
+        };
+        shuffled([std::slice::from_ref(&address)], question, TASK_SECONDS)
+    }
+
+    /// Answers a query for `tasks.SERVICE`.
+    fn task_addresses(&self, client: Client<'_>, service: &str, question: &Question<'_>) -> Answer {
+        let Some(found) = self.services(client, service) else {
+            // `tasks.example.com` may be a public name.
+            if service.contains('.') {
+                return Answer::Forward;
+            }
+            return Answer::NxDomain;
+        };
+
+        let serving = |service: &usize| self.serving(client, *service, found.network);
+        shuffled(found.services.iter().map(serving), question, TASK_SECONDS)
     }
 
     /// Several services may share an alias: the answer contains all of them.
@@ -157,7 +162,10 @@ impl NameIndex {
             return Answer::NxDomain;
         }
 
-        self.name(address).map_or(Answer::NxDomain, Answer::Name)
+        match self.name(address) {
+            Some(name) => Answer::Name(name),
+            None => Answer::NxDomain,
+        }
     }
 
     fn is_on(&self, client: Client<'_>, network: NetworkId) -> bool {
@@ -171,21 +179,26 @@ impl NameIndex {
 
 /// Shuffles the addresses, so that clients spread over them, and limits their number.
 fn shuffled<'a>(
-    lists: impl Iterator<Item = &'a [IpAddr]>,
+    lists: impl IntoIterator<Item = &'a [IpAddr]>,
     question: &Question<'_>,
     ttl_seconds: u32,
 ) -> Answer {
     let mut random = IdGen::from_seed(question.seed);
     let mut below = |bound: usize| random.below(bound as u64) as usize;
 
+    // Each list begins at a random place, so that all addresses of a long one get their turn.
     let mut addresses = Vec::new();
     for list in lists {
-        let (before, after) = list.split_at(below(list.len()));
-        addresses.extend(after.iter().chain(before).take(ADDRESSES_MAX));
+        let start = below(list.len());
+        let (before, after) = list.split_at(start);
+        let rotated = after.iter().chain(before);
+        addresses.extend(rotated.take(ADDRESSES_MAX));
     }
 
-    for left in (1..addresses.len()).rev() {
-        addresses.swap(left, below(left + 1));
+    // This is the Fisher-Yates shuffle.
+    for last in (1..addresses.len()).rev() {
+        let chosen = below(last + 1);
+        addresses.swap(last, chosen);
     }
 
     addresses.retain(|it: &IpAddr| match question.kind {
@@ -194,6 +207,7 @@ fn shuffled<'a>(
         QueryType::Ptr | QueryType::Other => false,
     });
     addresses.truncate(ADDRESSES_MAX);
+
     if addresses.is_empty() {
         return Answer::NoData;
     }

@@ -57,7 +57,7 @@ pub struct Probe {
 }
 
 impl StartupHealth {
-    /// How long to wait before each probe; `None` if the engine checks often enough.
+    /// Returns how long to wait before each probe, or `None` if the engine checks often enough.
     ///
     /// The start period does not matter: it decides which failures count, and failures of the
     /// agent's probes never count. Without a configured `start_interval`, a healthy container is
@@ -72,14 +72,19 @@ impl StartupHealth {
             Some(HealthCheck::Disabled) | None => None,
         };
         // As with every health check setting, zero means not configured.
-        let after = configured
-            .filter(|it| !it.is_zero())
-            .unwrap_or(START_INTERVAL_DEFAULT);
-        (after < interval).then_some(after)
+        let after = match configured {
+            None | Some(Duration::ZERO) => START_INTERVAL_DEFAULT,
+            Some(start_interval) => start_interval,
+        };
+
+        if after >= interval {
+            return None;
+        }
+        Some(after)
     }
 }
 
-/// Shown to users as the reason why a task is not running yet.
+/// Users see this text as the reason why a task is not running yet.
 impl fmt::Display for StartupHealth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.failures {
@@ -89,11 +94,11 @@ impl fmt::Display for StartupHealth {
                 write!(f, "health check: {failures} of {max} failures so far")?;
             }
         }
-        if self.output.is_empty() {
-            Ok(())
-        } else {
-            write!(f, ": {}", self.output)
+
+        if !self.output.is_empty() {
+            write!(f, ": {}", self.output)?;
         }
+        Ok(())
     }
 }
 

@@ -61,21 +61,24 @@ impl Lease {
     }
 
     pub fn lease_status(&self, now: BootTime) -> LeaseStatus {
-        match now.until(self.ends) {
-            left if left > TO_START => LeaseStatus::MayStart,
-            left if left > TO_STOP => LeaseStatus::MayRun,
-            _ => LeaseStatus::Expired,
+        let left = now.until(self.ends);
+        if left > TO_START {
+            LeaseStatus::MayStart
+        } else if left > TO_STOP {
+            LeaseStatus::MayRun
+        } else {
+            LeaseStatus::Expired
         }
     }
 
-    /// Time until the status gets worse, unless the lease is renewed.
+    /// Returns the time until the status gets worse, unless the lease is renewed.
     pub fn next_status_change_in(&self, now: BootTime) -> Option<Duration> {
         let left = now.until(self.ends);
-        [TO_START, TO_STOP]
-            .into_iter()
-            .filter(|it| left > *it)
-            .map(|it| left - it)
-            .min()
+        match self.lease_status(now) {
+            LeaseStatus::MayStart => Some(left - TO_START),
+            LeaseStatus::MayRun => Some(left - TO_STOP),
+            LeaseStatus::Expired => None,
+        }
     }
 }
 

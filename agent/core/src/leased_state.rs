@@ -44,10 +44,13 @@ pub fn correct_event(state: Option<LeasedState>, mut event: ContainerEvent) -> C
 /// Corrects the phase of a listed container.
 #[must_use]
 pub fn correct_listed(state: Option<LeasedState>, mut listed: ListedContainer) -> ListedContainer {
-    let was_stopped = state.is_some_and(LeasedState::was_stopped_by_watchdog);
-    if was_stopped && matches!(listed.phase, Phase::Exited(_)) {
+    let Some(state) = state else {
+        return listed;
+    };
+
+    if state.was_stopped_by_watchdog() && matches!(listed.phase, Phase::Exited(_)) {
         listed.phase = Phase::KilledByWatchdog;
-    } else if listed.phase == Phase::Created && state.is_some_and(LeasedState::is_starting) {
+    } else if state.is_starting() && listed.phase == Phase::Created {
         listed.phase = Phase::Starting;
     }
     listed

@@ -49,12 +49,13 @@ impl ManagerSelector {
     }
 
     pub fn address(&self) -> Option<&str> {
-        self.redirect
-            .as_deref()
-            .or_else(|| self.managers.get(self.next).map(String::as_str))
+        if let Some(redirect) = &self.redirect {
+            return Some(redirect);
+        }
+        self.managers.get(self.next).map(String::as_str)
     }
 
-    /// The period that the leader has set for workers.
+    /// Takes the period that the leader has set for workers.
     pub fn set_heartbeat_period(&mut self, period: Duration) {
         self.stagger = period.saturating_sub(HEARTBEAT_PERIOD);
     }
@@ -76,10 +77,12 @@ impl ManagerSelector {
         }
     }
 
-    /// How long the leader may leave the heartbeats of a session unanswered. The session's `period`
-    /// is the default one until the welcome arrives, and a longer one on the leader's own node.
+    /// Returns how long the leader may leave the heartbeats of a session unanswered. The session's
+    /// `period` is the default one until the welcome arrives, and a longer one on the leader's own
+    /// node.
     pub fn answer_limit(&self, period: Duration) -> Duration {
-        period.max(HEARTBEAT_PERIOD + self.stagger) * ANSWER_LIMIT_PERIODS
+        let period_of_workers = HEARTBEAT_PERIOD + self.stagger;
+        period.max(period_of_workers) * ANSWER_LIMIT_PERIODS
     }
 
     /// Returns how long to wait before the next connection, or `None` to connect at once.
@@ -90,17 +93,23 @@ impl ManagerSelector {
         let rounds = self.rounds_failed()?;
         let delay = backoff::delay(RETRY_FIRST, RETRY_MAX, rounds, random);
 
+        if self.needs_lease {
+            return Some(delay);
+        }
+        Some(delay + self.wait_for_turn(random))
+    }
+
+    /// Returns a random part of the stagger.
+    fn wait_for_turn(&self, random: u64) -> Duration {
         let turns = if self.failures == 1 {
             FIRST_TURN_PERCENT
         } else {
             LATER_TURN_PERCENT
         };
-        let percent = if self.needs_lease {
-            0
-        } else {
-            turns.start + random % (turns.end - turns.start)
-        };
-        Some(delay + self.stagger * u32::try_from(percent).unwrap_or(0) / 100)
+
+        let percent = turns.start + random % (turns.end - turns.start);
+        let percent = u32::try_from(percent).expect("the ranges end at 200");
+        self.stagger * percent / 100
     }
 
     /// Returns how many times all managers have failed, or `None` to connect without a delay.
@@ -113,14 +122,13 @@ impl ManagerSelector {
         Some((self.failures - 1) / managers.max(1))
     }
 
+    /// Replaces the known managers. The next one stays the same, if it is among the new ones.
     pub fn set_managers(&mut self, managers: &[String]) {
-        let current = self.managers.get(self.next).cloned();
+        let current = self.managers.get(self.next);
+        let new_position = managers.iter().position(|it| Some(it) == current);
+
+        self.next = new_position.unwrap_or(0);
         self.managers = managers.to_vec();
-        self.next = self
-            .managers
-            .iter()
-            .position(|it| Some(it) == current.as_ref())
-            .unwrap_or(0);
     }
 
     pub fn discovered(&mut self, addresses: Vec<String>) {
@@ -159,6 +167,7 @@ impl ManagerSelector {
             self.next = (self.next + 1) % self.managers.len();
         }
 
+        // A discovered address gets every second attempt.
         if self.failures % 2 == 1 {
             self.redirect = self.discovered.pop();
         }

@@ -55,10 +55,11 @@ impl LocalView {
     /// Networks on which this node has tasks or may have external containers.
     pub fn needed_networks(&self) -> BTreeSet<NetworkId> {
         let tasks = self.map.services.values().flat_map(|it| &it.tasks);
-        let own = tasks.filter(|it| it.node == self.own);
-        own.flat_map(|it| it.addresses.keys().copied())
-            .chain(self.attachable_networks())
-            .collect()
+        let of_own_tasks = tasks
+            .filter(|task| task.node == self.own)
+            .flat_map(|task| task.addresses.keys().copied());
+
+        of_own_tasks.chain(self.attachable_networks()).collect()
     }
 
     /// Attachable networks, which containers started by `docker run` may join.
@@ -75,13 +76,11 @@ impl LocalView {
         &'a self,
         service: &'a MappedService,
     ) -> impl Iterator<Item = &'a MappedTask> {
-        let serves = |it: &&MappedTask| it.serves && !self.ended.contains(&it.id);
-        let is_responsive = |it: &MappedTask| !self.unresponsive.contains(&it.node);
-        let any_responsive = service.tasks.iter().filter(serves).any(is_responsive);
-        service
-            .tasks
-            .iter()
-            .filter(serves)
-            .filter(move |it| !any_responsive || is_responsive(it))
+        let serves = |task: &&MappedTask| task.serves && !self.ended.contains(&task.id);
+        let is_responsive = |task: &MappedTask| !self.unresponsive.contains(&task.node);
+
+        let serving = service.tasks.iter().filter(serves);
+        let has_responsive = serving.clone().any(is_responsive);
+        serving.filter(move |task| !has_responsive || is_responsive(task))
     }
 }

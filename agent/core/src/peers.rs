@@ -85,36 +85,44 @@ impl Peers {
         self.ended_tasks.update_map(map, now);
         self.has_networks = !map.segments.is_empty();
 
+        self.update_peers(map);
+
+        let has_watched_peers = self.peers.values().any(|it| it.is_watched);
+        self.heartbeats.enable(has_watched_peers, now);
+    }
+
+    /// Takes the peers from the map, and decides which of them to watch.
+    fn update_peers(&mut self, map: &NetworkMap) {
+        let mut old_peers = std::mem::take(&mut self.peers);
+
+        // All nodes sort the ring alike, so they agree on which of them watch each other.
         let mut ring: Vec<(u16, NodeId)> = map
             .peers
             .iter()
             .map(|(id, peer)| (peer.number, *id))
             .collect();
         ring.sort_unstable();
-        let own_position = ring.iter().position(|(_, id)| *id == self.own);
+
+        // A node that is not on the map has no peers.
+        let Some(own_position) = ring.iter().position(|(_, id)| *id == self.own) else {
+            return;
+        };
 
         // In a cluster of two nodes, heartbeats only help if tasks of one depend on tasks of the
         // other: otherwise the managers detect a failure as early.
-        let is_useful = ring.len() > 2 || ring.len() == 2 && self.has_networks;
+        let is_useful = ring.len() > 2 || (ring.len() == 2 && self.has_networks);
 
-        // A node that is not on the map has no peers.
-        let mut old_peers = std::mem::take(&mut self.peers);
-        if let Some(own_position) = own_position {
-            for (position, (number, id)) in ring.iter().enumerate() {
-                if position == own_position {
-                    self.own_number = *number;
-                    continue;
-                }
-
-                let mut peer = old_peers.remove(id).unwrap_or_default();
-                let is_near = watch::watch_each_other(own_position, position, ring.len());
-                peer.update(*number, is_useful && is_near);
-                self.peers.insert(*id, peer);
+        for (position, (number, id)) in ring.iter().enumerate() {
+            if position == own_position {
+                self.own_number = *number;
+                continue;
             }
-        }
 
-        self.heartbeats
-            .enable(self.peers.values().any(|it| it.is_watched), now);
+            let mut peer = old_peers.remove(id).unwrap_or_default();
+            let is_near = watch::watch_each_other(own_position, position, ring.len());
+            peer.update(*number, is_useful && is_near);
+            self.peers.insert(*id, peer);
+        }
     }
 
     /// Handles a datagram. The caller must have verified its signature.
@@ -139,17 +147,13 @@ impl Peers {
             self.refute_until = now + REFUTE_FOR;
         }
 
-        // A task never restarts, so a replayed announcement of its end is still true.
         peer.acknowledge(&datagram.acknowledged);
+
+        // A task never restarts, so a replayed announcement of its end is still true.
         let mut ended = datagram.ended.clone();
         ended.retain(|it| self.ended_tasks.may_announce(datagram.from, *it));
         peer.to_acknowledge.extend(&ended);
-        self.ended_tasks.note(
-            &ended,
-            Some(datagram.from),
-            self.observations.version + 1,
-            now,
-        );
+        self.note_ended(&ended, Some(datagram.from), now);
 
         match freshness {
             Freshness::Verified => {
@@ -172,14 +176,20 @@ impl Peers {
         if !self.has_networks {
             return;
         }
-        self.ended_tasks
-            .note(tasks, None, self.observations.version + 1, now);
-        self.ended_tasks
-            .waiting
-            .extend(tasks.iter().map(|it| (*it, now)));
+
+        self.note_ended(tasks, None, now);
+        for task in tasks {
+            self.ended_tasks.waiting.insert(*task, now);
+        }
         for peer in self.peers.values_mut() {
             peer.queue_ended(tasks);
         }
+    }
+
+    fn note_ended(&mut self, tasks: &[TaskId], announced_by: Option<NodeId>, now: BootTime) {
+        // The next observations are the first that contain these tasks.
+        let version = self.observations.version + 1;
+        self.ended_tasks.note(tasks, announced_by, version, now);
     }
 
     pub fn is_withdrawn(&self, task: TaskId) -> bool {
@@ -193,13 +203,13 @@ impl Peers {
 
     /// Returns the datagrams which announce that the agent stops and will restart soon.
     pub fn announce_restart(&mut self, now: BootTime) -> Vec<Datagram> {
-        let watched = self.peers.iter().filter(|(_, it)| it.is_watched);
-        let watched: Vec<NodeId> = watched.map(|(id, _)| *id).collect();
-        let datagram = |id| Datagram {
-            is_restarting: true,
-            ..self.datagram(id, now)
-        };
-        watched.into_iter().map(datagram).collect()
+        let watched = self.peers_where(|_, peer| peer.is_watched);
+
+        let mut datagrams = self.datagrams(watched, now);
+        for datagram in &mut datagrams {
+            datagram.is_restarting = true;
+        }
+        datagrams
     }
 
     /// Returns the nodes to probe now. Call it before [`Peers::poll`].
@@ -239,31 +249,49 @@ impl Peers {
             self.heartbeats.record_sent(now, is_leader);
         }
 
-        let needs_datagram = |id, peer: &PeerState| {
-            // A node must get the reports about it, so that it can refute them.
-            let is_reported = self.observations.unresponsive.contains(id);
-            let gets_heartbeats = peer.is_watched || is_reported || now < self.refute_until;
-            (is_heartbeat_due && gets_heartbeats)
-                || peer.next_send_at().is_some_and(|at| at <= now)
-                || peer.has_acknowledgement(|task| self.ended_tasks.is_applied(task))
-        };
-        let recipients = self.peers.iter().filter(|(id, it)| needs_datagram(*id, it));
-        let recipients: Vec<NodeId> = recipients.map(|(id, _)| *id).collect();
-        let datagrams = recipients
-            .into_iter()
-            .map(|id| self.datagram(id, now))
-            .collect();
+        let recipients = self.peers_where(|id, peer| {
+            let is_heartbeat = is_heartbeat_due && self.gets_heartbeats(id, peer, now);
+            is_heartbeat || self.has_news_for(peer, now)
+        });
+        let datagrams = self.datagrams(recipients, now);
 
         self.stop_waiting(now);
 
-        let timers = self
+        let wake_at = self.next_timer().map(|at| at.max(now));
+        self.heartbeats.expected = wake_at;
+        (datagrams, wake_at)
+    }
+
+    fn peers_where(&self, condition: impl Fn(NodeId, &PeerState) -> bool) -> Vec<NodeId> {
+        self.peers
+            .iter()
+            .filter(|(id, peer)| condition(**id, peer))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    fn gets_heartbeats(&self, id: NodeId, peer: &PeerState, now: BootTime) -> bool {
+        // A node must get the reports about it, so that it can refute them.
+        let is_reported = self.observations.unresponsive.contains(&id);
+        let is_refuting = now < self.refute_until;
+        peer.is_watched || is_reported || is_refuting
+    }
+
+    /// Whether an announcement or an acknowledgement is due. They do not wait for a heartbeat.
+    fn has_news_for(&self, peer: &PeerState, now: BootTime) -> bool {
+        let has_announcement = peer.next_send_at().is_some_and(|at| at <= now);
+        has_announcement || peer.has_acknowledgement(|task| self.ended_tasks.is_applied(task))
+    }
+
+    /// Returns the earliest time at which something is due, which may be in the past.
+    fn next_timer(&self) -> Option<BootTime> {
+        let of_peers = self
             .peers
             .values()
             .flat_map(|it| [it.timeout_at(), it.next_send_at(), it.next_probe_at()]);
-        let timers = timers.chain([self.heartbeats.next, self.ended_tasks.next_timeout_at()]);
-        let wake_at = timers.flatten().min().map(|it| it.max(now));
-        self.heartbeats.expected = wake_at;
-        (datagrams, wake_at)
+        let own = [self.heartbeats.next, self.ended_tasks.next_timeout_at()];
+
+        of_peers.chain(own).flatten().min()
     }
 
     /// If this node itself was delayed, it has not read the heartbeats of others yet, so their
@@ -276,20 +304,25 @@ impl Peers {
         }
     }
 
-    /// The node that starts each round of heartbeats; `None` if it is this node.
+    /// Returns the node that starts each round of heartbeats, or `None` if it is this node.
     fn heartbeat_leader(&self, now: BootTime) -> Option<NodeId> {
-        let before = |it: &PeerState| it.number < self.own_number && it.was_alive_recently(now);
-        let earlier = self.peers.iter().filter(|(_, it)| before(it));
-        earlier.min_by_key(|(_, it)| it.number).map(|(id, _)| *id)
+        let (leader, _) = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.number < self.own_number && peer.was_alive_recently(now))
+            .min_by_key(|(_, peer)| peer.number)?;
+        Some(*leader)
     }
 
     fn add_failure_reports(&mut self, reports: &[FailureReport], now: BootTime) {
         let is_peer = |number| self.peers.values().any(|it| it.number == number);
-        for report in reports
-            .iter()
-            .filter(|it| is_peer(it.node) && is_peer(it.reporter))
-        {
-            if self.failure_reports.add(report, now) {
+        for report in reports {
+            if !is_peer(report.node) || !is_peer(report.reporter) {
+                continue;
+            }
+
+            let is_new = self.failure_reports.add(report, now);
+            if is_new {
                 self.heartbeats.hurry(now);
             }
         }
@@ -351,12 +384,12 @@ impl Peers {
 
     fn stop_waiting(&mut self, now: BootTime) {
         let unresponsive = &self.observations.unresponsive;
-        let responsive = || {
+        let is_acknowledged = |task| {
             self.peers
                 .iter()
                 .filter(|(id, _)| !unresponsive.contains(id))
+                .all(|(_, peer)| !peer.awaits_acknowledgement(task))
         };
-        let is_acknowledged = |task| !responsive().any(|(_, it)| it.awaits_acknowledgement(task));
 
         for task in self.ended_tasks.take_finished(is_acknowledged, now) {
             for peer in self.peers.values_mut() {
@@ -365,8 +398,17 @@ impl Peers {
         }
     }
 
+    fn datagrams(&mut self, recipients: Vec<NodeId>, now: BootTime) -> Vec<Datagram> {
+        recipients
+            .into_iter()
+            .map(|to| self.datagram(to, now))
+            .collect()
+    }
+
     fn datagram(&mut self, to: NodeId, now: BootTime) -> Datagram {
-        self.nonce.at = now.max(BootTime(self.nonce.at.0 + 1));
+        // Each datagram has a later nonce than the last one, even if the clock has not moved.
+        let after_last = BootTime(self.nonce.at.0 + 1);
+        self.nonce.at = now.max(after_last);
 
         let mut datagram = Datagram {
             from: self.own,

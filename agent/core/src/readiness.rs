@@ -58,26 +58,28 @@ impl ExpectedPorts {
         exposed: &[u16],
         of_other_tasks: ListeningPorts,
     ) -> Option<ExpectedPorts> {
-        let declared = |ports: &[u16], all_limit, limit| {
-            let ports = ports.iter().copied().collect();
-            Some(ExpectedPorts::Declared(DeclaredPorts {
-                ports,
-                all_limit,
-                limit,
-            }))
-        };
+        if !published.is_empty() {
+            return Some(ExpectedPorts::Declared(DeclaredPorts {
+                ports: published.iter().copied().collect(),
+                all_limit: ALL_PUBLISHED_LIMIT,
+                limit: PUBLISHED_LIMIT,
+            }));
+        }
+
         // A base image may expose a port that the application does not use.
         let uses_exposed = exposed.iter().any(|it| of_other_tasks.tcp.contains(it));
-
-        if !published.is_empty() {
-            declared(published, ALL_PUBLISHED_LIMIT, PUBLISHED_LIMIT)
-        } else if !of_other_tasks.tcp.is_empty() && !uses_exposed {
-            Some(ExpectedPorts::OfOtherTasks(of_other_tasks))
-        } else if !exposed.is_empty() {
-            declared(exposed, Duration::ZERO, EXPOSED_LIMIT)
-        } else {
-            None
+        if !of_other_tasks.tcp.is_empty() && !uses_exposed {
+            return Some(ExpectedPorts::OfOtherTasks(of_other_tasks));
         }
+
+        if exposed.is_empty() {
+            return None;
+        }
+        Some(ExpectedPorts::Declared(DeclaredPorts {
+            ports: exposed.iter().copied().collect(),
+            all_limit: Duration::ZERO,
+            limit: EXPOSED_LIMIT,
+        }))
     }
 
     /// After this time, the task counts as ready anyway.
@@ -145,7 +147,13 @@ pub fn ports_to_report(sockets: &str, watched: Duration) -> Option<ListeningPort
 /// Returns when to read the sockets of a running task again. `None` means never, so that idle nodes
 /// stay idle.
 pub fn next_look_in(watched: Duration) -> Option<Duration> {
-    (watched < WATCH_LIMIT).then(|| (watched / 4).max(WATCH_PAUSE_MIN))
+    if watched >= WATCH_LIMIT {
+        return None;
+    }
+
+    // The pauses grow, because most programs open their ports soon after the start.
+    let pause = watched / 4;
+    Some(pause.max(WATCH_PAUSE_MIN))
 }
 
 /// Like [`ExpectedPorts::check`], for the ports of other tasks.
@@ -158,6 +166,7 @@ fn compare(expected: &ListeningPorts, sockets: &str, waited: Duration) -> Option
         return None;
     }
 
+    // Both lists have the same order, and the remark needs the real number of the port.
     let (port, _) = expected
         .tcp
         .iter()
@@ -174,17 +183,20 @@ fn compare(expected: &ListeningPorts, sockets: &str, waited: Duration) -> Option
 fn comparable(ports: &ListeningPorts) -> Vec<u16> {
     let fixed = ports.tcp.range(..EPHEMERAL_MIN).copied();
     let ephemeral_count = ports.tcp.range(EPHEMERAL_MIN..).count();
-    fixed
-        .chain((EPHEMERAL_MIN..=u16::MAX).take(ephemeral_count))
-        .collect()
+    let renumbered = (EPHEMERAL_MIN..=u16::MAX).take(ephemeral_count);
+    fixed.chain(renumbered).collect()
 }
 
 /// Returns the ports that are not on a loopback address, where Docker's DNS resolver listens in
 /// every container.
 fn listening_ports(sockets: &str) -> ListeningPorts {
-    let listeners = sockets.lines().filter_map(listener);
-    let reachable = listeners.filter(|it| !it.is_loopback);
-    ListeningPorts::new(reachable.map(|it| it.port).collect())
+    let reachable = sockets
+        .lines()
+        .filter_map(listener)
+        .filter(|it| !it.is_loopback)
+        .map(|it| it.port)
+        .collect();
+    ListeningPorts::new(reachable)
 }
 
 /// Whether a line of `/proc/net/tcp` describes a listening socket.
@@ -195,17 +207,20 @@ pub fn is_listener(line: &str) -> bool {
 /// Parses a line of `/proc/net/tcp`, if its socket listens. Addresses consist of 32-bit numbers in
 /// the machine's byte order.
 fn listener(line: &str) -> Option<Listener> {
-    let [_, local, _, STATE_LISTEN, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+    let columns: Vec<&str> = line.split_whitespace().collect();
+    let [_number, local, _remote, STATE_LISTEN, ..] = columns[..] else {
         return None;
     };
-    let (address, port) = local.split_once(':')?;
 
-    let last_digits = address.get(address.len().checked_sub(8)?..)?;
-    let last = u32::from_str_radix(last_digits, 16).ok()?;
-    Some(Listener {
-        is_loopback: matches!(last.to_ne_bytes(), [127, ..] | [0, 0, 0, 1]),
-        port: u16::from_str_radix(port, 16).ok()?,
-    })
+    let (address, port) = local.split_once(':')?;
+    let port = u16::from_str_radix(port, 16).ok()?;
+
+    // The last 32 bits are enough to recognize 127.0.0.0/8, also within IPv6, and `::1`.
+    let last_word_start = address.len().checked_sub(8)?;
+    let last_word = u32::from_str_radix(address.get(last_word_start..)?, 16).ok()?;
+    let is_loopback = matches!(last_word.to_ne_bytes(), [127, ..] | [0, 0, 0, 1]);
+
+    Some(Listener { is_loopback, port })
 }
 
 #[cfg(test)]

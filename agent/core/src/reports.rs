@@ -30,7 +30,7 @@ pub struct Outbox {
 #[derive(Debug, Clone)]
 struct QueuedReport {
     observation: Observation,
-    /// Number of the message that carried it; `None` if it was not sent yet.
+    /// The number of the message that has carried it. `None` means that it was not sent yet.
     sent: Option<u64>,
 }
 
@@ -38,35 +38,32 @@ impl Outbox {
     /// A newer report replaces an older one, but a terminal state is final.
     pub fn push(&mut self, report: TaskReport) {
         let TaskReport { task, observation } = report;
-        let ended = self
-            .queue
-            .get(&task)
-            .is_some_and(|it| it.observation.state.is_terminal());
-        if !ended {
-            self.queue.insert(
-                task,
-                QueuedReport {
-                    observation,
-                    sent: None,
-                },
-            );
+        if let Some(queued) = self.queue.get(&task)
+            && queued.observation.state.is_terminal()
+        {
+            return;
         }
+
+        let unsent = QueuedReport {
+            observation,
+            sent: None,
+        };
+        self.queue.insert(task, unsent);
     }
 
-    /// All unsent reports as one message; `None` if there are none.
+    /// Returns as many unsent reports as fit into one message, or `None` if there are none.
     pub fn next_batch(&mut self) -> Option<ReportBatch> {
         let number = self.last_number + 1;
         let unsent = self.queue.iter_mut().filter(|(_, it)| it.sent.is_none());
-        let reports: Vec<TaskReport> = unsent
-            .take(BATCH_REPORTS_MAX)
-            .map(|(task, queued)| {
-                queued.sent = Some(number);
-                TaskReport {
-                    task: *task,
-                    observation: queued.observation.clone(),
-                }
-            })
-            .collect();
+
+        let mut reports = Vec::new();
+        for (task, queued) in unsent.take(BATCH_REPORTS_MAX) {
+            queued.sent = Some(number);
+            reports.push(TaskReport {
+                task: *task,
+                observation: queued.observation.clone(),
+            });
+        }
 
         if reports.is_empty() {
             return None;

@@ -76,8 +76,8 @@ pub enum OperationKind {
     Remove,
 }
 
-/// Why a running container must stop although its task is still desired. The end is reported only
-/// after the container has stopped, otherwise its replacement would run beside it.
+/// Returns why a running container must stop although its task is still desired. The end is
+/// reported only after the container has stopped, otherwise its replacement would run beside it.
 pub fn forced_end(
     goal: TaskGoal,
     container: &ContainerStatus,
@@ -86,6 +86,7 @@ pub fn forced_end(
     let ContainerStatus::Running(_, health) = container else {
         return None;
     };
+
     match (goal?, health) {
         (DesiredState::Running, _) if lease == LeaseStatus::Expired => {
             Some(EndReason::LeaseExpired)
@@ -99,7 +100,7 @@ pub fn forced_end(
     }
 }
 
-/// Status message while a container is being stopped.
+/// Returns the status message while a container is being stopped.
 pub fn stopping_message(end: &EndReason) -> String {
     match observe_end(end).failure {
         Some(failure) => format!("being stopped: {failure}"),
@@ -116,14 +117,16 @@ pub fn next_operation(
     lease: LeaseStatus,
 ) -> Option<OperationKind> {
     use ContainerStatus::{Created, Ended, Gone, Running, Starting};
+
     match (goal?, container) {
         (DesiredState::Ready | DesiredState::Running, ContainerStatus::None) => match image {
             ImageStatus::Missing => Some(OperationKind::Pull),
             ImageStatus::Untried | ImageStatus::Pulled => Some(OperationKind::Create),
         },
-        (DesiredState::Running, Created(_) | Starting(_)) => {
-            (lease == LeaseStatus::MayStart).then_some(OperationKind::Start)
-        }
+        (DesiredState::Running, Created(_) | Starting(_)) => match lease {
+            LeaseStatus::MayStart => Some(OperationKind::Start),
+            LeaseStatus::MayRun | LeaseStatus::Expired => None,
+        },
         (DesiredState::Shutdown | DesiredState::Remove, Running(..)) => Some(OperationKind::Stop),
         // Removal prevents a late start.
         (DesiredState::Shutdown, Starting(_))
@@ -137,7 +140,7 @@ pub fn next_operation(
     }
 }
 
-/// The state to report for a task.
+/// Returns the state to report for a task.
 pub fn observe(
     goal: TaskGoal,
     container: &ContainerStatus,

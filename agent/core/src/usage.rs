@@ -20,23 +20,36 @@ pub enum CgroupPath {
 impl CgroupPath {
     /// Prefers cgroup v1: if both are mounted, the controllers are there.
     pub fn of(groups: &str, controller: &str) -> Option<CgroupPath> {
-        let entries = groups
-            .lines()
-            .filter_map(|it| it.split_once(':')?.1.split_once(':'));
-        let v1 = entries
-            .clone()
-            .find(|(names, _)| names.split(',').any(|it| it == controller));
-        let v2 = || entries.clone().find(|(names, _)| names.is_empty());
-        let v1 = v1.map(|(_, path)| CgroupPath::V1(format!("/{controller}{path}")));
-        v1.or_else(|| v2().map(|(_, path)| CgroupPath::V2(path.to_owned())))
+        let mut v2_path = None;
+
+        // A line has the form `NUMBER:CONTROLLERS:PATH`. That of cgroup v2 lists no controllers.
+        for line in groups.lines() {
+            let fields: Vec<&str> = line.splitn(3, ':').collect();
+            let [_number, controllers, path] = fields[..] else {
+                continue;
+            };
+
+            if controllers.split(',').any(|it| it == controller) {
+                return Some(CgroupPath::V1(format!("/{controller}{path}")));
+            }
+            if controllers.is_empty() {
+                v2_path.get_or_insert(path);
+            }
+        }
+
+        v2_path.map(|path| CgroupPath::V2(path.to_owned()))
     }
 }
 
-/// The number after a word at the start of a line, as in `memory.stat`.
+/// Returns the number after a word at the start of a line, as in `memory.stat`.
 pub fn field(text: &str, name: &str) -> Option<u64> {
-    let mut lines = text.lines().filter_map(|it| it.split_once(' '));
-    let (_, rest) = lines.find(|(key, _)| *key == name)?;
-    rest.split_whitespace().next()?.parse().ok()
+    let (_, rest) = text
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .find(|(key, _)| *key == name)?;
+
+    let number = rest.split_whitespace().next()?;
+    number.parse().ok()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,22 +64,27 @@ pub struct NetworkBytes {
     pub sent: u64,
 }
 
-/// Read and written bytes of all disks, from `io.stat` or `blkio.throttle.io_service_bytes`.
+/// Sums up the bytes of all disks, from `io.stat` or `blkio.throttle.io_service_bytes`.
 pub fn disk_bytes(text: &str) -> DiskBytes {
-    let words = text.split([' ', '=', '\n']);
-    let sum_after = |names: &[&str]| {
-        let pairs = words.clone().zip(words.clone().skip(1));
-        let counters = pairs.filter(|(name, _)| names.contains(name));
-        counters.filter_map(|(_, it)| it.parse::<u64>().ok()).sum()
-    };
-
     DiskBytes {
-        read: sum_after(&["rbytes", "Read"]),
-        written: sum_after(&["wbytes", "Write"]),
+        read: sum_after(text, &["rbytes", "Read"]),
+        written: sum_after(text, &["wbytes", "Write"]),
     }
 }
 
-/// Received and sent bytes of each interface but loopback, from `/proc/net/dev`.
+/// Sums up the numbers that follow one of the names, as in `rbytes=512` or `Read 512`.
+fn sum_after(text: &str, names: &[&str]) -> u64 {
+    let words = text.split([' ', '=', '\n']);
+    let next_words = words.clone().skip(1);
+
+    words
+        .zip(next_words)
+        .filter(|(word, _)| names.contains(word))
+        .filter_map(|(_, number)| number.parse::<u64>().ok())
+        .sum()
+}
+
+/// Reads the received and sent bytes of each interface but loopback, from `/proc/net/dev`.
 pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, NetworkBytes)> {
     text.lines().filter_map(|line| {
         let (name, numbers) = line.trim_start().split_once(':')?;
@@ -85,19 +103,20 @@ pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, NetworkBytes)> {
 
 /// Reads the number of accepted TCP connections, also over IPv6, from `/proc/net/snmp`.
 pub fn accepted_connections(text: &str) -> Option<u64> {
-    let mut lines = text
-        .lines()
-        .filter(|it| it.starts_with("Tcp:"))
-        .map(str::split_whitespace);
-    let mut columns = lines.next()?.zip(lines.next()?);
-    let (_, count) = columns.find(|(name, _)| *name == "PassiveOpens")?;
-    count.parse().ok()
+    // One line has the names of the columns, and the next one has their values.
+    let mut lines = text.lines().filter(|it| it.starts_with("Tcp:"));
+    let mut names = lines.next()?.split_whitespace();
+    let mut values = lines.next()?.split_whitespace();
+
+    let column = names.position(|name| name == "PassiveOpens")?;
+    values.nth(column)?.parse().ok()
 }
 
-/// How long some processes have waited for a resource, from a file in `/proc/pressure`.
+/// Reads how long some processes have waited for a resource, from a file in `/proc/pressure`.
 pub fn pressure(text: &str) -> Option<Duration> {
-    let (_, total) = text.lines().next()?.rsplit_once("total=")?;
-    total.parse().ok().map(Duration::from_micros)
+    let first_line = text.lines().next()?;
+    let (_, total_micros) = first_line.rsplit_once("total=")?;
+    total_micros.parse().ok().map(Duration::from_micros)
 }
 
 /// The counters from which a load is computed.
@@ -111,18 +130,25 @@ pub struct Sample {
 
 impl Sample {
     pub fn load_since(&self, earlier: &Sample) -> Load {
-        let seconds = self.at.saturating_sub(earlier.at).as_secs_f64().max(0.001);
-        let cpu = self
-            .cpu
-            .zip(earlier.cpu)
-            .map(|(now, then)| now.saturating_sub(then));
-        let connections = self.connections.zip(earlier.connections);
-        let connections = connections.map_or(0, |(now, then)| now.saturating_sub(then));
+        // The minimum prevents a division by zero.
+        let elapsed = self.at.saturating_sub(earlier.at);
+        let seconds = elapsed.as_secs_f64().max(0.001);
 
+        let cpu_time = match (self.cpu, earlier.cpu) {
+            (Some(now), Some(then)) => now.saturating_sub(then),
+            _ => Duration::ZERO,
+        };
+        let connections = match (self.connections, earlier.connections) {
+            (Some(now), Some(then)) => now.saturating_sub(then),
+            _ => 0,
+        };
+
+        let millicores = cpu_time.as_secs_f64() * 1e3 / seconds;
+        let requests = connections as f64 / seconds;
         Load {
-            millicores: (cpu.unwrap_or_default().as_secs_f64() * 1e3 / seconds).round() as u32,
+            millicores: millicores.round() as u32,
             memory_bytes: self.memory_bytes,
-            requests: (connections as f64 / seconds).round() as u32,
+            requests: requests.round() as u32,
         }
     }
 }
@@ -131,13 +157,36 @@ impl Sample {
 #[derive(Debug, Default)]
 pub struct History(BTreeMap<ServiceId, VecDeque<Point>>);
 
-/// Half the size of a `Load`.
+/// A `Load` in half of its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Point {
     millicores: u32,
     /// 0 means that the memory is unknown.
     memory_kib: u32,
     requests: u32,
+}
+
+impl Point {
+    fn of(load: Load) -> Point {
+        let memory_kib = load.memory_bytes.unwrap_or(0) / 1024;
+        Point {
+            millicores: load.millicores,
+            memory_kib: u32::try_from(memory_kib).unwrap_or(u32::MAX),
+            requests: load.requests,
+        }
+    }
+
+    fn load(self) -> Load {
+        let memory_bytes = match self.memory_kib {
+            0 => None,
+            kib => Some(u64::from(kib) * 1024),
+        };
+        Load {
+            millicores: self.millicores,
+            memory_bytes,
+            requests: self.requests,
+        }
+    }
 }
 
 impl History {
@@ -151,30 +200,23 @@ impl History {
             }
         }
 
-        self.0.retain(|service, points| {
-            let Load {
-                millicores,
-                memory_bytes,
-                requests,
-            } = loads.get(service).copied().unwrap_or_default();
-            let memory_kib = u32::try_from(memory_bytes.unwrap_or(0) >> 10).unwrap_or(u32::MAX);
+        for (service, points) in &mut self.0 {
+            let load = loads.get(service).copied().unwrap_or_default();
+            // The oldest point goes first, so that the list never grows beyond its capacity.
             points.truncate(HISTORY_POINTS - 1);
-            points.push_front(Point {
-                millicores,
-                memory_kib,
-                requests,
-            });
+            points.push_front(Point::of(load));
+        }
+
+        // A service without tasks stays until its last load has left the history.
+        self.0.retain(|service, points| {
             loads.contains_key(service) || points.iter().any(|it| *it != Point::default())
         });
     }
 
     /// Returns the loads of a service, the newest first.
     pub fn of(&self, service: ServiceId) -> impl Iterator<Item = Load> {
-        self.0.get(&service).into_iter().flatten().map(|it| Load {
-            millicores: it.millicores,
-            memory_bytes: Some(u64::from(it.memory_kib) << 10).filter(|it| *it > 0),
-            requests: it.requests,
-        })
+        let points = self.0.get(&service).into_iter().flatten();
+        points.map(|point| point.load())
     }
 }
 

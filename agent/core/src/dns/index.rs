@@ -1,7 +1,7 @@
 //! Lookup tables for DNS, built from one [`LocalView`].
 
 use crate::network::LocalView;
-use common::network::map::{MappedService, MappedTask, Segment};
+use common::network::map::{MappedEndpoint, MappedService, MappedTask, Segment};
 use common::task::Slot;
 use common::{NetworkId, NodeId, TaskId};
 use std::collections::BTreeMap;
@@ -53,11 +53,19 @@ pub(super) struct NameMatch<'a> {
     pub(super) network: NetworkId,
 }
 
+impl<'a> NameMatch<'a> {
+    fn only(service: &'a usize, network: NetworkId) -> NameMatch<'a> {
+        NameMatch {
+            services: std::slice::from_ref(service),
+            network,
+        }
+    }
+}
+
 impl NameIndex {
     pub fn of(view: &LocalView) -> NameIndex {
-        let networks = view.map.segments.clone();
         let mut index = NameIndex {
-            networks,
+            networks: view.map.segments.clone(),
             ..NameIndex::default()
         };
         for service in view.map.services.values() {
@@ -71,16 +79,13 @@ impl NameIndex {
         let name = service.name.as_str().to_ascii_lowercase();
 
         for (network, endpoint) in &service.endpoints {
-            let names = self.names.entry(*network).or_default();
-            let aliases = endpoint.aliases.iter().map(|it| it.to_ascii_lowercase());
-            for name in aliases.chain([name.clone()]) {
-                let known = names.entry(name).or_default();
-                if known.last() != Some(&number) {
-                    known.push(number);
-                }
+            self.add_name(*network, name.clone(), number);
+            for alias in &endpoint.aliases {
+                self.add_name(*network, alias.to_ascii_lowercase(), number);
             }
-            self.virtual_ips
-                .extend(endpoint.virtual_ip.map(|it| (it, number)));
+            if let Some(address) = endpoint.virtual_ip {
+                self.virtual_ips.insert(address, number);
+            }
         }
 
         for (task_number, task) in service.tasks.iter().enumerate() {
@@ -106,6 +111,16 @@ impl NameIndex {
         });
     }
 
+    fn add_name(&mut self, network: NetworkId, name: String, service: usize) {
+        let names = self.names.entry(network).or_default();
+        let services = names.entry(name).or_default();
+
+        // Services are added one after another, so only the last one can be the same.
+        if services.last() != Some(&service) {
+            services.push(service);
+        }
+    }
+
     pub(super) fn client(&self, address: IpAddr) -> Option<Client<'_>> {
         if let Some(TaskPosition { service, task }) = self.tasks.get(&address) {
             let service = &self.services[*service];
@@ -118,7 +133,8 @@ impl NameIndex {
         match self.network(address) {
             Some((_, network)) if network.gateway == address => Some(Client::Host),
             Some((id, _)) => Some(Client::Container(id)),
-            None => address.is_loopback().then_some(Client::Host),
+            None if address.is_loopback() => Some(Client::Host),
+            None => None,
         }
     }
 
@@ -131,8 +147,11 @@ impl NameIndex {
     }
 
     pub(super) fn network(&self, address: IpAddr) -> Option<(NetworkId, &Segment)> {
-        let mut networks = self.networks.iter().map(|(id, it)| (*id, &**it));
-        networks.find(|(_, it)| it.subnet.contains(address))
+        let (id, segment) = self
+            .networks
+            .iter()
+            .find(|(_, segment)| segment.subnet.contains(address))?;
+        Some((*id, segment))
     }
 
     /// Internal networks have no access to the outside.
@@ -144,18 +163,20 @@ impl NameIndex {
         match client {
             Client::Host => {
                 let number = self.full_names.get(name)?;
-                let network = *self.services[*number].service.endpoints.keys().next()?;
-                Some(NameMatch {
-                    services: std::slice::from_ref(number),
-                    network,
-                })
+                let service = &self.services[*number].service;
+                let first_network = service.endpoints.keys().next()?;
+                Some(NameMatch::only(number, *first_network))
             }
-            Client::Container(network) => Some(NameMatch {
-                services: self.names.get(&network)?.get(name)?,
-                network,
-            }),
+            Client::Container(network) => self.named(network, name),
             Client::Task { task, service } => self.for_task(task, service, name),
         }
+    }
+
+    /// Returns all services with this name or alias on the network.
+    fn named(&self, network: NetworkId, name: &str) -> Option<NameMatch<'_>> {
+        let names = self.names.get(&network)?;
+        let services = names.get(name)?;
+        Some(NameMatch { services, network })
     }
 
     /// Resolves a name for a task. Its own links come first, then the services of its own stack,
@@ -166,62 +187,72 @@ impl NameIndex {
         client: &IndexedService,
         name: &str,
     ) -> Option<NameMatch<'_>> {
-        let mut others = None;
-        let mut own_stack: Option<(usize, NameMatch<'_>)> = None;
+        let mut first_match = None;
+        let mut in_own_stack = None;
+        let mut longest_in_own_stack = 0;
 
-        // After a service update, the task may still be on the old networks only.
-        let endpoints = client.service.endpoints.iter();
-        for (network, endpoint) in endpoints.filter(|(it, _)| task.addresses.contains_key(it)) {
-            let Some(names) = self.names.get(network) else {
+        for (network, endpoint) in &client.service.endpoints {
+            // After a service update, the task may still be on the old networks only.
+            if !task.addresses.contains_key(network) {
                 continue;
-            };
-            let only = |it| NameMatch {
-                services: std::slice::from_ref(it),
-                network: *network,
-            };
-
-            let link = endpoint
-                .links
-                .iter()
-                .find(|(link, _)| link.eq_ignore_ascii_case(name));
-            if let Some((_, target)) = link {
-                let target = target.as_str().to_ascii_lowercase();
-                let targets = names.get(&target).into_iter().flatten();
-                let mut targets = targets.filter(|it| self.services[**it].name == target);
-                if let Some(target) = targets.next() {
-                    return Some(only(target));
-                }
             }
-
-            let Some(services) = names.get(name) else {
+            if let Some(target) = self.link_target(*network, endpoint, name) {
+                return Some(target);
+            }
+            let Some(found) = self.named(*network, name) else {
                 continue;
             };
-            for service in services {
+
+            // A stack's name may be the prefix of another one, so the longest match wins.
+            for service in found.services {
                 let full_name = &self.services[*service].name;
-                let is_longer = own_stack
-                    .as_ref()
-                    .is_none_or(|(length, _)| full_name.len() > *length);
+                let is_longer = full_name.len() > longest_in_own_stack;
                 if is_longer && is_same_stack(&client.name, full_name, name) {
-                    own_stack = Some((full_name.len(), only(service)));
+                    in_own_stack = Some(NameMatch::only(service, *network));
+                    longest_in_own_stack = full_name.len();
                 }
             }
-            others = others.or(Some(NameMatch {
-                services,
-                network: *network,
-            }));
+            first_match.get_or_insert(found);
         }
 
-        own_stack.map(|(_, it)| it).or(others)
+        in_own_stack.or(first_match)
+    }
+
+    /// Returns the service to which the endpoint has a link with this name, if that service is on
+    /// the network too.
+    fn link_target(
+        &self,
+        network: NetworkId,
+        endpoint: &MappedEndpoint,
+        name: &str,
+    ) -> Option<NameMatch<'_>> {
+        let (_, target) = endpoint
+            .links
+            .iter()
+            .find(|(link, _)| link.eq_ignore_ascii_case(name))?;
+        let target = target.as_str().to_ascii_lowercase();
+
+        // Other services can have the target's name as an alias.
+        let candidates = self.named(network, &target)?.services;
+        let service = candidates
+            .iter()
+            .find(|it| self.services[**it].name == target)?;
+        Some(NameMatch::only(service, network))
     }
 
     /// Resolves `SERVICE.SLOT` and `SERVICE.SLOT.TASK`, also for a task that does not serve.
     pub(super) fn task(&self, client: Client<'_>, name: &str) -> Option<IpAddr> {
         let (rest, last) = name.rsplit_once('.')?;
-        let with_id = last.parse::<TaskId>().ok().and_then(|id| {
-            let (service, slot) = rest.rsplit_once('.')?;
-            self.task_in(client, service, slot, |it| it.id == id)
-        });
-        with_id.or_else(|| self.task_in(client, rest, last, |_| true))
+
+        if let Ok(id) = last.parse::<TaskId>()
+            && let Some((service, slot)) = rest.rsplit_once('.')
+            && let Some(address) = self.task_in(client, service, slot, Some(id))
+        {
+            return Some(address);
+        }
+
+        // The slot of a global service is the ID of a node, which looks like that of a task.
+        self.task_in(client, rest, last, None)
     }
 
     fn task_in(
@@ -229,16 +260,16 @@ impl NameIndex {
         client: Client<'_>,
         service: &str,
         slot: &str,
-        matches_id: impl Fn(&MappedTask) -> bool,
+        id: Option<TaskId>,
     ) -> Option<IpAddr> {
-        let node = slot.parse::<NodeId>().map(Slot::Node).ok();
-        let slot = node.or_else(|| slot.parse().map(Slot::Replica).ok())?;
+        let slot = parse_slot(slot)?;
         let NameMatch { services, network } = self.services(client, service)?;
 
-        let tasks = services
+        let matching = services
             .iter()
-            .flat_map(|it| &self.services[*it].service.tasks);
-        let matching = tasks.filter(|it| it.slot == slot && matches_id(it));
+            .flat_map(|service| &self.services[*service].service.tasks)
+            .filter(|task| task.slot == slot && id.is_none_or(|id| task.id == id));
+
         // During an update, a slot can have two tasks: prefer the one that serves, then the newer
         // one.
         let best = matching.max_by_key(|it| (it.serves, it.id))?;
@@ -246,12 +277,9 @@ impl NameIndex {
     }
 
     pub(super) fn virtual_ip(&self, service: usize, network: NetworkId) -> Option<&IpAddr> {
-        self.services[service]
-            .service
-            .endpoints
-            .get(&network)?
-            .virtual_ip
-            .as_ref()
+        let service = &self.services[service].service;
+        let endpoint = service.endpoints.get(&network)?;
+        endpoint.virtual_ip.as_ref()
     }
 
     /// Returns the addresses of the serving tasks. While there are none, a task of the service
@@ -263,21 +291,25 @@ impl NameIndex {
         network: NetworkId,
     ) -> &'a [IpAddr] {
         let wanted = &self.services[service];
-        match (wanted.serving.get(&network), client) {
-            (Some(addresses), _) => addresses,
-            (None, Client::Task { task, service }) if service.name == wanted.name => task
-                .addresses
-                .get(&network)
-                .map_or(&[], std::slice::from_ref),
-            (None, _) => &[],
+        if let Some(addresses) = wanted.serving.get(&network) {
+            return addresses;
         }
+
+        if let Client::Task { task, service } = client
+            && service.name == wanted.name
+            && let Some(own_address) = task.addresses.get(&network)
+        {
+            return std::slice::from_ref(own_address);
+        }
+        &[]
     }
 
-    /// Name for a reverse lookup. A task has the name of its container.
+    /// Returns the name for a reverse lookup. A task has the name of its container.
     pub(super) fn name(&self, address: IpAddr) -> Option<String> {
         if let Some(service) = self.virtual_ips.get(&address) {
             return Some(self.services[*service].service.name.to_string());
         }
+
         let TaskPosition { service, task } = self.tasks.get(&address)?;
         let service = &self.services[*service].service;
         let MappedTask { id, slot, .. } = &service.tasks[*task];
@@ -285,10 +317,18 @@ impl NameIndex {
     }
 }
 
+fn parse_slot(text: &str) -> Option<Slot> {
+    if let Ok(node) = text.parse::<NodeId>() {
+        return Some(Slot::Node(node));
+    }
+    text.parse().ok().map(Slot::Replica)
+}
+
 /// Whether the service `other` is `name` in the same stack as the service `own`. Several stacks on
-/// a shared network may each have a `web`: a client gets the one of its own stack. A stack name may
-/// be the prefix of another one, so the longest match wins.
+/// a shared network may each have a `web`: a client gets the one of its own stack.
 fn is_same_stack(own: &str, other: &str, name: &str) -> bool {
-    let stack = other.strip_suffix(name).filter(|it| it.ends_with('_'));
-    stack.is_some_and(|it| own.starts_with(it))
+    let Some(stack_prefix) = other.strip_suffix(name) else {
+        return false;
+    };
+    stack_prefix.ends_with('_') && own.starts_with(stack_prefix)
 }

@@ -6,11 +6,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// must be in lower case.
 pub(super) fn address(name: &str) -> Option<IpAddr> {
     if let Some(reversed) = name.strip_suffix(".in-addr.arpa") {
-        let reversed = u32::from(reversed.parse::<Ipv4Addr>().ok()?);
-        return Some(Ipv4Addr::from(reversed.swap_bytes()).into());
+        let reversed: Ipv4Addr = reversed.parse().ok()?;
+        let mut octets = reversed.octets();
+        octets.reverse();
+        return Some(IpAddr::from(octets));
     }
 
-    let digits: Vec<&str> = name.strip_suffix(".ip6.arpa")?.rsplit('.').collect();
+    let reversed = name.strip_suffix(".ip6.arpa")?;
+    let digits: Vec<&str> = reversed.rsplit('.').collect();
     let is_complete = digits.len() == 32 && digits.iter().all(|it| it.len() == 1);
     if !is_complete {
         return None;

@@ -23,10 +23,14 @@ impl ServiceAvailability {
         view: &LocalView,
         now: BootTime,
     ) -> (BTreeSet<ServiceId>, Option<BootTime>) {
-        let services = view.map.services.iter().filter(|(_, it)| has_frontend(it));
-        let empty = services.filter(|(_, it)| view.serving(it).next().is_none());
-        let since = |id| (id, self.empty_since.get(&id).copied().unwrap_or(now));
-        self.empty_since = empty.map(|(id, _)| since(*id)).collect();
+        // A service that has a serving task again, or was removed, loses its entry.
+        let previous = std::mem::take(&mut self.empty_since);
+        for (id, service) in &view.map.services {
+            if has_frontend(service) && view.serving(service).next().is_none() {
+                let since = previous.get(id).copied().unwrap_or(now);
+                self.empty_since.insert(*id, since);
+            }
+        }
 
         let mut unavailable = BTreeSet::new();
         let mut next_check = None;

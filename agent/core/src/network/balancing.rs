@@ -32,13 +32,14 @@ impl BalancingTable {
         let mut shares = self.shares(targets);
         let mut slots = BalancingTable::default();
 
-        for (slot, old) in slots.0.iter_mut().zip(self.0.iter()) {
-            let kept = old.and_then(|old| targets.iter().position(|it| *it == old));
-            if let Some(index) = kept
+        // A slot keeps its target until that target has its share.
+        for (slot, old) in slots.0.iter_mut().zip(self.iter()) {
+            if let Some(old) = old
+                && let Some(index) = targets.iter().position(|it| *it == old)
                 && shares[index] > 0
             {
                 shares[index] -= 1;
-                *slot = *old;
+                *slot = Some(old);
             }
         }
 
@@ -46,7 +47,7 @@ impl BalancingTable {
         let mut missing = targets
             .iter()
             .zip(shares)
-            .flat_map(|(it, slots)| repeat_n(*it, slots));
+            .flat_map(|(target, count)| repeat_n(*target, count));
         for slot in slots.0.iter_mut().filter(|it| it.is_none()) {
             *slot = missing.next();
         }
@@ -63,10 +64,11 @@ impl BalancingTable {
         let mut free = BalancingTable::default().shares(&targets);
         let mut slots = BalancingTable::default();
         for (slot, target) in slots.0.iter_mut().enumerate() {
-            let candidates = (0..targets.len()).filter(|index| free[*index] > 0);
-            if let Some(index) =
-                candidates.max_by_key(|index| rendezvous_weight(slot, targets[*index]))
-            {
+            let best = (0..targets.len())
+                .filter(|index| free[*index] > 0)
+                .max_by_key(|index| rendezvous_weight(slot, targets[*index]));
+
+            if let Some(index) = best {
                 free[index] -= 1;
                 *target = Some(targets[index]);
             }
@@ -74,22 +76,27 @@ impl BalancingTable {
         slots
     }
 
-    /// Number of slots for each target. If they cannot be equal, targets that already have more
-    /// slots keep them.
+    /// Returns the number of slots for each target. If they cannot be equal, targets that already
+    /// have more slots keep them.
     fn shares(&self, targets: &[Target]) -> Vec<usize> {
-        let count = targets.len().max(1);
-        let least = SLOTS / count;
-        let has_more = |index: &usize| {
-            let slots = self.0.iter().flatten().filter(|it| **it == targets[*index]);
-            slots.count() > least
-        };
+        if targets.is_empty() {
+            return Vec::new();
+        }
+
+        let share_min = SLOTS / targets.len();
+        let spare_slots = SLOTS % targets.len();
+        let has_more = |index: &usize| self.slot_count(targets[*index]) > share_min;
         let (larger, smaller): (Vec<_>, Vec<_>) = (0..targets.len()).partition(has_more);
 
-        let mut shares = vec![least; targets.len()];
-        for index in larger.into_iter().chain(smaller).take(SLOTS % count) {
+        let mut shares = vec![share_min; targets.len()];
+        for index in larger.into_iter().chain(smaller).take(spare_slots) {
             shares[index] += 1;
         }
         shares
+    }
+
+    fn slot_count(&self, target: Target) -> usize {
+        self.iter().filter(|it| *it == Some(target)).count()
     }
 
     pub fn set(&mut self, slot: usize, target: Target) {
@@ -102,18 +109,28 @@ impl BalancingTable {
         self.0.iter().copied()
     }
 
-    /// The distinct targets.
+    /// Whether no slot has a target.
+    pub fn is_empty(&self) -> bool {
+        self.iter().all(|it| it.is_none())
+    }
+
+    /// Returns the distinct targets.
     pub fn targets(&self) -> BTreeSet<Target> {
         self.iter().flatten().collect()
     }
 }
 
-/// A hash of slot and target: few slots move when a target is added or removed.
+/// Returns a hash of the slot and the target, so that few slots move when a target is added or
+/// removed. It must be the same on all nodes.
 fn rendezvous_weight(slot: usize, target: Target) -> u64 {
-    let mixed = (u64::from(u32::from(target.address)) << 8 | slot as u64) ^ 0x9e37_79b9_7f4a_7c15;
-    let mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ mixed >> 31
+    let address = u64::from(target.address.to_bits());
+    let key = (address << 8) | slot as u64;
+
+    // These are the constants of SplitMix64.
+    let mut mixed = key ^ 0x9e37_79b9_7f4a_7c15;
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
 }
 
 #[cfg(test)]

@@ -65,8 +65,8 @@ impl<T> Default for Edits<T> {
 impl<T: Ord + Clone> Edits<T> {
     fn between(actual: &BTreeSet<T>, desired: &BTreeSet<T>) -> Edits<T> {
         Edits {
-            put: desired.difference(actual).cloned().collect(),
-            remove: actual.difference(desired).cloned().collect(),
+            put: only_in(desired, actual),
+            remove: only_in(actual, desired),
         }
     }
 }
@@ -82,27 +82,26 @@ impl ActualNetworkState {
         } else {
             &nothing
         };
-        let sysctls = desired.setup.sysctls.iter();
-        let sysctls = sysctls.filter(|(key, value)| remaining.sysctls.get(*key) != Some(*value));
+        let sysctls = changed_sysctls(remaining, &desired.setup);
         let entries = Edits {
-            remove: Edits::between(&self.applied.setup.entries, &desired.setup.entries).remove,
-            ..Edits::between(&remaining.entries, &desired.setup.entries)
+            put: only_in(&desired.setup.entries, &remaining.entries),
+            remove: only_in(&self.applied.setup.entries, &desired.setup.entries),
         };
 
         let frontends = self.changed_frontends(desired);
         let elements = Edits::between(&self.applied.setup.elements, &desired.setup.elements);
-        let mut stale_connections = self.stale_connections(desired, &frontends);
-        stale_connections
-            .extend(restricted_udp_ports(&elements).map(StaleConnections::DatagramsToPort));
+
+        let mut stale_connections = self.connections_to_lost_tasks(desired);
+        stale_connections.extend(self.connections_of_frontends(desired, &frontends));
+        stale_connections.extend(flows_to_restricted_ports(&elements));
+
         Changes {
             tunnels,
-            sysctls: sysctls
-                .map(|(key, value)| (key.clone(), value.clone()))
-                .collect(),
+            sysctls,
             entries,
             elements,
-            stale_connections,
             frontends,
+            stale_connections,
         }
     }
 
@@ -127,54 +126,66 @@ impl ActualNetworkState {
         &self,
         desired: &DesiredNetworkState,
     ) -> BTreeMap<Frontend, BalancingTable> {
-        let none = BalancingTable::default();
-        let is_sticky = |setup: &NetworkSetup, frontend: &Frontend| {
-            setup.elements.contains(&Element::Sticky(*frontend))
-        };
+        let empty = BalancingTable::default();
+        let mut changed = BTreeMap::new();
 
-        // Most frontends are unchanged, and this comparison is cheap.
-        let changed = desired.frontends.iter().filter(|(frontend, targets)| {
-            self.applied.frontends.get(frontend) != Some(*targets)
-                || is_sticky(&self.applied.setup, frontend) != is_sticky(&desired.setup, frontend)
-        });
-        let updated = changed.filter_map(|(frontend, targets)| {
-            let old = self.frontends.get(frontend).unwrap_or(&none);
-            let new = if is_sticky(&desired.setup, frontend) {
+        for (frontend, targets) in &desired.frontends {
+            let sticky = Element::Sticky(*frontend);
+            let is_sticky = desired.setup.elements.contains(&sticky);
+            let was_sticky = self.applied.setup.elements.contains(&sticky);
+
+            // Most frontends are unchanged, and this comparison is cheaper than a new table.
+            let has_same_targets = self.applied.frontends.get(frontend) == Some(targets);
+            if has_same_targets && is_sticky == was_sticky {
+                continue;
+            }
+
+            let old = self.frontends.get(frontend).unwrap_or(&empty);
+            let new = if is_sticky {
                 BalancingTable::sticky(targets)
             } else {
                 old.rebalanced(targets)
             };
-            (new != *old).then_some((*frontend, new))
-        });
+            if new != *old {
+                changed.insert(*frontend, new);
+            }
+        }
 
-        let gone = self
-            .frontends
-            .keys()
-            .filter(|it| !desired.frontends.contains_key(it));
-        updated
-            .chain(gone.map(|it| (*it, BalancingTable::default())))
-            .collect()
+        for frontend in self.frontends.keys() {
+            if !desired.frontends.contains_key(frontend) {
+                changed.insert(*frontend, BalancingTable::default());
+            }
+        }
+        changed
     }
 
-    fn stale_connections(
+    /// Returns the connections to tasks that are gone, or whose node has stopped responding.
+    fn connections_to_lost_tasks(
+        &self,
+        desired: &DesiredNetworkState,
+    ) -> BTreeSet<StaleConnections> {
+        let mut stale = BTreeSet::new();
+        for address in self.applied.reachable.difference(&desired.reachable) {
+            stale.insert(StaleConnections::To(*address));
+        }
+
+        // An unresponsive node may recover, so its established connections stay.
+        for address in self.applied.responsive.difference(&desired.responsive) {
+            if desired.reachable.contains(address) {
+                stale.insert(StaleConnections::Unanswered(*address));
+                stale.insert(StaleConnections::Datagrams(*address));
+            }
+        }
+        stale
+    }
+
+    /// Returns the connections that the new tables of these frontends would route differently.
+    fn connections_of_frontends(
         &self,
         desired: &DesiredNetworkState,
         frontends: &BTreeMap<Frontend, BalancingTable>,
     ) -> BTreeSet<StaleConnections> {
-        let gone = self.applied.reachable.difference(&desired.reachable);
-        let mut stale: BTreeSet<StaleConnections> =
-            gone.map(|it| StaleConnections::To(*it)).collect();
-
-        // An unresponsive node may recover: established connections stay.
-        let unresponsive = self.applied.responsive.difference(&desired.responsive);
-        let unresponsive = unresponsive.filter(|it| desired.reachable.contains(it));
-        stale.extend(unresponsive.flat_map(|it| {
-            [
-                StaleConnections::Unanswered(*it),
-                StaleConnections::Datagrams(*it),
-            ]
-        }));
-
+        let mut stale = BTreeSet::new();
         for (frontend, new) in frontends {
             let Some(old) = self.frontends.get(frontend) else {
                 if let Frontend::Port(protocol, port) = frontend {
@@ -183,11 +194,11 @@ impl ActualNetworkState {
                 continue;
             };
 
-            let left = &old.targets() - &new.targets();
-            let left = left
-                .iter()
-                .filter(|it| desired.responsive.contains(&it.address));
-            stale.extend(left.map(|it| StaleConnections::Withdrawn(it.address)));
+            for removed in old.targets().difference(&new.targets()) {
+                if desired.responsive.contains(&removed.address) {
+                    stale.insert(StaleConnections::Withdrawn(removed.address));
+                }
+            }
         }
         stale
     }
@@ -196,28 +207,42 @@ impl ActualNetworkState {
     pub fn record(&mut self, changes: Changes, desired: DesiredNetworkState) {
         self.applied = desired;
         for (frontend, slots) in changes.frontends {
-            if slots.iter().flatten().next().is_some() {
-                self.frontends.insert(frontend, slots);
-            } else {
+            if slots.is_empty() {
                 self.frontends.remove(&frontend);
+            } else {
+                self.frontends.insert(frontend, slots);
             }
         }
     }
 }
 
-/// Published ports that get a limit, or lose an allowed source.
-fn restricted_udp_ports(elements: &Edits<Element>) -> impl Iterator<Item = u16> {
-    let limited = elements.put.iter().filter_map(|it| {
-        let Element::LimitedPort(Protocol::Udp, port) = it else {
-            return None;
-        };
-        Some(*port)
-    });
-    let narrowed = elements.remove.iter().filter_map(|it| {
-        let Element::AllowedSource(Protocol::Udp, port, _) = it else {
-            return None;
-        };
-        Some(*port)
-    });
-    limited.chain(narrowed)
+/// Returns the items of `set` that `other` does not have.
+fn only_in<T: Ord + Clone>(set: &BTreeSet<T>, other: &BTreeSet<T>) -> Vec<T> {
+    set.difference(other).cloned().collect()
+}
+
+fn changed_sysctls(actual: &NetworkSetup, desired: &NetworkSetup) -> BTreeMap<String, String> {
+    desired
+        .sysctls
+        .iter()
+        .filter(|(key, value)| actual.sysctls.get(*key) != Some(*value))
+        .map(|(key, value)| (key.clone(), value.clone()))
+        .collect()
+}
+
+/// Returns the UDP flows to published ports that get a limit, or lose an allowed source.
+fn flows_to_restricted_ports(elements: &Edits<Element>) -> Vec<StaleConnections> {
+    let mut stale = Vec::new();
+    for added in &elements.put {
+        if let Element::LimitedPort(Protocol::Udp, port) = added {
+            stale.push(StaleConnections::DatagramsToPort(*port));
+        }
+    }
+
+    for removed in &elements.remove {
+        if let Element::AllowedSource(Protocol::Udp, port, _) = removed {
+            stale.push(StaleConnections::DatagramsToPort(*port));
+        }
+    }
+    stale
 }

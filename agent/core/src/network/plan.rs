@@ -1,11 +1,11 @@
 //! Computes the desired network configuration of the node's kernel: routes, firewall sets and load
 //! balancing for every service that its containers or outside clients may use.
 
-use super::balancing::Target;
+use super::balancing::{SLOTS, Target};
 use super::kernel_state::{Element, Frontend, NetworkSetup, RouteEntry, TunnelDevice};
 use super::tunnel::{self, Tunnel, WIREGUARD_OVERHEAD, WireGuardConfig, WireGuardPeer};
 use super::{LocalView, MacAddress, bridge_name, source_limits};
-use common::network::map::{MappedService, Peer, PublishedPort, Segment};
+use common::network::map::{MappedService, MappedTask, Peer, PublishedPort, Segment};
 use common::network::{INGRESS, PublicKey, Subnet};
 use common::{NetworkId, NodeId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// Bytes that VXLAN adds to each packet: Ethernet, IP, UDP and VXLAN headers.
 pub const TUNNEL_OVERHEAD: u32 = 50;
+
+/// The values of the sysctl `rp_filter` that are not strict.
+const RP_FILTER_OFF: &str = "0";
+const RP_FILTER_LOOSE: &str = "2";
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DesiredNetworkState {
@@ -59,15 +63,28 @@ impl DesiredNetworkState {
             view,
             host,
             own: Ipv4Peer::on_map(view, view.own),
-            routed: BTreeSet::new(),
+            routed: routed_networks(view, host),
             desired: DesiredNetworkState::default(),
         };
-        plan.routed = plan.routed_networks();
-        plan.nodes();
-        plan.networks();
-        plan.services();
-        plan.sysctls();
+
+        plan.add_node_addresses();
+        plan.add_tunnels();
+        plan.add_networks();
+        plan.add_services();
+        // The sysctls come last, because they depend on which tunnels have a device.
+        plan.add_sysctls();
         plan.desired
+    }
+}
+
+impl HostNetwork {
+    /// Returns the bridge of a network, unless it does not exist yet or was deleted.
+    fn bridge(&self, network: NetworkId) -> Option<Bridge> {
+        self.bridges.get(&bridge_name(network)).copied()
+    }
+
+    fn has_bridge(&self, network: NetworkId) -> bool {
+        self.bridge(network).is_some()
     }
 }
 
@@ -91,30 +108,34 @@ impl Ipv4Peer {
     }
 
     fn on_map(view: &LocalView, node: NodeId) -> Option<Ipv4Peer> {
-        Ipv4Peer::new(view.map.peers.get(&node)?)
+        let peer = view.map.peers.get(&node)?;
+        Ipv4Peer::new(peer)
     }
 
-    /// The peer's addresses in the encrypted tunnel; `None` if it has no public key.
+    /// Returns the peer's addresses in the encrypted tunnel, or `None` if it has no public key.
     fn encrypted(self) -> Option<Ipv4Peer> {
-        self.public_key?;
+        let public_key = self.public_key?;
         Some(Ipv4Peer {
             address: tunnel::wireguard_address(self.number),
             inner: tunnel::encrypted_tunnel_address(self.number),
             number: self.number | tunnel::ENCRYPTED_FLAG,
-            public_key: self.public_key,
+            public_key: Some(public_key),
         })
     }
 
-    /// Derived from the node number, so that no ARP is needed.
+    /// The MAC address is derived from the node's number, so that no ARP is needed.
     fn mac(&self) -> MacAddress {
         let [high, low] = self.number.to_be_bytes();
         MacAddress([0x02, b's', b'k', 0, high, low])
     }
 }
 
+/// Collects the desired state. Each of its steps only adds to it.
 struct Plan<'a> {
     view: &'a LocalView,
     host: &'a HostNetwork,
+    /// This node. `None` means that it is not on the map with an IPv4 address, and so has no
+    /// tunnels.
     own: Option<Ipv4Peer>,
     /// Networks that this node routes to: those with a bridge here, and those with published ports.
     routed: BTreeSet<NetworkId>,
@@ -122,364 +143,364 @@ struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    fn nodes(&mut self) {
-        let peers = self.view.map.peers.values();
-        let members = peers.filter_map(|it| Some(Element::NodeAddress(Ipv4Peer::new(it)?.address)));
-        self.desired.setup.elements.extend(members);
-        self.other_addresses();
+    fn add_element(&mut self, element: Element) {
+        self.desired.setup.elements.insert(element);
+    }
 
-        let others = self
-            .view
-            .map
-            .peers
-            .iter()
-            .filter(|(id, _)| **id != self.view.own);
-        let others: Vec<Ipv4Peer> = others.filter_map(|(_, it)| Ipv4Peer::new(it)).collect();
+    fn add_route(&mut self, entry: RouteEntry) {
+        self.desired.setup.entries.insert(entry);
+    }
 
-        let own = self.own;
-        let mtu = self.host.tunnel_mtu;
-        self.tunnel(Tunnel::Plain, own, &others, mtu);
+    fn set_sysctl(&mut self, key: impl Into<String>, value: &str) {
+        let sysctls = &mut self.desired.setup.sysctls;
+        sysctls.insert(key.into(), value.to_owned());
+    }
+
+    /// Adds the addresses and devices by which the firewall recognizes packets from other nodes.
+    fn add_node_addresses(&mut self) {
+        for peer in self.view.map.peers.values() {
+            if let Some(node) = Ipv4Peer::new(peer) {
+                self.add_element(Element::NodeAddress(node.address));
+            }
+            for address in peer.other_addresses.iter().copied().filter_map(ipv4) {
+                self.add_element(Element::SecondaryNodeAddress(address));
+            }
+        }
+
+        // With a single uplink, the firewall's check of the reverse path is enough.
+        if self.host.uplinks.len() > 1 {
+            for device in &self.host.uplinks {
+                self.add_element(Element::Uplink(*device));
+            }
+        }
+    }
+
+    fn add_tunnels(&mut self) {
+        let others = self.other_nodes();
+        self.add_tunnel(Tunnel::Plain, self.own, &others);
 
         if self.needs_encryption() {
-            let encrypted: Vec<Ipv4Peer> = others.iter().filter_map(|it| it.encrypted()).collect();
-            let mtu = mtu.saturating_sub(WIREGUARD_OVERHEAD);
-            self.tunnel(
-                Tunnel::Encrypted,
-                own.and_then(Ipv4Peer::encrypted),
-                &encrypted,
-                mtu,
-            );
-            self.wireguard(&others);
+            let own_encrypted = self.own.and_then(Ipv4Peer::encrypted);
+            let others_encrypted: Vec<Ipv4Peer> =
+                others.iter().filter_map(|it| it.encrypted()).collect();
+            self.add_tunnel(Tunnel::Encrypted, own_encrypted, &others_encrypted);
+
+            self.desired.wireguard = self.wireguard(&others);
         }
     }
 
-    fn other_addresses(&mut self) {
-        let elements = &mut self.desired.setup.elements;
-
-        let addresses = self
-            .view
-            .map
-            .peers
-            .values()
-            .flat_map(|it| &it.other_addresses);
-        elements.extend(
-            addresses
-                .copied()
-                .filter_map(ipv4)
-                .map(Element::SecondaryNodeAddress),
-        );
-
-        if self.host.uplinks.len() > 1 {
-            elements.extend(self.host.uplinks.iter().copied().map(Element::Uplink));
-        }
+    fn other_nodes(&self) -> Vec<Ipv4Peer> {
+        let peers = &self.view.map.peers;
+        peers
+            .iter()
+            .filter(|(id, _)| **id != self.view.own)
+            .filter_map(|(_, peer)| Ipv4Peer::new(peer))
+            .collect()
     }
 
-    fn tunnel(&mut self, tunnel: Tunnel, own: Option<Ipv4Peer>, others: &[Ipv4Peer], mtu: u32) {
+    /// Adds a tunnel's device and its routes. The nodes have their addresses in this tunnel.
+    fn add_tunnel(&mut self, tunnel: Tunnel, own: Option<Ipv4Peer>, others: &[Ipv4Peer]) {
         for node in own.iter().chain(others) {
-            self.desired
-                .setup
-                .elements
-                .insert(Element::ClusterSubnet(Subnet::single(node.inner.into())));
+            let address = Subnet::single(node.inner.into());
+            self.add_element(Element::ClusterSubnet(address));
         }
 
         let Some(own) = own else { return };
-        let needs_return_paths = self.needs_return_paths();
-        let setup = &mut self.desired.setup;
-        if !others.is_empty() {
-            let device = TunnelDevice {
-                local: own.address,
-                inner: own.inner,
-                mac: own.mac(),
-                mtu,
-            };
-            setup.tunnels.insert(tunnel, device);
+        if others.is_empty() {
+            return;
         }
 
+        let mtu = match tunnel {
+            Tunnel::Plain => self.host.tunnel_mtu,
+            Tunnel::Encrypted => self.host.tunnel_mtu.saturating_sub(WIREGUARD_OVERHEAD),
+        };
+        let device = TunnelDevice {
+            local: own.address,
+            inner: own.inner,
+            mac: own.mac(),
+            mtu,
+        };
+        self.desired.setup.tunnels.insert(tunnel, device);
+
         for node in others {
-            let Ipv4Peer {
-                address,
-                inner,
-                number,
-                ..
-            } = *node;
-            let mac = node.mac();
-            let neighbor = RouteEntry::Neighbor {
-                inner,
-                mac,
-                address,
-            };
-            setup.entries.extend([neighbor, RouteEntry::Node { inner }]);
-            if needs_return_paths {
-                setup.entries.insert(RouteEntry::ReturnPath {
-                    number,
-                    through: inner,
+            self.add_route(RouteEntry::Neighbor {
+                inner: node.inner,
+                mac: node.mac(),
+                address: node.address,
+            });
+            self.add_route(RouteEntry::Node { inner: node.inner });
+        }
+
+        if self.needs_return_paths() {
+            for node in others {
+                self.add_route(RouteEntry::ReturnPath {
+                    number: node.number,
+                    through: node.inner,
                 });
-                setup.elements.insert(Element::IngressNode(mac, number));
+                self.add_element(Element::IngressNode(node.mac(), node.number));
             }
         }
     }
 
     fn needs_encryption(&self) -> bool {
-        let segments = self
-            .routed
+        self.routed
             .iter()
-            .filter_map(|it| self.view.map.segments.get(it));
-        segments
-            .filter(|it| it.subnet.first().is_ipv4())
-            .any(|it| it.encrypted)
+            .filter_map(|network| self.view.map.segments.get(network))
+            .any(|segment| segment.encrypted && segment.subnet.first().is_ipv4())
     }
 
     /// Configures WireGuard with the public key on the map. The other nodes use that one, even if
-    /// this node already has a newer one.
-    fn wireguard(&mut self, others: &[Ipv4Peer]) {
-        let peer = |it: &Ipv4Peer| {
-            let peer = WireGuardPeer {
-                public_key: it.public_key?,
-                endpoint: it.address,
-            };
-            Some((tunnel::wireguard_address(it.number), peer))
-        };
-        let peers: BTreeMap<Ipv4Addr, WireGuardPeer> = others.iter().filter_map(peer).collect();
-        if peers.is_empty() {
-            return;
+    /// this node already has a newer one. Returns `None` unless this node and another have a key.
+    fn wireguard(&self, others: &[Ipv4Peer]) -> Option<WireGuardConfig> {
+        let own = self.own?;
+        let own_key = own.public_key?;
+
+        let mut peers = BTreeMap::new();
+        for node in others {
+            if let Some(public_key) = node.public_key {
+                let address = tunnel::wireguard_address(node.number);
+                let peer = WireGuardPeer {
+                    public_key,
+                    endpoint: node.address,
+                };
+                peers.insert(address, peer);
+            }
         }
-        let Some(own) = self.own else { return };
-        let Some(public_key) = own.public_key else {
-            return;
-        };
+        if peers.is_empty() {
+            return None;
+        }
 
         let host_mtu = self.host.tunnel_mtu + TUNNEL_OVERHEAD;
-        self.desired.wireguard = Some(WireGuardConfig {
-            public_key,
+        Some(WireGuardConfig {
+            public_key: own_key,
             address: tunnel::wireguard_address(own.number),
             mtu: host_mtu.saturating_sub(WIREGUARD_OVERHEAD),
             peers,
-        });
+        })
     }
 
     /// Whether tasks here get connections from outside through other nodes. Only then are return
     /// paths needed: each costs every packet some time.
     fn needs_return_paths(&self) -> bool {
-        let services = self.view.map.services.values();
-        let mut tasks = services
-            .filter(|it| !it.ports.is_empty())
-            .flat_map(|it| &it.tasks);
-        tasks.any(|it| it.node == self.view.own)
+        let services = &self.view.map.services;
+        services
+            .values()
+            .filter(|service| !service.ports.is_empty())
+            .flat_map(|service| &service.tasks)
+            .any(|task| task.node == self.view.own)
     }
 
-    fn networks(&mut self) {
-        for (id, segment) in &self.view.map.segments {
-            if segment.subnet.first().is_ipv4() {
-                self.desired
-                    .setup
-                    .elements
-                    .insert(Element::ClusterSubnet(segment.subnet));
-                if let Some((name, bridge)) = self.bridge(*id) {
-                    self.bridged_network(segment, &name, bridge);
-                }
-                if self.routed.contains(id) {
-                    self.remote_subnets(*id, segment);
-                }
+    fn add_networks(&mut self) {
+        for (network, segment) in &self.view.map.segments {
+            if !segment.subnet.first().is_ipv4() {
+                continue;
+            }
+
+            self.add_element(Element::ClusterSubnet(segment.subnet));
+            if let Some(bridge) = self.host.bridge(*network) {
+                self.add_bridged_network(*network, segment, bridge);
+            }
+            if self.routed.contains(network) {
+                self.add_remote_blocks(*network, segment);
             }
         }
     }
 
-    fn routed_networks(&self) -> BTreeSet<NetworkId> {
-        let services = self.view.map.services.values();
-        let published = services.flat_map(|it| &it.ports).map(|it| it.network);
-        let segments = self.view.map.segments.keys().copied();
-        published
-            .chain(segments.filter(|it| self.bridge(*it).is_some()))
-            .collect()
-    }
+    /// Adds what the containers of this node need on a network.
+    fn add_bridged_network(&mut self, network: NetworkId, segment: &Segment, bridge: Bridge) {
+        let device = bridge.device;
 
-    /// Returns the bridge of a network and its name, unless it does not exist yet or was deleted.
-    fn bridge(&self, network: NetworkId) -> Option<(String, Bridge)> {
-        let name = bridge_name(network);
-        let bridge = *self.host.bridges.get(&name)?;
-        Some((name, bridge))
-    }
-
-    fn bridged_network(&mut self, segment: &Segment, name: &str, bridge: Bridge) {
-        let Bridge { device, mac } = bridge;
-        let NetworkSetup {
-            entries, elements, ..
-        } = &mut self.desired.setup;
-        entries.insert(RouteEntry::VirtualIps {
+        self.add_route(RouteEntry::VirtualIps {
             subnet: segment.virtual_ips,
             device,
         });
-        elements.insert(Element::VirtualIps(segment.virtual_ips));
+        self.add_element(Element::VirtualIps(segment.virtual_ips));
+
         // On the ingress network, tasks must reach each other through published ports only.
         if segment.name.as_str() != INGRESS {
-            elements.insert(Element::BridgeSubnet(name.to_owned(), segment.subnet));
+            self.add_element(Element::BridgeSubnet(bridge_name(network), segment.subnet));
         }
         if segment.internal {
-            elements.insert(Element::Internal(name.to_owned()));
+            self.add_element(Element::Internal(bridge_name(network)));
         }
 
-        // A task with a reserved address may have one inside another node's subnet.
-        let (own, others): (Vec<_>, Vec<_>) = segment
-            .blocks
-            .iter()
-            .partition(|(_, node)| **node == self.view.own);
-        let is_in_remote_subnet = |own: &Subnet| {
-            others
-                .iter()
-                .any(|(other, _)| *other != own && other.covers(*own))
-        };
-        let local_subnets = own
-            .into_iter()
-            .map(|(it, _)| *it)
-            .filter(is_in_remote_subnet);
-        entries.extend(local_subnets.map(|subnet| RouteEntry::LocalSubnet { subnet, device }));
+        // A task with a reserved address may have one inside another node's block.
+        for (block, node) in &segment.blocks {
+            if *node == self.view.own && self.is_inside_remote_block(segment, *block) {
+                self.add_route(RouteEntry::LocalSubnet {
+                    subnet: *block,
+                    device,
+                });
+            }
+        }
 
         if let Some(range) = segment.external_range(self.view.own) {
-            elements.insert(Element::ExternalContainers(range));
-            elements.extend(
-                self.view
-                    .engine_name_servers
-                    .iter()
-                    .copied()
-                    .map(Element::NameServer),
-            );
+            self.add_element(Element::ExternalContainers(range));
+            for server in &self.view.engine_name_servers {
+                self.add_element(Element::NameServer(*server));
+            }
         }
+
         if !self.host.has_bridge_netfilter {
-            elements.insert(Element::Gateway(segment.subnet, mac));
+            self.add_element(Element::Gateway(segment.subnet, bridge.mac));
         }
     }
 
-    fn remote_subnets(&mut self, network: NetworkId, segment: &Segment) {
+    fn is_inside_remote_block(&self, segment: &Segment, own_block: Subnet) -> bool {
+        segment
+            .blocks
+            .iter()
+            .any(|(block, node)| *node != self.view.own && block.covers(own_block))
+    }
+
+    /// Adds the routes to the containers that other nodes have on a network.
+    fn add_remote_blocks(&mut self, network: NetworkId, segment: &Segment) {
+        // These must exist even without a tunnel, so that no packet leaves unencrypted.
         if segment.encrypted {
-            let NetworkSetup {
-                entries, elements, ..
-            } = &mut self.desired.setup;
-            entries.insert(RouteEntry::Unreachable {
+            self.add_route(RouteEntry::Unreachable {
                 subnet: segment.subnet,
             });
-            elements.insert(Element::Encrypted(segment.subnet));
+            self.add_element(Element::Encrypted(segment.subnet));
         }
 
         if self.own.is_none() {
             return;
         }
+
+        let has_bridge = self.host.has_bridge(network);
         for (block, node) in &segment.blocks {
             if *node == self.view.own {
                 continue;
             }
-
-            let mut peer = Ipv4Peer::on_map(self.view, *node);
-            if segment.encrypted {
-                peer = peer.and_then(Ipv4Peer::encrypted);
-            }
-            let Some(peer) = peer else { continue };
-
-            let route = RouteEntry::Block {
-                subnet: *block,
-                through: peer.inner,
+            let Some(through) = self.tunnel_address(*node, segment) else {
+                continue;
             };
-            self.desired.setup.entries.insert(route);
-            if let Some((name, _)) = self.bridge(network) {
-                let access = Element::BridgePeer(name, peer.inner);
-                self.desired.setup.elements.insert(access);
+
+            self.add_route(RouteEntry::Block {
+                subnet: *block,
+                through,
+            });
+            if has_bridge {
+                self.add_element(Element::BridgePeer(bridge_name(network), through));
             }
         }
     }
 
-    fn services(&mut self) {
+    /// Returns the address of a node in the tunnel that carries the network.
+    fn tunnel_address(&self, node: NodeId, segment: &Segment) -> Option<Ipv4Addr> {
+        let mut peer = Ipv4Peer::on_map(self.view, node)?;
+        if segment.encrypted {
+            peer = peer.encrypted()?;
+        }
+        Some(peer.inner)
+    }
+
+    fn add_services(&mut self) {
         for (id, service) in &self.view.map.services {
-            self.virtual_ips(*id, service);
-            self.published_ports(*id, service);
-            self.tasks(service);
+            self.add_virtual_ips(*id, service);
+            self.add_published_ports(*id, service);
+            for task in &service.tasks {
+                self.add_task(task, &service.ports);
+            }
         }
     }
 
-    fn virtual_ips(&mut self, id: ServiceId, service: &MappedService) {
+    fn add_virtual_ips(&mut self, id: ServiceId, service: &MappedService) {
         for (network, endpoint) in &service.endpoints {
             if let Some(address) = endpoint.virtual_ip.and_then(ipv4)
-                && self.bridge(*network).is_some()
+                && self.host.has_bridge(*network)
             {
                 let targets = self.targets(service, *network, None);
-                self.frontend(Frontend::Address(address), id, service.sticky, targets);
+                self.add_frontend(Frontend::Address(address), id, service, targets);
             }
         }
     }
 
-    fn published_ports(&mut self, id: ServiceId, service: &MappedService) {
+    fn add_published_ports(&mut self, id: ServiceId, service: &MappedService) {
         let view = self.view;
-        let published_here = service.ports.iter().filter(|port| {
-            let segment = view.map.segments.get(&port.network);
-            let is_foreign = view
-                .foreign_ports
-                .contains(&(port.protocol, port.published));
-            segment.is_some_and(|it| !it.internal) && !is_foreign
-        });
+        let published_here = service
+            .ports
+            .iter()
+            .filter(|it| is_published_here(view, it));
 
         for port in published_here.clone() {
             let frontend = Frontend::Port(port.protocol, port.published);
             let targets = self.targets(service, port.network, Some(port.target));
-            self.frontend(frontend, id, service.sticky, targets);
+            self.add_frontend(frontend, id, service, targets);
 
-            if view
-                .loopback_ports
-                .contains(&(port.protocol, port.published))
-            {
-                let exception = Element::LoopbackPort(port.protocol, port.published);
-                self.desired.setup.elements.insert(exception);
+            let host_port = (port.protocol, port.published);
+            if view.loopback_ports.contains(&host_port) {
+                self.add_element(Element::LoopbackPort(port.protocol, port.published));
             }
         }
 
-        let limits = source_limits::of_published_ports(view, published_here);
-        self.desired.setup.elements.extend(limits);
+        for limit in source_limits::of_published_ports(view, published_here) {
+            self.add_element(limit);
+        }
     }
 
-    fn tasks(&mut self, service: &MappedService) {
-        for task in &service.tasks {
-            let is_responsive = !self.view.unresponsive.contains(&task.node);
+    fn add_task(&mut self, task: &MappedTask, ports: &[PublishedPort]) {
+        let is_responsive = !self.view.unresponsive.contains(&task.node);
 
-            for address in task.addresses.values().copied().filter_map(ipv4) {
-                if is_responsive {
-                    self.desired.responsive.insert(address);
-                }
-                // If the managers also consider the task lost, its connections are cut, so that
-                // clients notice.
-                if is_responsive || task.serves {
-                    self.desired.reachable.insert(address);
-                }
-                if task.node == self.view.own {
-                    self.local_task(address, &service.ports);
-                }
+        for address in task.addresses.values().copied().filter_map(ipv4) {
+            if is_responsive {
+                self.desired.responsive.insert(address);
+            }
+            // If the managers also consider the task lost, its connections are cut, so that
+            // clients notice.
+            if is_responsive || task.serves {
+                self.desired.reachable.insert(address);
+            }
+            if task.node == self.view.own {
+                self.add_local_task(address, ports);
             }
         }
     }
 
-    fn local_task(&mut self, address: Ipv4Addr, ports: &[PublishedPort]) {
-        let elements = &mut self.desired.setup.elements;
-        elements.insert(Element::LocalTask(address));
+    /// Opens the firewall for the ports of a task on this node to which published ports lead.
+    fn add_local_task(&mut self, address: Ipv4Addr, ports: &[PublishedPort]) {
+        self.add_element(Element::LocalTask(address));
 
-        let open = ports.iter().filter(|it| it.allowed_sources.is_empty());
-        elements.extend(open.map(|it| Element::PublishedTarget(address, it.protocol, it.target)));
-        elements.extend(source_limits::of_local_task(self.view, address, ports));
+        for port in ports {
+            if port.allowed_sources.is_empty() {
+                self.add_element(Element::PublishedTarget(
+                    address,
+                    port.protocol,
+                    port.target,
+                ));
+            }
+        }
+        for limit in source_limits::of_local_task(self.view, address, ports) {
+            self.add_element(limit);
+        }
     }
 
-    fn frontend(
+    /// Adds load balancing over the targets. Without any, connections are dropped at first, and
+    /// rejected once the service is unavailable.
+    fn add_frontend(
         &mut self,
         frontend: Frontend,
-        service: ServiceId,
-        is_sticky: bool,
+        id: ServiceId,
+        service: &MappedService,
         targets: Vec<Target>,
     ) {
-        let elements = &mut self.desired.setup.elements;
         if !targets.is_empty() {
-            if is_sticky {
-                elements.insert(Element::Sticky(frontend));
-            }
             self.desired.frontends.insert(frontend, targets);
-        } else if !self.view.unavailable.contains(&service) {
-            elements.insert(Element::Dropped(frontend));
-        } else if let Frontend::Port(protocol, port) = frontend {
+            if service.sticky {
+                self.add_element(Element::Sticky(frontend));
+            }
+            return;
+        }
+
+        if !self.view.unavailable.contains(&id) {
+            self.add_element(Element::Dropped(frontend));
+            return;
+        }
+
+        match frontend {
+            Frontend::Port(protocol, port) => self.add_element(Element::Rejected(protocol, port)),
             // The firewall rejects virtual IPs without any element by default.
-            elements.insert(Element::Rejected(protocol, port));
+            Frontend::Address(_) => {}
         }
     }
 
@@ -489,73 +510,103 @@ impl Plan<'_> {
         network: NetworkId,
         port: Option<u16>,
     ) -> Vec<Target> {
-        let is_here = self.bridge(network).is_some();
-        let serving = self.view.serving(service);
-        let reachable = serving.filter(|it| it.node != self.view.own || is_here);
-        let addresses = reachable.filter_map(|it| ipv4(*it.addresses.get(&network)?));
-        let mut targets: Vec<Target> = addresses.map(|address| Target { address, port }).collect();
+        // This node reaches its own tasks only through the bridge.
+        let has_bridge = self.host.has_bridge(network);
+        let mut targets: Vec<Target> = self
+            .view
+            .serving(service)
+            .filter(|task| task.node != self.view.own || has_bridge)
+            .filter_map(|task| task.addresses.get(&network).copied())
+            .filter_map(ipv4)
+            .map(|address| Target { address, port })
+            .collect();
 
-        if targets.len() > super::balancing::SLOTS && !service.sticky {
-            // Each node leaves out different targets, so that all of them get connections.
-            let number = self.own.map_or(0, |it| usize::from(it.number));
-            let first = number * super::balancing::SLOTS % targets.len();
+        // Each node leaves out different targets, so that all of them get connections.
+        if targets.len() > SLOTS && !service.sticky {
+            let node_number = self.own.map_or(0, |it| usize::from(it.number));
+            let first = (node_number * SLOTS) % targets.len();
             targets.rotate_left(first);
         }
         targets
     }
 
-    fn sysctls(&mut self) {
-        let bridges = self
-            .view
-            .map
-            .segments
-            .keys()
-            .filter_map(|it| self.bridge(*it));
-        let bridges: Vec<String> = bridges.map(|(name, _)| name).collect();
-        let tunnels = self.desired.setup.tunnels.keys();
-        let tunnels: Vec<String> = tunnels.map(|it| it.device().to_owned()).collect();
+    fn add_sysctls(&mut self) {
+        let networks = self.view.map.segments.keys().copied();
+        let bridges: Vec<String> = networks
+            .filter(|it| self.host.has_bridge(*it))
+            .map(bridge_name)
+            .collect();
+        let tunnels: Vec<Tunnel> = self.desired.setup.tunnels.keys().copied().collect();
         if bridges.is_empty() && tunnels.is_empty() {
             return;
         }
 
-        // Replies may take another device than requests, so strict filtering (1) must be off. Loose
-        // filtering (2) drops clients to which only the node that they have connected to has a
-        // route, as in a VPN. The kernel uses the higher of a device's value and the one for all.
-        let tunnel_rp_filter = if self.host.has_strict_rp_filter {
-            "2"
-        } else {
-            "0"
-        };
-
-        let mut set = |key: String, value: &str| {
-            self.desired.setup.sysctls.insert(key, value.to_owned());
-        };
-        set("net/ipv4/ip_forward".to_owned(), "1");
+        self.set_sysctl("net/ipv4/ip_forward", "1");
         // Redirects are sent if either this or the device's own setting is on. A container that
         // follows one bypasses the NAT rules.
-        set("net/ipv4/conf/all/send_redirects".to_owned(), "0");
+        self.set_sysctl("net/ipv4/conf/all/send_redirects", "0");
 
-        for device in bridges.iter().chain(&tunnels) {
-            set(format!("net/ipv4/conf/{device}/send_redirects"), "0");
-            // This is needed for clients on the node that connect to a published port of
-            // `localhost`.
-            set(format!("net/ipv4/conf/{device}/route_localnet"), "1");
-            // The firewall has no rules for IPv6, so link-local addresses would bypass it.
-            set(format!("net/ipv6/conf/{device}/disable_ipv6"), "1");
-        }
-
-        for tunnel in &tunnels {
-            set(
-                format!("net/ipv4/conf/{tunnel}/rp_filter"),
-                tunnel_rp_filter,
-            );
+        for tunnel in tunnels {
+            self.add_tunnel_sysctls(tunnel.device());
         }
         for bridge in &bridges {
-            set(format!("net/ipv4/conf/{bridge}/rp_filter"), "2");
-            set(format!("net/ipv4/conf/{bridge}/proxy_arp"), "1");
-            set(format!("net/ipv4/neigh/{bridge}/proxy_delay"), "0");
+            self.add_bridge_sysctls(bridge);
         }
     }
+
+    fn add_tunnel_sysctls(&mut self, device: &str) {
+        self.add_device_sysctls(device);
+
+        // Replies may take another device than requests, so strict filtering must be off. Loose
+        // filtering drops clients to which only the node that they have connected to has a route,
+        // as in a VPN. The kernel uses the higher of a device's value and the one for all.
+        let rp_filter = if self.host.has_strict_rp_filter {
+            RP_FILTER_LOOSE
+        } else {
+            RP_FILTER_OFF
+        };
+        self.set_sysctl(format!("net/ipv4/conf/{device}/rp_filter"), rp_filter);
+    }
+
+    fn add_bridge_sysctls(&mut self, device: &str) {
+        self.add_device_sysctls(device);
+        self.set_sysctl(format!("net/ipv4/conf/{device}/rp_filter"), RP_FILTER_LOOSE);
+
+        // Containers reach their whole subnet without a gateway, so the host answers their ARP
+        // requests for addresses on other nodes.
+        self.set_sysctl(format!("net/ipv4/conf/{device}/proxy_arp"), "1");
+        self.set_sysctl(format!("net/ipv4/neigh/{device}/proxy_delay"), "0");
+    }
+
+    /// Adds the settings that bridges and tunnels have in common.
+    fn add_device_sysctls(&mut self, device: &str) {
+        self.set_sysctl(format!("net/ipv4/conf/{device}/send_redirects"), "0");
+        // This is needed for clients on the node that connect to a published port of `localhost`.
+        self.set_sysctl(format!("net/ipv4/conf/{device}/route_localnet"), "1");
+        // The firewall has no rules for IPv6, so link-local addresses would bypass it.
+        self.set_sysctl(format!("net/ipv6/conf/{device}/disable_ipv6"), "1");
+    }
+}
+
+fn routed_networks(view: &LocalView, host: &HostNetwork) -> BTreeSet<NetworkId> {
+    let ports = view.map.services.values().flat_map(|it| &it.ports);
+    let with_ports = ports.map(|port| port.network);
+
+    let networks = view.map.segments.keys().copied();
+    let with_bridge = networks.filter(|network| host.has_bridge(*network));
+
+    with_ports.chain(with_bridge).collect()
+}
+
+/// Whether this node forwards the port: its network has access to the outside, and no other program
+/// on the host uses it.
+fn is_published_here(view: &LocalView, port: &PublishedPort) -> bool {
+    let Some(segment) = view.map.segments.get(&port.network) else {
+        return false;
+    };
+
+    let host_port = (port.protocol, port.published);
+    !segment.internal && !view.foreign_ports.contains(&host_port)
 }
 
 pub fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {

@@ -8,72 +8,77 @@ use common::network::{Protocol, Subnet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The entries that check clients on the node to which they connect. The containers of this node
-/// count as the node, because other nodes see them with its address too.
+/// Returns the entries that check clients on the node to which they connect. The containers of this
+/// node count as the node, because other nodes see them with its address too.
 pub(super) fn of_published_ports<'a>(
     view: &LocalView,
     ports: impl Iterator<Item = &'a PublishedPort>,
 ) -> Vec<Element> {
-    let own = view.map.peers.get(&view.own);
-    let own_addresses = own
-        .iter()
-        .flat_map(|it| it.other_addresses.iter().chain([&it.address]));
-
     let mut elements = Vec::new();
     for ((protocol, port), sources) in sources_by(ports, |it| it.published) {
         elements.push(Element::LimitedPort(protocol, port));
 
-        let is_allowed = |own: &IpAddr| sources.iter().any(|it| it.contains(*own));
-        if own_addresses.clone().any(is_allowed) {
+        if allows_this_node(view, &sources) {
             elements.push(Element::OpenToContainers(protocol, port));
         }
-        let sources = without_nested(sources).into_iter();
-        elements.extend(sources.map(|it| Element::AllowedSource(protocol, port, it)));
+        for source in without_nested(sources) {
+            elements.push(Element::AllowedSource(protocol, port, source));
+        }
     }
     elements
 }
 
-/// The entries that check clients again on the node of the task. Without them, a machine on the
-/// local network could get past the first check with a forged tunnel packet.
+fn allows_this_node(view: &LocalView, sources: &BTreeSet<Subnet>) -> bool {
+    let Some(own) = view.map.peers.get(&view.own) else {
+        return false;
+    };
+
+    let is_allowed = |address: &IpAddr| sources.iter().any(|it| it.contains(*address));
+    is_allowed(&own.address) || own.other_addresses.iter().any(is_allowed)
+}
+
+/// Returns the entries that check clients again on the node of the task. Without them, a machine on
+/// the local network could get past the first check with a forged tunnel packet.
 pub(super) fn of_local_task(
     view: &LocalView,
     task: Ipv4Addr,
     ports: &[PublishedPort],
 ) -> Vec<Element> {
-    // Clients on other nodes arrive with the tunnel address of the node that has checked them.
-    let peers = view.map.peers.values();
-    let tunnels = peers.flat_map(|it| [it.inner, encrypted_tunnel_address(it.number).into()]);
-
     let mut elements = Vec::new();
     for ((protocol, port), mut sources) in sources_by(ports.iter(), |it| it.target) {
-        sources.extend(tunnels.clone().map(Subnet::single));
-        let sources = without_nested(sources).into_iter();
-        let element = |source| Element::LimitedTarget {
-            task,
-            protocol,
-            port,
-            source,
-        };
-        elements.extend(sources.map(element));
+        // Clients on other nodes arrive with the tunnel address of the node that has checked them.
+        for peer in view.map.peers.values() {
+            let encrypted = encrypted_tunnel_address(peer.number);
+            sources.insert(Subnet::single(peer.inner));
+            sources.insert(Subnet::single(encrypted.into()));
+        }
+
+        for source in without_nested(sources) {
+            elements.push(Element::LimitedTarget {
+                task,
+                protocol,
+                port,
+                source,
+            });
+        }
     }
     elements
 }
 
-/// The allowed sources of the limited ports. Several of them can have the same number.
+/// Returns the allowed sources of the limited ports. Several ports can have the same number.
 fn sources_by<'a>(
     ports: impl Iterator<Item = &'a PublishedPort>,
     number: fn(&PublishedPort) -> u16,
 ) -> BTreeMap<(Protocol, u16), BTreeSet<Subnet>> {
     let mut sources = BTreeMap::<_, BTreeSet<Subnet>>::new();
     for port in ports.filter(|it| !it.allowed_sources.is_empty()) {
-        let ipv4 = port
-            .allowed_sources
-            .iter()
-            .filter(|it| it.first().is_ipv4());
-        sources
-            .entry((port.protocol, number(port)))
-            .or_default()
-            .extend(ipv4);
+        // A port with only IPv6 sources gets an empty set, and so stays closed.
+        let of_port = sources.entry((port.protocol, number(port))).or_default();
+        for subnet in &port.allowed_sources {
+            if subnet.first().is_ipv4() {
+                of_port.insert(*subnet);
+            }
+        }
     }
     sources
 }

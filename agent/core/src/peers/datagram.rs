@@ -77,14 +77,16 @@ impl Datagram {
         if version != VERSION {
             return None;
         }
+
+        // The fields are read in the order in which they are listed here.
         Some(Datagram {
             from: NodeId(read_u64(bytes)?),
             to: NodeId(read_u64(bytes)?),
             nonce: read_nonce(bytes)?,
             echoed: read_list(bytes, read_nonce)?,
             is_restarting: flags & FLAG_RESTARTING != 0,
-            ended: read_list(bytes, |it| read_u64(it).map(TaskId))?,
-            acknowledged: read_list(bytes, |it| read_u64(it).map(TaskId))?,
+            ended: read_list(bytes, read_task)?,
+            acknowledged: read_list(bytes, read_task)?,
             failure_reports: read_list(bytes, read_failure_report)?,
         })
     }
@@ -105,9 +107,11 @@ fn write_task(bytes: &mut Vec<u8>, task: &TaskId) {
     bytes.extend(task.0.to_be_bytes());
 }
 
-fn write_list<T>(bytes: &mut Vec<u8>, list: &[T], most: usize, write: fn(&mut Vec<u8>, &T)) {
-    let list = &list[..list.len().min(most)];
-    bytes.push(u8::try_from(list.len()).expect("the maximum length is below 256"));
+fn write_list<T>(bytes: &mut Vec<u8>, list: &[T], length_max: usize, write: fn(&mut Vec<u8>, &T)) {
+    let list = &list[..list.len().min(length_max)];
+    let length = u8::try_from(list.len()).expect("the maximum length is below 256");
+
+    bytes.push(length);
     for item in list {
         write(bytes, item);
     }
@@ -125,6 +129,10 @@ fn read_u64(bytes: &mut &[u8]) -> Option<u64> {
 
 fn read_u16(bytes: &mut &[u8]) -> Option<u16> {
     take(bytes).map(u16::from_be_bytes)
+}
+
+fn read_task(bytes: &mut &[u8]) -> Option<TaskId> {
+    read_u64(bytes).map(TaskId)
 }
 
 fn read_nonce(bytes: &mut &[u8]) -> Option<Nonce> {

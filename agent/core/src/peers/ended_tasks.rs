@@ -76,9 +76,10 @@ impl EndedTasks {
 
     /// Whether this node's kernel no longer routes to the task.
     pub(super) fn is_applied(&self, task: TaskId) -> bool {
-        self.ended
-            .get(&task)
-            .is_none_or(|it| it.version <= self.applied_version)
+        match self.ended.get(&task) {
+            Some(ended) => ended.version <= self.applied_version,
+            None => true,
+        }
     }
 
     /// Removes and returns the tasks that all nodes have acknowledged, or that have waited too
@@ -88,23 +89,22 @@ impl EndedTasks {
         is_acknowledged: impl Fn(TaskId) -> bool,
         now: BootTime,
     ) -> Vec<TaskId> {
-        let is_finished = |task: TaskId, since: BootTime| {
-            since + ACKNOWLEDGE_TIMEOUT <= now || self.is_applied(task) && is_acknowledged(task)
-        };
-        let finished = self
-            .waiting
-            .iter()
-            .filter(|(task, since)| is_finished(**task, **since));
-        let finished: Vec<TaskId> = finished.map(|(task, _)| *task).collect();
+        let mut finished = Vec::new();
+        for (&task, &since) in &self.waiting {
+            let has_timed_out = since + ACKNOWLEDGE_TIMEOUT <= now;
+            if has_timed_out || (self.is_applied(task) && is_acknowledged(task)) {
+                finished.push(task);
+            }
+        }
 
-        self.waiting.retain(|it, _| !finished.contains(it));
+        for task in &finished {
+            self.waiting.remove(task);
+        }
         finished
     }
 
     pub(super) fn next_timeout_at(&self) -> Option<BootTime> {
-        self.waiting
-            .values()
-            .min()
-            .map(|it| *it + ACKNOWLEDGE_TIMEOUT)
+        let earliest = self.waiting.values().min()?;
+        Some(*earliest + ACKNOWLEDGE_TIMEOUT)
     }
 }

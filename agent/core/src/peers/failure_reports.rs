@@ -26,10 +26,13 @@ impl FailureReports {
             return false;
         }
 
-        let known = self.reports.get(&(report.node, report.reporter)).copied();
-        let newest = known.map_or(reported, |it| it.max(reported));
-        self.reports.insert((report.node, report.reporter), newest);
-        known.is_none()
+        let key = (report.node, report.reporter);
+        let is_new = !self.reports.contains_key(&key);
+
+        // A copy that has taken a longer way must not make the report older.
+        let newest = self.reports.entry(key).or_insert(reported);
+        *newest = reported.max(*newest);
+        is_new
     }
 
     /// Adds or renews a report of this node itself.
@@ -53,19 +56,20 @@ impl FailureReports {
     /// Returns the reports for a datagram. Those about the receiver come first, so that it can
     /// refute them even if not all reports fit.
     pub(super) fn to_send(&self, receiver: u16, now: BootTime) -> Vec<FailureReport> {
-        let report = |(&(node, reporter), reported): (&(u16, u16), &BootTime)| {
-            let age_millis = u16::try_from(reported.until(now).as_millis()).unwrap_or(u16::MAX);
-            FailureReport {
+        let from_receiver_on = self.reports.range((receiver, 0)..);
+        let before_receiver = self.reports.range(..(receiver, 0));
+        let ordered = from_receiver_on.chain(before_receiver);
+
+        let mut reports = Vec::new();
+        for (&(node, reporter), reported) in ordered.take(FAILURE_REPORTS_MAX) {
+            let age = reported.until(now);
+            let age_millis = u16::try_from(age.as_millis()).unwrap_or(u16::MAX);
+            reports.push(FailureReport {
                 node,
                 reporter,
                 age_millis: age_millis.saturating_add(HOP_AGE_MILLIS),
-            }
-        };
-
-        let reports = self
-            .reports
-            .range((receiver, 0)..)
-            .chain(self.reports.range(..(receiver, 0)));
-        reports.map(report).take(FAILURE_REPORTS_MAX).collect()
+            });
+        }
+        reports
     }
 }

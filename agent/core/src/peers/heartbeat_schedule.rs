@@ -41,7 +41,9 @@ impl HeartbeatSchedule {
     /// Sends the next heartbeat early, because it has a new failure report.
     pub(super) fn hurry(&mut self, now: BootTime) {
         let earliest = now.max(self.last + URGENT_AFTER);
-        self.next = self.next.map(|it| it.min(earliest));
+        if let Some(next) = &mut self.next {
+            *next = earliest.min(*next);
+        }
     }
 
     pub(super) fn record_sent(&mut self, now: BootTime, is_leader: bool) {
@@ -59,8 +61,9 @@ impl HeartbeatSchedule {
 
     /// Whether this node has woken up much later than it asked to. It is true once for each delay.
     pub(super) fn was_delayed(&mut self, now: BootTime) -> bool {
-        self.expected
-            .take()
-            .is_some_and(|at| at + DELAY_TOLERATED < now)
+        let Some(expected) = self.expected.take() else {
+            return false;
+        };
+        expected + DELAY_TOLERATED < now
     }
 }

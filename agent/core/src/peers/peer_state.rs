@@ -131,7 +131,7 @@ impl PeerState {
         Freshness::Verified
     }
 
-    /// Nonces that prove to the other node that this one is alive.
+    /// Returns the nonces that prove to the other node that this one is alive.
     pub(super) fn nonces_to_echo(&self) -> Vec<Nonce> {
         [self.verified, self.unverified]
             .into_iter()
@@ -220,8 +220,13 @@ impl PeerState {
     /// Stops waiting for the acknowledgement. A node that never sent anything may be about to
     /// start: it still gets the announcement for a while.
     pub(super) fn stop_waiting(&mut self, task: TaskId) {
-        if !self.is_skipped {
-            self.is_skipped = self.unacknowledged.remove(&task);
+        if self.is_skipped {
+            return;
+        }
+
+        let was_unacknowledged = self.unacknowledged.remove(&task);
+        if was_unacknowledged {
+            self.is_skipped = true;
         }
     }
 
@@ -271,12 +276,13 @@ impl PeerState {
         &mut self,
         is_applied: impl Fn(TaskId) -> bool,
     ) -> Vec<TaskId> {
-        let ready = self
+        let ready: Vec<TaskId> = self
             .to_acknowledge
             .iter()
             .copied()
-            .filter(|it| is_applied(*it));
-        let ready: Vec<TaskId> = ready.take(TASKS_MAX).collect();
+            .filter(|it| is_applied(*it))
+            .take(TASKS_MAX)
+            .collect();
 
         self.to_acknowledge.retain(|it| !ready.contains(it));
         ready
