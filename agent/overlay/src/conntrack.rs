@@ -92,7 +92,7 @@ fn filter(which: &StaleConnections) -> Option<Filter> {
     };
     let udp = Some(protocol_number(Protocol::Udp));
 
-    Some(match which {
+    let filter = match which {
         StaleConnections::To(address) => to(address),
         StaleConnections::Unanswered(address) => Filter {
             without: SEEN_REPLY,
@@ -116,5 +116,6 @@ fn filter(which: &StaleConnections) -> Option<Filter> {
         StaleConnections::Withdrawn(_) => return None,
         // TCP and SCTP connections without an answer time out on their own.
         StaleConnections::Untranslated(Protocol::Tcp | Protocol::Sctp, _) => return None,
-    })
+    };
+    Some(filter)
 }

@@ -1,13 +1,14 @@
 //! nftables: loads the rules once. After that only set elements change.
 
 mod attributes;
+mod fields;
 mod rule_builder;
 mod rules;
 mod set_names;
 mod sets;
 
+pub(crate) use fields::protocol_number;
 pub(crate) use rules::{INGRESS_MARK_MASK, INGRESS_NODE_MARK, LOCAL_INGRESS_MARK};
-pub(crate) use sets::protocol_number;
 
 use crate::error::{Context, KernelError};
 use agent_core::network::balancing::BalancingTable;
@@ -52,28 +53,34 @@ impl Firewall {
 
     /// Loads the rules if they are missing or incomplete.
     pub(crate) async fn load(&self, has_bridge_netfilter: bool) -> Result<(), KernelError> {
-        for (family, chains) in rules::tables(has_bridge_netfilter, self.has_zones().await) {
-            if !self.has_rules(family, &chains).await? {
-                let error = match family {
-                    Family::Bridge => KernelError::NoBridgeFirewall,
-                    _ => KernelError::NoFirewall,
-                };
-                let exists = self.tables().await?.contains(&table(family));
-                self.load_table(&table(family), chains, exists)
-                    .await
-                    .map_err(error)?;
+        let has_zones = self.has_zones().await;
+        for (family, chains) in rules::tables(has_bridge_netfilter, has_zones) {
+            if self.has_rules(family, &chains).await? {
+                continue;
             }
+
+            let table = table(family);
+            let exists = self.tables().await?.contains(&table);
+            let loaded = self.load_table(&table, chains, exists).await;
+            loaded.map_err(|cause| match family {
+                Family::Bridge => KernelError::NoBridgeFirewall(cause),
+                _ => KernelError::NoFirewall(cause),
+            })?;
         }
 
-        self.remove(|it| has_bridge_netfilter && *it == table(Family::Bridge))
-            .await
+        // `br_netfilter` may have been turned on since the table for bridges was loaded.
+        if has_bridge_netfilter {
+            self.remove(|it| *it == table(Family::Bridge)).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn is_complete(
         &self,
         has_bridge_netfilter: bool,
     ) -> Result<bool, KernelError> {
-        for (family, chains) in rules::tables(has_bridge_netfilter, self.has_zones().await) {
+        let has_zones = self.has_zones().await;
+        for (family, chains) in rules::tables(has_bridge_netfilter, has_zones) {
             if !self.has_rules(family, &chains).await? {
                 return Ok(false);
             }
@@ -106,16 +113,18 @@ impl Firewall {
         family: Family,
         chains: &[rules::Chain],
     ) -> Result<bool, KernelError> {
-        if !self.tables().await?.contains(&table(family)) {
+        let table = table(family);
+        if !self.tables().await?.contains(&table) {
             return Ok(false);
         }
 
-        let rules = self
+        let expected: usize = chains.iter().map(|chain| chain.rules.len()).sum();
+        let actual = self
             .nftables
-            .count_rules(&table(family))
+            .count_rules(&table)
             .await
             .context("list nftables rules")?;
-        Ok(rules == chains.iter().map(|it| it.rules.len()).sum::<usize>())
+        Ok(actual == expected)
     }
 
     /// Replaces an incomplete table in the same transaction.
@@ -131,8 +140,10 @@ impl Firewall {
         }
 
         transaction.add_table(table);
-        for it in sets::all().iter().filter(|it| it.family == table.family) {
-            transaction.add_set(table, &it.set);
+        for KernelSet { family, set, .. } in sets::all() {
+            if family == table.family {
+                transaction.add_set(table, &set);
+            }
         }
 
         for rules::Chain { name, hook, rules } in chains {
@@ -156,9 +167,12 @@ impl Firewall {
 
     async fn remove(&self, which: impl Fn(&Table) -> bool) -> Result<(), KernelError> {
         let mut transaction = Transaction::default();
-        for table in self.tables().await?.iter().filter(|it| which(it)) {
-            transaction.delete_table(table);
+        for table in self.tables().await? {
+            if which(&table) {
+                transaction.delete_table(&table);
+            }
         }
+
         self.nftables
             .commit(transaction)
             .await
@@ -217,35 +231,43 @@ impl Firewall {
             .remove
             .iter()
             .partition(|it| matches!(it, Element::LimitedPort(..)));
+
         for element in others {
             batch.remove(sets::encode(element));
-            self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
+            self.send_if_full(&mut batch).await?;
         }
         for element in &changes.elements.put {
             batch.put(sets::encode(element));
-            self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
+            self.send_if_full(&mut batch).await?;
         }
 
         let none = BalancingTable::default();
         for (frontend, slots) in &changes.frontends {
             let old = actual.frontends.get(frontend).unwrap_or(&none);
             batch.change_slots(*frontend, old, slots);
-            self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
+            self.send_if_full(&mut batch).await?;
         }
 
         for element in limits {
             batch.remove(sets::encode(element));
-            self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
+            self.send_if_full(&mut batch).await?;
         }
-        self.send(&mut batch, 1).await
+        self.send(batch).await
     }
 
-    /// Sends the batch if it has at least this many changes.
-    async fn send(&self, batch: &mut Batch, min: usize) -> Result<(), KernelError> {
-        if batch.count < min {
+    async fn send_if_full(&self, batch: &mut Batch) -> Result<(), KernelError> {
+        if batch.count < ELEMENTS_PER_TRANSACTION {
             return Ok(());
         }
-        let transaction = std::mem::take(batch).into_transaction();
+        self.send(std::mem::take(batch)).await
+    }
+
+    async fn send(&self, batch: Batch) -> Result<(), KernelError> {
+        if batch.count == 0 {
+            return Ok(());
+        }
+
+        let transaction = batch.into_transaction();
         self.nftables
             .commit(transaction)
             .await
@@ -253,7 +275,7 @@ impl Firewall {
     }
 }
 
-/// The table of this version.
+/// Returns the table of this version.
 fn table(family: Family) -> Table {
     Table {
         family,

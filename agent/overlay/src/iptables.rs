@@ -89,10 +89,14 @@ async fn has_input_rules() -> bool {
         return false;
     };
 
-    let foreign = rules
+    let own_comment = format!("--comment {COMMENT} ");
+    let foreign: Vec<&str> = rules
         .lines()
-        .filter(|it| !it.contains(&format!("--comment {COMMENT} ")));
-    foreign.ne([format!("-P {INPUT} ACCEPT")])
+        .filter(|it| !it.contains(&own_comment))
+        .collect();
+
+    let accepts_all = format!("-P {INPUT} ACCEPT");
+    foreign != [accepts_all.as_str()]
 }
 
 /// Appends after the user's own rules, which may restrict access to containers.

@@ -42,12 +42,11 @@ impl Sysctls {
 
     /// Describes the changed values, without those of skep's own devices.
     pub(crate) fn changed(&self) -> impl Iterator<Item = String> {
-        let other_devices = self.original.iter().filter(|(key, _)| {
-            [Tunnel::Plain.device(), WIREGUARD_DEVICE, BRIDGE_PREFIX]
-                .iter()
-                .all(|it| !key.contains(&format!("/{it}")))
-        });
-        other_devices.filter_map(|(key, original)| {
+        let of_host = self
+            .original
+            .iter()
+            .filter(|(key, _)| !is_of_own_device(key));
+        of_host.filter_map(|(key, original)| {
             let name = key.replace('/', ".");
             let now = Sysctls::read(key)?;
             Some(format!("sysctl {name} = {now} (original: {original})"))
@@ -57,11 +56,12 @@ impl Sysctls {
     pub(crate) fn set(&mut self, values: &BTreeMap<String, String>) -> Result<(), KernelError> {
         let mut changes = Vec::new();
         for (key, value) in values {
-            let Some(found) = Sysctls::read(key).filter(|found| found != value) else {
-                continue;
-            };
-            self.original.entry(key.clone()).or_insert(found);
-            changes.push((key, value));
+            if let Some(found) = Sysctls::read(key)
+                && found != *value
+            {
+                self.original.entry(key.clone()).or_insert(found);
+                changes.push((key, value));
+            }
         }
         if changes.is_empty() {
             return Ok(());
@@ -100,6 +100,11 @@ impl Sysctls {
         let text: String = lines.collect();
         files::write_atomic(&self.file, text.as_bytes()).map_err(failed(&self.file))
     }
+}
+
+fn is_of_own_device(key: &str) -> bool {
+    let prefixes = [Tunnel::Plain.device(), WIREGUARD_DEVICE, BRIDGE_PREFIX];
+    prefixes.iter().any(|it| key.contains(&format!("/{it}")))
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> KernelError {

@@ -1,4 +1,7 @@
 //! Builds a single nftables rule. A rule is a list of expressions, each with its attributes.
+//!
+//! The kernel evaluates the expressions in order, and leaves the rule at the first one that does
+//! not match. They pass values to each other in registers of four bytes.
 
 use super::attributes::*;
 use netlink::message::Attributes;
@@ -15,6 +18,7 @@ use nix::libc::{
 const FIRST: i32 = NFT_REG32_00;
 /// The direction of a connection's first packet: `IP_CT_DIR_ORIGINAL`.
 const DIRECTION_ORIGINAL: u8 = 0;
+const SLOTS: i32 = agent_core::network::balancing::SLOTS as i32;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RuleBuilder(pub(super) Attributes);
@@ -22,16 +26,20 @@ pub(super) struct RuleBuilder(pub(super) Attributes);
 /// A value of a packet or of its connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Field {
-    /// `NFT_PAYLOAD_…`, offset and length.
-    Payload(i32, i32, i32),
-    /// `NFT_META_…`
+    /// Bytes of a header, which is one of the constants `NFT_PAYLOAD_…`.
+    Payload {
+        header: i32,
+        offset: i32,
+        length: i32,
+    },
+    /// A property of the packet: one of the constants `NFT_META_…`.
     Meta(i32),
-    /// `NFT_CT_…`
+    /// A property of the connection: one of the constants `NFT_CT_…`.
     Connection(i32),
     /// A value of the connection's first packet, before NAT.
     Original(i32),
-    /// `NFT_FIB_RESULT_…` of a route lookup, and its flags.
-    Route(i32, i32),
+    /// A result of a route lookup: one of the constants `NFT_FIB_RESULT_…`.
+    Route { result: i32, flags: i32 },
 }
 
 /// How a connection selects its slot.
@@ -43,14 +51,18 @@ pub(super) enum SlotSelection {
 }
 
 impl Field {
-    pub(super) const SOURCE: Field = Field::Payload(NFT_PAYLOAD_NETWORK_HEADER, 12, 4);
+    pub(super) const SOURCE: Field = Field::Payload {
+        header: NFT_PAYLOAD_NETWORK_HEADER,
+        offset: 12,
+        length: 4,
+    };
 
-    /// Size in 4-byte registers.
-    fn words(self) -> i32 {
+    /// Returns how many registers the value fills.
+    fn registers(self) -> i32 {
         match self {
-            Field::Payload(_, _, length) => (length + 3) / 4,
+            Field::Payload { length, .. } => (length + 3) / 4,
             Field::Meta(NFT_META_IIFNAME | NFT_META_OIFNAME) => 4,
-            Field::Meta(_) | Field::Connection(_) | Field::Original(_) | Field::Route(..) => 1,
+            Field::Meta(_) | Field::Connection(_) | Field::Original(_) | Field::Route { .. } => 1,
         }
     }
 }
@@ -71,33 +83,41 @@ impl RuleBuilder {
 
     fn load_field(self, field: Field, register: i32) -> RuleBuilder {
         match field {
-            Field::Payload(header, offset, length) => self.with(
-                "payload",
-                &[
+            Field::Payload {
+                header,
+                offset,
+                length,
+            } => {
+                let attributes = [
                     (NFTA_PAYLOAD_DREG, register),
                     (NFTA_PAYLOAD_BASE, header),
                     (NFTA_PAYLOAD_OFFSET, offset),
                     (NFTA_PAYLOAD_LEN, length),
-                ],
-            ),
+                ];
+                self.with("payload", &attributes)
+            }
             Field::Meta(key) => {
-                self.with("meta", &[(NFTA_META_DREG, register), (NFTA_META_KEY, key)])
+                let attributes = [(NFTA_META_DREG, register), (NFTA_META_KEY, key)];
+                self.with("meta", &attributes)
             }
             Field::Connection(key) => {
-                self.with("ct", &[(NFTA_CT_DREG, register), (NFTA_CT_KEY, key)])
+                let attributes = [(NFTA_CT_DREG, register), (NFTA_CT_KEY, key)];
+                self.with("ct", &attributes)
             }
-            Field::Original(key) => self.with_all("ct", |it| {
-                numbers(it, &[(NFTA_CT_DREG, register), (NFTA_CT_KEY, key)])
-                    .put(NFTA_CT_DIRECTION, [DIRECTION_ORIGINAL])
-            }),
-            Field::Route(result, flags) => self.with(
-                "fib",
-                &[
+            Field::Original(key) => {
+                let attributes = [(NFTA_CT_DREG, register), (NFTA_CT_KEY, key)];
+                self.with_all("ct", |it| {
+                    numbers(it, &attributes).put(NFTA_CT_DIRECTION, [DIRECTION_ORIGINAL])
+                })
+            }
+            Field::Route { result, flags } => {
+                let attributes = [
                     (NFTA_FIB_DREG, register),
                     (NFTA_FIB_RESULT, result),
                     (NFTA_FIB_FLAGS, flags),
-                ],
-            ),
+                ];
+                self.with("fib", &attributes)
+            }
         }
     }
 
@@ -114,6 +134,7 @@ impl RuleBuilder {
         self.mask(field, bits).compare(NFT_CMP_NEQ, &[0; 4])
     }
 
+    /// Matches if the bits of `mask` are as in `value`.
     pub(super) fn masked(self, field: Field, value: u32, mask: u32) -> RuleBuilder {
         self.mask(field, mask)
             .compare(NFT_CMP_EQ, &value.to_ne_bytes())
@@ -150,7 +171,7 @@ impl RuleBuilder {
         let mut register = FIRST;
         for field in fields {
             self = self.load_field(*field, register);
-            register += field.words();
+            register += field.registers();
         }
         self
     }
@@ -186,8 +207,9 @@ impl RuleBuilder {
             (NFTA_DYNSET_OP, NFT_DYNSET_OP_ADD),
             (NFTA_DYNSET_SREG_KEY, FIRST),
         ];
-        let rule = self.not_in_set(fields, set);
-        rule.with_all("dynset", |it| {
+
+        // The lookup leaves the fields in the registers.
+        self.not_in_set(fields, set).with_all("dynset", |it| {
             numbers(it.put(NFTA_DYNSET_SET_NAME, set), &add)
         })
     }
@@ -199,38 +221,54 @@ impl RuleBuilder {
         selection: SlotSelection,
         map: &str,
     ) -> RuleBuilder {
-        const SLOTS: i32 = agent_core::network::balancing::SLOTS as i32;
-
         // The slot is the last field of the key.
-        let slot = FIRST + fields.iter().map(|it| it.words()).sum::<i32>();
-        let rule = self.load(fields);
-        let rule = match selection {
-            SlotSelection::Random => rule.with(
-                "numgen",
-                &[
-                    (NFTA_NG_DREG, slot),
-                    (NFTA_NG_MODULUS, SLOTS),
-                    (NFTA_NG_TYPE, NFT_NG_RANDOM),
-                ],
-            ),
-            SlotSelection::BySource => {
-                const SEED: i32 = 0;
-                let source = slot + 1;
-                let hash = [
-                    (NFTA_HASH_SREG, source),
-                    (NFTA_HASH_DREG, slot),
-                    (NFTA_HASH_LEN, 4),
-                    (NFTA_HASH_MODULUS, SLOTS),
-                    (NFTA_HASH_SEED, SEED),
-                ];
-                rule.load_field(Field::SOURCE, source).with("hash", &hash)
-            }
+        let field_registers: i32 = fields.iter().map(|it| it.registers()).sum();
+        let slot_register = FIRST + field_registers;
+
+        let with_fields = self.load(fields);
+        let with_key = match selection {
+            SlotSelection::Random => with_fields.load_random_slot(slot_register),
+            SlotSelection::BySource => with_fields.load_slot_of_source(slot_register),
         };
-        rule.look_up(map)
+        with_key.look_up(map)
     }
 
-    /// DNAT to the looked-up address, and to the port that follows it.
-    pub(super) fn dnat(self, has_port: bool) -> RuleBuilder {
+    fn load_random_slot(self, register: i32) -> RuleBuilder {
+        let random = [
+            (NFTA_NG_DREG, register),
+            (NFTA_NG_MODULUS, SLOTS),
+            (NFTA_NG_TYPE, NFT_NG_RANDOM),
+        ];
+        self.with("numgen", &random)
+    }
+
+    fn load_slot_of_source(self, register: i32) -> RuleBuilder {
+        // With a fixed seed, all nodes select the same slot for a client.
+        const SEED: i32 = 0;
+
+        let source_register = register + 1;
+        let hash = [
+            (NFTA_HASH_SREG, source_register),
+            (NFTA_HASH_DREG, register),
+            (NFTA_HASH_LEN, 4),
+            (NFTA_HASH_MODULUS, SLOTS),
+            (NFTA_HASH_SEED, SEED),
+        ];
+        self.load_field(Field::SOURCE, source_register)
+            .with("hash", &hash)
+    }
+
+    /// Replaces the destination by the address that was looked up.
+    pub(super) fn dnat_to_address(self) -> RuleBuilder {
+        self.dnat(None)
+    }
+
+    /// Replaces the destination by the address and the port that were looked up.
+    pub(super) fn dnat_to_address_and_port(self) -> RuleBuilder {
+        self.dnat(Some(FIRST + 1))
+    }
+
+    fn dnat(self, port_register: Option<i32>) -> RuleBuilder {
         // The kernel expects the first and the last register of each range.
         let mut attributes = vec![
             (NFTA_NAT_TYPE, NFT_NAT_DNAT),
@@ -238,15 +276,15 @@ impl RuleBuilder {
             (NFTA_NAT_REG_ADDR_MIN, FIRST),
             (NFTA_NAT_REG_ADDR_MAX, FIRST),
         ];
-        if has_port {
-            attributes.push((NFTA_NAT_REG_PROTO_MIN, FIRST + 1));
-            attributes.push((NFTA_NAT_REG_PROTO_MAX, FIRST + 1));
+        if let Some(register) = port_register {
+            attributes.push((NFTA_NAT_REG_PROTO_MIN, register));
+            attributes.push((NFTA_NAT_REG_PROTO_MAX, register));
         }
         self.with("nat", &attributes)
     }
 
     pub(super) fn mark_connection(self, mark: u32) -> RuleBuilder {
-        // A register behind the looked-up target.
+        // The first registers must keep the target that was looked up.
         let register = FIRST + 8;
         self.set_register(register, &mark.to_ne_bytes())
             .store_mark(register)
@@ -259,19 +297,18 @@ impl RuleBuilder {
     /// Sets the conntrack zone for packets from the client.
     pub(super) fn set_original_zone(self, field: Field) -> RuleBuilder {
         const NFT_CT_ZONE: i32 = 17;
-        let rule = self.load(&[field]);
-        rule.with_all("ct", |it| {
-            let key = numbers(it, &[(NFTA_CT_KEY, NFT_CT_ZONE)]);
-            let key = key.put(NFTA_CT_DIRECTION, [DIRECTION_ORIGINAL]);
-            numbers(key, &[(NFTA_CT_SREG, FIRST)])
+
+        self.load(&[field]).with_all("ct", |attributes| {
+            attributes
+                .put(NFTA_CT_KEY, NFT_CT_ZONE.to_be_bytes())
+                .put(NFTA_CT_DIRECTION, [DIRECTION_ORIGINAL])
+                .put(NFTA_CT_SREG, FIRST.to_be_bytes())
         })
     }
 
     fn store_mark(self, register: i32) -> RuleBuilder {
-        self.with(
-            "ct",
-            &[(NFTA_CT_KEY, NFT_CT_MARK), (NFTA_CT_SREG, register)],
-        )
+        let attributes = [(NFTA_CT_KEY, NFT_CT_MARK), (NFTA_CT_SREG, register)];
+        self.with("ct", &attributes)
     }
 
     pub(super) fn mark_packet_as_connection(self) -> RuleBuilder {
@@ -289,16 +326,20 @@ impl RuleBuilder {
 
     /// Makes the bridge deliver the frame to the host instead of forwarding it.
     pub(super) fn redirect_to_host(self, destination: Field, map: &str) -> RuleBuilder {
-        let rule = self.load(&[destination]).look_up(map);
-        // Replaces the MAC address at the start of the frame.
+        const PACKET_HOST: u8 = 0;
+
+        // The MAC address of the destination is at the start of the frame.
         let set_mac = [
             (NFTA_PAYLOAD_BASE, NFT_PAYLOAD_LL_HEADER),
             (NFTA_PAYLOAD_OFFSET, 0),
             (NFTA_PAYLOAD_LEN, 6),
             (NFTA_PAYLOAD_SREG, FIRST),
         ];
-        let rule = rule.with("payload", &set_mac);
-        rule.set_meta(NFT_META_PKTTYPE, &[0])
+
+        self.load(&[destination])
+            .look_up(map)
+            .with("payload", &set_mac)
+            .set_meta(NFT_META_PKTTYPE, &[PACKET_HOST])
     }
 
     pub(super) fn redirect(self, port: u16) -> RuleBuilder {
@@ -343,13 +384,15 @@ impl RuleBuilder {
     }
 
     fn verdict(self, code: i32, chain: Option<&str>) -> RuleBuilder {
+        // The attributes are nested three deep, and are built from the inside out.
         let verdict =
             |it| numbers(it, &[(NFTA_VERDICT_CODE, code)]).put_some(NFTA_VERDICT_CHAIN, chain);
-        self.with_all("immediate", |it| {
-            numbers(it, &[(NFTA_IMMEDIATE_DREG, NFT_REG_VERDICT)]).nest(NFTA_IMMEDIATE_DATA, |it| {
-                it.nest(NFTA_DATA_VERDICT, verdict)
-            })
-        })
+        let data = |it: Attributes| it.nest(NFTA_DATA_VERDICT, verdict);
+        let immediate = |it| {
+            numbers(it, &[(NFTA_IMMEDIATE_DREG, NFT_REG_VERDICT)]).nest(NFTA_IMMEDIATE_DATA, data)
+        };
+
+        self.with_all("immediate", immediate)
     }
 }
 

@@ -1,7 +1,11 @@
 //! The nftables rules. They never change; only the elements of their sets do. Packets of
 //! established connections are accepted early, so that the number of rules only affects the first
 //! packet.
+//!
+//! [`chains`] lists the chains, and each has a function of the same name that returns its rules in
+//! order. A rule reads from left to right, as in `nft`: first its conditions, then its action.
 
+use super::fields::device;
 use super::rule_builder::{Field, RuleBuilder, SlotSelection};
 use super::set_names::{
     ALLOWED_SOURCES, BRIDGE_PEERS, BRIDGE_SUBNETS, CLUSTER_SUBNETS, DOCKER_DNS_SERVERS,
@@ -33,28 +37,43 @@ pub(crate) const LOCAL_INGRESS_MARK: u32 = 0x736a_0000;
 pub(crate) const INGRESS_MARK_MASK: u32 = 0xfffe_0000;
 const INGRESS_NODE_MASK: u32 = 0xffff_0000;
 
+// Each priority is 10 below that of the table in iptables, so skep's chains come before Docker's.
+const PRIORITY_RAW: i32 = -310;
+const PRIORITY_MANGLE: i32 = -160;
+const PRIORITY_DNAT: i32 = -110;
+const PRIORITY_FILTER: i32 = -10;
+const PRIORITY_SNAT: i32 = 90;
+const PRIORITY_BRIDGE: i32 = -300;
+
+// A name without padding matches all devices that begin with it.
 const BRIDGES: &[u8] = BRIDGE_PREFIX.as_bytes();
-/// Prefix of both tunnel devices.
 const TUNNELS: &[u8] = Tunnel::Plain.device().as_bytes();
+
 const ICMP: u8 = 1;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
-/// RST and ACK: the answer to a refused SYN. Established connections are reset by RST alone.
+/// Clients send their DNS queries to this port.
+const STANDARD_DNS_PORT: u16 = 53;
+/// These flags answer a refused SYN. Established connections are reset by RST alone.
 const RST_ACK: u8 = 0x14;
+/// The first byte of all loopback addresses.
 const LOOPBACK: u8 = 127;
-/// EtherType of IPv4.
+/// The EtherType of IPv4.
 const IPV4: [u8; 2] = [0x08, 0x00];
 /// `pkttype otherhost`: the frame is not addressed to this host.
 const OTHER_HOST: u8 = 3;
-/// Address type of every address of this node.
+/// Every address of this node has this type.
 const LOCAL: [u8; 4] = 2_u32.to_ne_bytes();
-/// States of connections.
+
+// These are states of connections.
 const ESTABLISHED_OR_RELATED: u32 = 0x2 | 0x4;
 const UNTRACKED: u32 = 0x40;
-/// Directions of packets in a connection.
+
+// These are the directions of packets in a connection.
 const FROM_CLIENT: [u8; 1] = [0];
 const REPLY: [u8; 1] = [1];
-/// Results and flags of route lookups.
+
+// These are the results and flags of route lookups.
 const NFT_FIB_RESULT_OIF: i32 = 1;
 const NFT_FIB_RESULT_ADDRTYPE: i32 = 3;
 const BY_SOURCE: i32 = 0x1;
@@ -63,21 +82,56 @@ const SAME_DEVICE: i32 = 0x8;
 const EXISTS: i32 = 0x20;
 
 const SOURCE: Field = Field::SOURCE;
-const SOURCE_TYPE: Field = Field::Route(NFT_FIB_RESULT_ADDRTYPE, BY_SOURCE);
-const SOURCE_MAC: Field = Field::Payload(NFT_PAYLOAD_LL_HEADER, 6, 6);
+const SOURCE_TYPE: Field = Field::Route {
+    result: NFT_FIB_RESULT_ADDRTYPE,
+    flags: BY_SOURCE,
+};
+const SOURCE_MAC: Field = Field::Payload {
+    header: NFT_PAYLOAD_LL_HEADER,
+    offset: 6,
+    length: 6,
+};
 /// In a tunnel, the MAC address ends with the node's number.
-const SOURCE_NODE: Field = Field::Payload(NFT_PAYLOAD_LL_HEADER, 10, 2);
-const DESTINATION: Field = Field::Payload(NFT_PAYLOAD_NETWORK_HEADER, 16, 4);
-const DESTINATION_TYPE: Field = Field::Route(NFT_FIB_RESULT_ADDRTYPE, BY_DESTINATION);
-/// 127 is loopback.
-const SOURCE_FIRST_BYTE: Field = Field::Payload(NFT_PAYLOAD_NETWORK_HEADER, 12, 1);
-const DESTINATION_FIRST_BYTE: Field = Field::Payload(NFT_PAYLOAD_NETWORK_HEADER, 16, 1);
+const SOURCE_NODE: Field = Field::Payload {
+    header: NFT_PAYLOAD_LL_HEADER,
+    offset: 10,
+    length: 2,
+};
+const DESTINATION: Field = Field::Payload {
+    header: NFT_PAYLOAD_NETWORK_HEADER,
+    offset: 16,
+    length: 4,
+};
+const DESTINATION_TYPE: Field = Field::Route {
+    result: NFT_FIB_RESULT_ADDRTYPE,
+    flags: BY_DESTINATION,
+};
+const SOURCE_FIRST_BYTE: Field = Field::Payload {
+    header: NFT_PAYLOAD_NETWORK_HEADER,
+    offset: 12,
+    length: 1,
+};
+const DESTINATION_FIRST_BYTE: Field = Field::Payload {
+    header: NFT_PAYLOAD_NETWORK_HEADER,
+    offset: 16,
+    length: 1,
+};
 const ORIGINAL_DESTINATION: Field = Field::Original(NFT_CT_DST_IP);
+const PACKET_MARK: Field = Field::Meta(NFT_META_MARK);
+const CONNECTION_MARK: Field = Field::Connection(NFT_CT_MARK);
 const INPUT: Field = Field::Meta(NFT_META_IIFNAME);
 const OUTPUT: Field = Field::Meta(NFT_META_OIFNAME);
 const PROTOCOL: Field = Field::Meta(NFT_META_L4PROTO);
-const DESTINATION_PORT: Field = Field::Payload(NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2);
-const TCP_FLAGS: Field = Field::Payload(NFT_PAYLOAD_TRANSPORT_HEADER, 13, 1);
+const DESTINATION_PORT: Field = Field::Payload {
+    header: NFT_PAYLOAD_TRANSPORT_HEADER,
+    offset: 2,
+    length: 2,
+};
+const TCP_FLAGS: Field = Field::Payload {
+    header: NFT_PAYLOAD_TRANSPORT_HEADER,
+    offset: 13,
+    length: 1,
+};
 const STATUS: Field = Field::Connection(NFT_CT_STATUS);
 const STATE: Field = Field::Connection(NFT_CT_STATE);
 const DIRECTION: Field = Field::Connection(NFT_CT_DIRECTION);
@@ -99,26 +153,32 @@ impl Chain {
         }
     }
 
-    fn filter(name: &'static str, point: i32, priority: i32, rules: Vec<RuleBuilder>) -> Chain {
-        let hook = Some(Hook {
-            kind: "filter",
-            point,
-            priority,
-        });
-        Chain { name, hook, rules }
-    }
-
-    fn nat(name: &'static str, point: i32, priority: i32, rules: Vec<RuleBuilder>) -> Chain {
-        let hook = Some(Hook {
-            kind: "nat",
-            point,
-            priority,
-        });
-        Chain { name, hook, rules }
+    fn hooked(name: &'static str, hook: Hook, rules: Vec<RuleBuilder>) -> Chain {
+        Chain {
+            name,
+            hook: Some(hook),
+            rules,
+        }
     }
 }
 
-/// The desired tables. The one for bridges is only needed without `br_netfilter`.
+fn filter_hook(point: i32, priority: i32) -> Hook {
+    Hook {
+        kind: "filter",
+        point,
+        priority,
+    }
+}
+
+fn nat_hook(point: i32, priority: i32) -> Hook {
+    Hook {
+        kind: "nat",
+        point,
+        priority,
+    }
+}
+
+/// Returns the desired tables. The one for bridges is only needed without `br_netfilter`.
 pub(super) fn tables(has_bridge_netfilter: bool, has_zones: bool) -> Vec<(Family, Vec<Chain>)> {
     let mut tables = vec![(Family::Ip, chains(has_zones))];
     if !has_bridge_netfilter {
@@ -130,48 +190,41 @@ pub(super) fn tables(has_bridge_netfilter: bool, has_zones: bool) -> Vec<(Family
 /// A chain with a hook is named after the table and the chain that it would have in iptables. Older
 /// kernels limit names to 31 bytes, and `nft` cannot parse a name that is one of its keywords.
 ///
-/// The priorities place skep's chains before Docker's. Chains must be defined before rules jump to
-/// them.
+/// A chain must be listed before the chains that jump to it.
 fn chains(has_zones: bool) -> Vec<Chain> {
+    let raw_in = filter_hook(NF_INET_PRE_ROUTING, PRIORITY_RAW);
+    let raw_out = filter_hook(NF_INET_LOCAL_OUT, PRIORITY_RAW);
+    let mangle_in = filter_hook(NF_INET_PRE_ROUTING, PRIORITY_MANGLE);
+    let dnat_in = nat_hook(NF_INET_PRE_ROUTING, PRIORITY_DNAT);
+    let dnat_out = nat_hook(NF_INET_LOCAL_OUT, PRIORITY_DNAT);
+    let forward = filter_hook(NF_INET_FORWARD, PRIORITY_FILTER);
+    let input = filter_hook(NF_INET_LOCAL_IN, PRIORITY_FILTER);
+    let snat = nat_hook(NF_INET_POST_ROUTING, PRIORITY_SNAT);
+
     vec![
+        // These chains see a packet before connection tracking does.
         Chain::regular("check_vxlan_source", check_vxlan_source()),
         Chain::regular("raw_prerouting_udp", raw_prerouting_udp()),
-        Chain::filter(
-            "raw_prerouting",
-            NF_INET_PRE_ROUTING,
-            -310,
-            raw_prerouting(has_zones),
-        ),
-        Chain::filter("raw_output", NF_INET_LOCAL_OUT, -310, raw_output()),
-        Chain::filter(
-            "mangle_prerouting",
-            NF_INET_PRE_ROUTING,
-            -160,
-            mangle_prerouting(),
-        ),
+        Chain::hooked("raw_prerouting", raw_in, raw_prerouting(has_zones)),
+        Chain::hooked("raw_output", raw_out, raw_output()),
+        // These choose where it goes.
+        Chain::hooked("mangle_prerouting", mangle_in, mangle_prerouting()),
         Chain::regular("check_allowed_sources", check_allowed_sources()),
-        Chain::nat(
-            "nat_prerouting",
-            NF_INET_PRE_ROUTING,
-            -110,
-            nat_prerouting(),
-        ),
-        Chain::nat("nat_output", NF_INET_LOCAL_OUT, -110, nat_output()),
+        Chain::hooked("nat_prerouting", dnat_in, nat_prerouting()),
+        Chain::hooked("nat_output", dnat_out, nat_output()),
+        // These filter the packets that the node forwards.
         Chain::regular("drop_unencrypted", drop_unencrypted()),
         Chain::regular("from_containers", from_containers()),
         Chain::regular("from_nodes", from_nodes()),
         Chain::regular("from_outside", from_outside()),
-        Chain::filter("filter_forward", NF_INET_FORWARD, -10, filter_forward()),
+        Chain::hooked("filter_forward", forward, filter_forward()),
+        // These filter the packets for the node itself.
         Chain::regular("dns_input", dns_input()),
         Chain::regular("reject_connection", reject_connection()),
-        Chain::filter("filter_input", NF_INET_LOCAL_IN, -10, filter_input()),
+        Chain::hooked("filter_input", input, filter_input()),
+        // These replace the source address.
         Chain::regular("snat_after_dnat", snat_after_dnat()),
-        Chain::nat(
-            "nat_postrouting",
-            NF_INET_POST_ROUTING,
-            90,
-            nat_postrouting(),
-        ),
+        Chain::hooked("nat_postrouting", snat, nat_postrouting()),
     ]
 }
 
@@ -183,12 +236,9 @@ fn bridge_chains() -> Vec<Chain> {
         .is(Field::Meta(NFT_META_PROTOCOL), &IPV4)
         .is(Field::Meta(NFT_META_PKTTYPE), &[OTHER_HOST])
         .redirect_to_host(DESTINATION, GATEWAY_MACS);
-    vec![Chain::filter(
-        "filter_prerouting",
-        NF_INET_PRE_ROUTING,
-        -300,
-        vec![to_host],
-    )]
+
+    let hook = filter_hook(NF_INET_PRE_ROUTING, PRIORITY_BRIDGE);
+    vec![Chain::hooked("filter_prerouting", hook, vec![to_host])]
 }
 
 fn rule() -> RuleBuilder {
@@ -203,37 +253,44 @@ fn to(devices: &[u8]) -> RuleBuilder {
     rule().is(OUTPUT, devices)
 }
 
-/// The connection was routed to a task by a virtual IP or a published port.
+/// Matches connections that were routed to a task by a virtual IP or a published port.
 fn has_dnat() -> RuleBuilder {
     rule().any_of(STATUS, DST_NAT)
 }
 
-fn is_to_port(rule: RuleBuilder, protocol: u8, port: u16) -> RuleBuilder {
-    rule.is(PROTOCOL, &[protocol])
-        .is(DESTINATION_PORT, &port.to_be_bytes())
+/// Conditions that several chains use.
+impl RuleBuilder {
+    fn goes_to_port(self, protocol: u8, port: u16) -> RuleBuilder {
+        self.is(PROTOCOL, &[protocol])
+            .is(DESTINATION_PORT, &port.to_be_bytes())
+    }
+
+    /// Virtual IPs have local routes too, but are not addresses of the node.
+    fn goes_to_this_node(self) -> RuleBuilder {
+        self.is(DESTINATION_TYPE, &LOCAL)
+            .not_in_set(&[DESTINATION], VIRTUAL_IPS)
+    }
+
+    /// Matches if the mark shows that the connection came in through another node.
+    fn came_through_other_node(self, mark: Field) -> RuleBuilder {
+        self.masked(mark, INGRESS_NODE_MARK, INGRESS_NODE_MASK)
+    }
 }
 
-/// A device name as the kernel compares it, with all 16 bytes.
-pub(super) fn device(name: &str) -> Vec<u8> {
-    let mut bytes = name.as_bytes().to_vec();
-    bytes.resize(16, 0);
-    bytes
-}
-
-/// Outgoing packets. The encrypted tunnel may only use the WireGuard device, also while that is
-/// missing.
+/// Exempts the outgoing packets of the tunnels from connection tracking. The encrypted tunnel may
+/// only use the WireGuard device, also while that is missing.
 fn raw_output() -> Vec<RuleBuilder> {
-    let encrypted = || is_to_port(rule(), UDP, Tunnel::Encrypted.port());
+    let plain = || rule().goes_to_port(UDP, Tunnel::Plain.port());
+    let encrypted = || rule().goes_to_port(UDP, Tunnel::Encrypted.port());
+
     vec![
-        is_to_port(rule(), UDP, Tunnel::Plain.port())
-            .do_not_track()
-            .accept(),
+        plain().do_not_track().accept(),
         encrypted().not(OUTPUT, &device(WIREGUARD_DEVICE)).drop(),
         encrypted().do_not_track(),
     ]
 }
 
-/// Incoming packets. Every packet passes this chain, and most match no rule.
+/// Checks incoming packets. Every one passes this chain, and most match no rule.
 fn raw_prerouting(has_zones: bool) -> Vec<RuleBuilder> {
     let mut rules = vec![
         rule().is(PROTOCOL, &[UDP]).jump("raw_prerouting_udp"),
@@ -260,13 +317,13 @@ pub(super) fn zone_per_node() -> RuleBuilder {
 }
 
 fn raw_prerouting_udp() -> Vec<RuleBuilder> {
-    let to = |tunnel: Tunnel| rule().is(DESTINATION_PORT, &tunnel.port().to_be_bytes());
+    let plain = || rule().is(DESTINATION_PORT, &Tunnel::Plain.port().to_be_bytes());
+    let encrypted = || rule().is(DESTINATION_PORT, &Tunnel::Encrypted.port().to_be_bytes());
+
     vec![
-        to(Tunnel::Plain).jump("check_vxlan_source"),
-        to(Tunnel::Encrypted)
-            .not(INPUT, &device(WIREGUARD_DEVICE))
-            .drop(),
-        to(Tunnel::Encrypted).do_not_track(),
+        plain().jump("check_vxlan_source"),
+        encrypted().not(INPUT, &device(WIREGUARD_DEVICE)).drop(),
+        encrypted().do_not_track(),
     ]
 }
 
@@ -278,110 +335,132 @@ fn check_vxlan_source() -> Vec<RuleBuilder> {
     // The index is faster than the name.
     const DEVICE: Field = Field::Meta(NFT_META_IIF);
     const SENDER: [Field; 2] = [DEVICE, SOURCE];
-    let reverse_path = Field::Route(NFT_FIB_RESULT_OIF, BY_SOURCE | SAME_DEVICE | EXISTS);
-    let is_member = || rule().in_set(&[SOURCE], NODE_IPS).not(reverse_path, &[0]);
-    vec![
+    const HAS_REVERSE_PATH: Field = Field::Route {
+        result: NFT_FIB_RESULT_OIF,
+        flags: BY_SOURCE | SAME_DEVICE | EXISTS,
+    };
+
+    let verified_recently = rule().in_set(&SENDER, VERIFIED_VXLAN_SOURCES);
+    let verified_now = || {
         rule()
-            .in_set(&SENDER, VERIFIED_VXLAN_SOURCES)
-            .do_not_track()
-            .accept(),
-        is_member().add_to_set(&SENDER, VERIFIED_VXLAN_SOURCES),
-        is_member().do_not_track().accept(),
-        // With Ethernet and Wi-Fi on one network, both devices answer ARP requests for both
-        // addresses. So packets may arrive on the device that the route does not use.
-        rule()
-            .in_set(&[DEVICE], UPLINKS)
             .in_set(&[SOURCE], NODE_IPS)
-            .do_not_track()
-            .accept(),
+            .not(HAS_REVERSE_PATH, &[0])
+    };
+
+    // With Ethernet and Wi-Fi on one network, both devices answer ARP requests for both addresses.
+    // So packets may arrive on the device that the route does not use.
+    let on_other_uplink = rule()
+        .in_set(&[DEVICE], UPLINKS)
+        .in_set(&[SOURCE], NODE_IPS);
+
+    vec![
+        verified_recently.do_not_track().accept(),
+        // These are two rules, so that the packet is accepted even if the cache is full.
+        verified_now().add_to_set(&SENDER, VERIFIED_VXLAN_SOURCES),
+        verified_now().do_not_track().accept(),
+        on_other_uplink.do_not_track().accept(),
         rule().not(INPUT, &device("lo")).drop(),
     ]
 }
 
 fn mangle_prerouting() -> Vec<RuleBuilder> {
-    // The first reply already ended the connection: it was refused.
-    let is_refused = DST_NAT | DYING;
-    let client = [
+    vec![drop_first_refusal(), mark_return_path()]
+}
+
+/// A task that refuses connections may have just stopped. The first refusal is dropped, so that the
+/// client retries after a second and gets another task. A second refusal is passed on. Resets of
+/// established connections are passed on at once.
+fn drop_first_refusal() -> RuleBuilder {
+    // A connection has this status if its first reply has already ended it.
+    const REFUSED: u32 = DST_NAT | DYING;
+    const CLIENT: [Field; 2] = [
         Field::Original(NFT_CT_SRC_IP),
         Field::Original(NFT_CT_PROTO_SRC),
     ];
-    let is_reply = |rule: RuleBuilder| rule.is(DIRECTION, &REPLY);
-    let is_refusal = rule().masked(STATUS, is_refused, is_refused);
-    let is_refusal = is_refusal.is(PROTOCOL, &[TCP]).is(TCP_FLAGS, &[RST_ACK]);
-    let mark = Field::Connection(NFT_CT_MARK);
-    let came_through_other_node = rule().masked(mark, INGRESS_NODE_MARK, INGRESS_NODE_MASK);
-    vec![
-        // A task that refuses connections may have just stopped. The first refusal is dropped, so
-        // that the client retries after a second and gets another task. A second refusal is passed
-        // on. Resets of established connections are passed on at once.
-        is_reply(is_refusal)
-            .in_set(&[SOURCE], CLUSTER_SUBNETS)
-            .add_to_set(&client, REFUSED_CLIENTS)
-            .drop(),
-        // Connections that came in through another node must return through it: the client only
-        // knows that node's address.
-        is_reply(came_through_other_node.is(INPUT, BRIDGES)).mark_packet_as_connection(),
-    ]
+
+    rule()
+        .masked(STATUS, REFUSED, REFUSED)
+        .is(PROTOCOL, &[TCP])
+        .is(TCP_FLAGS, &[RST_ACK])
+        .is(DIRECTION, &REPLY)
+        .in_set(&[SOURCE], CLUSTER_SUBNETS)
+        .add_to_set(&CLIENT, REFUSED_CLIENTS)
+        .drop()
+}
+
+/// Connections that came in through another node must return through it, because the client only
+/// has that node's address. The mark of the reply selects the route.
+fn mark_return_path() -> RuleBuilder {
+    rule()
+        .came_through_other_node(CONNECTION_MARK)
+        .is(INPUT, BRIDGES)
+        .is(DIRECTION, &REPLY)
+        .mark_packet_as_connection()
 }
 
 /// Routes new connections to the DNS server or to a task.
 fn nat_prerouting() -> Vec<RuleBuilder> {
-    let is_dns_query = |protocol| is_to_port(from(BRIDGES), protocol, 53);
-    let redirect_dns = |protocol| {
-        // Only queries to a gateway address are redirected, because the host's own address may
-        // belong to a name server for the local network.
-        let rule = is_dns_query(protocol).is(DESTINATION_TYPE, &LOCAL);
-        let rule = rule
-            .in_set(&[DESTINATION], CLUSTER_SUBNETS)
-            .not_in_set(&[DESTINATION], VIRTUAL_IPS);
-        rule.redirect(DNS_PORT)
-    };
-
-    // For external containers, only queries to the engine's name servers are redirected: such a
-    // container may be a name server itself.
-    let redirect_external_dns = |protocol| {
-        let rule = is_dns_query(protocol).in_set(&[SOURCE], EXTERNAL_CONTAINERS);
-        rule.in_set(&[DESTINATION], DOCKER_DNS_SERVERS)
-            .redirect(DNS_PORT)
-    };
+    let remember_ingress_node = from(TUNNELS)
+        .not_in_set(&[SOURCE], CLUSTER_SUBNETS)
+        .mark_connection_by(SOURCE_MAC, INGRESS_NODE_MARKS);
+    let from_internal_network = rule().in_set(&[INPUT], INTERNAL_BRIDGES);
+    let to_limited_port = rule().in_set(&PORT, LIMITED_PORTS).goes_to_this_node();
 
     let mut rules = vec![
-        from(TUNNELS)
-            .not_in_set(&[SOURCE], CLUSTER_SUBNETS)
-            .mark_connection_by(SOURCE_MAC, INGRESS_NODE_MARKS),
+        remember_ingress_node,
         redirect_dns(UDP),
         redirect_dns(TCP),
         redirect_external_dns(UDP),
         redirect_external_dns(TCP),
     ];
-    rules.extend(to_virtual_ips(|| from(BRIDGES)));
-    rules.push(rule().in_set(&[INPUT], INTERNAL_BRIDGES).accept());
-    rules.push(is_to_this_node(rule().in_set(&PORT, LIMITED_PORTS)).jump("check_allowed_sources"));
+    rules.extend(to_virtual_ips(from(BRIDGES)));
+
+    // Internal networks leave the chain here, so they do not reach published ports.
+    rules.push(from_internal_network.accept());
+    rules.push(to_limited_port.jump("check_allowed_sources"));
     rules.extend(to_published_ports());
     rules
+}
+
+/// Only queries to a gateway address are redirected, because the host's own address may belong to a
+/// name server for the local network.
+fn redirect_dns(protocol: u8) -> RuleBuilder {
+    from(BRIDGES)
+        .goes_to_port(protocol, STANDARD_DNS_PORT)
+        .is(DESTINATION_TYPE, &LOCAL)
+        .in_set(&[DESTINATION], CLUSTER_SUBNETS)
+        .not_in_set(&[DESTINATION], VIRTUAL_IPS)
+        .redirect(DNS_PORT)
+}
+
+/// For external containers, only queries to the engine's name servers are redirected: such a
+/// container may be a name server itself.
+fn redirect_external_dns(protocol: u8) -> RuleBuilder {
+    from(BRIDGES)
+        .goes_to_port(protocol, STANDARD_DNS_PORT)
+        .in_set(&[SOURCE], EXTERNAL_CONTAINERS)
+        .in_set(&[DESTINATION], DOCKER_DNS_SERVERS)
+        .redirect(DNS_PORT)
 }
 
 /// Checks the clients of published ports with allowed sources. The programs of the node itself do
 /// not pass this chain.
 fn check_allowed_sources() -> Vec<RuleBuilder> {
-    let client = [PROTOCOL, DESTINATION_PORT, SOURCE];
+    const PORT_AND_CLIENT: [Field; 3] = [PROTOCOL, DESTINATION_PORT, SOURCE];
+
+    let container = from(BRIDGES);
+    let other_client = rule().not(INPUT, BRIDGES);
     vec![
-        from(BRIDGES).not_in_set(&PORT, OPEN_TO_CONTAINERS).drop(),
-        rule()
-            .not(INPUT, BRIDGES)
-            .not_in_set(&client, ALLOWED_SOURCES)
+        container.not_in_set(&PORT, OPEN_TO_CONTAINERS).drop(),
+        other_client
+            .not_in_set(&PORT_AND_CLIENT, ALLOWED_SOURCES)
             .drop(),
     ]
 }
 
-fn is_to_this_node(rule: RuleBuilder) -> RuleBuilder {
-    rule.is(DESTINATION_TYPE, &LOCAL)
-        .not_in_set(&[DESTINATION], VIRTUAL_IPS)
-}
-
 /// Routes the connections of the node's own programs to tasks.
 fn nat_output() -> Vec<RuleBuilder> {
-    let mut rules = Vec::from(to_virtual_ips(rule));
+    let mut rules = Vec::from(to_virtual_ips(rule()));
     rules.push(loopback_ports());
     rules.extend(to_published_ports());
     rules
@@ -395,53 +474,56 @@ fn loopback_ports() -> RuleBuilder {
         .accept()
 }
 
-fn to_virtual_ips(begin: impl Fn() -> RuleBuilder) -> [RuleBuilder; 2] {
-    let dnat = |set, selection| {
-        let rule = begin().in_set(&[DESTINATION], set);
+/// Balances the connections of the matching `clients`. The rule for sticky sessions must be the
+/// first, because the other one matches all virtual IPs.
+fn to_virtual_ips(clients: RuleBuilder) -> [RuleBuilder; 2] {
+    let balance = |rule: RuleBuilder, selection| {
         rule.select_target(&[DESTINATION], selection, VIRTUAL_IP_ENDPOINTS)
-            .dnat(false)
+            .dnat_to_address()
     };
+
+    let to_sticky = clients.clone().in_set(&[DESTINATION], STICKY_IPS);
+    let to_any = clients.in_set(&[DESTINATION], VIRTUAL_IPS);
     [
-        dnat(STICKY_IPS, SlotSelection::BySource),
-        dnat(VIRTUAL_IPS, SlotSelection::Random),
+        balance(to_sticky, SlotSelection::BySource),
+        balance(to_any, SlotSelection::Random),
     ]
 }
 
+/// Balances the connections to published ports. Other ports are not in the map, so the rules have
+/// no effect on them.
 fn to_published_ports() -> [RuleBuilder; 2] {
-    let dnat = |rule: RuleBuilder, selection| {
-        let rule = is_to_this_node(rule);
+    let balance = |rule: RuleBuilder, selection| {
         rule.select_target(&PORT, selection, PUBLISHED_PORT_ENDPOINTS)
             .mark_connection(LOCAL_INGRESS_MARK)
-            .dnat(true)
+            .dnat_to_address_and_port()
     };
+
+    let to_sticky = rule().in_set(&PORT, STICKY_PORTS).goes_to_this_node();
+    let to_any = rule().goes_to_this_node();
     [
-        dnat(rule().in_set(&PORT, STICKY_PORTS), SlotSelection::BySource),
-        dnat(rule(), SlotSelection::Random),
+        balance(to_sticky, SlotSelection::BySource),
+        balance(to_any, SlotSelection::Random),
     ]
 }
 
-/// Forwarded packets. Encrypted networks are checked before the connection state, because a spoofed
-/// packet can claim to belong to a connection. From outside, they are only reachable through
-/// published ports.
+/// Filters forwarded packets. Encrypted networks are checked before the connection state, because a
+/// spoofed packet can claim to belong to a connection. From outside, they are only reachable
+/// through published ports.
 fn filter_forward() -> Vec<RuleBuilder> {
-    let is_return = rule().masked(
-        Field::Meta(NFT_META_MARK),
-        INGRESS_NODE_MARK,
-        INGRESS_NODE_MASK,
-    );
-    let to_encrypted = rule()
+    let on_return_path = rule().came_through_other_node(PACKET_MARK);
+    let from_encrypted = rule().in_set(&[SOURCE], ENCRYPTED_SUBNETS);
+    let directly_to_encrypted = rule()
         .in_set(&[DESTINATION], ENCRYPTED_SUBNETS)
-        .masked(STATUS, 0, DST_NAT);
+        .masked(STATUS, 0, DST_NAT)
+        .is(DIRECTION, &FROM_CLIENT);
+
     vec![
         // The reply is already routed. Without this, the VXLAN packet around it would inherit the
         // mark and be routed in a loop.
-        is_return.set_meta(NFT_META_MARK, &[0; 4]),
-        rule()
-            .in_set(&[SOURCE], ENCRYPTED_SUBNETS)
-            .jump("drop_unencrypted"),
-        to_encrypted
-            .is(DIRECTION, &FROM_CLIENT)
-            .jump("drop_unencrypted"),
+        on_return_path.set_meta(NFT_META_MARK, &[0; 4]),
+        from_encrypted.jump("drop_unencrypted"),
+        directly_to_encrypted.jump("drop_unencrypted"),
         rule().any_of(STATE, ESTABLISHED_OR_RELATED).accept(),
         from(BRIDGES).jump("from_containers"),
         from(TUNNELS).jump("from_nodes"),
@@ -458,30 +540,39 @@ fn drop_unencrypted() -> Vec<RuleBuilder> {
     vec![unencrypted.drop()]
 }
 
+/// Containers reach their own network, published ports and the outside, but no other network of the
+/// cluster.
 fn from_containers() -> Vec<RuleBuilder> {
-    vec![
+    let to_own_network = rule().in_set(&[INPUT, DESTINATION], BRIDGE_SUBNETS);
+    let from_internal_network = rule().in_set(&[INPUT], INTERNAL_BRIDGES);
+    let to_nodes = |port| {
         rule()
-            .in_set(&[INPUT, DESTINATION], BRIDGE_SUBNETS)
-            .accept(),
-        rule().in_set(&[INPUT], INTERNAL_BRIDGES).drop(),
+            .goes_to_port(TCP, port)
+            .in_set(&[DESTINATION], NODE_IPS)
+    };
+    let to_published_port = has_dnat().not_in_set(&[ORIGINAL_DESTINATION], VIRTUAL_IPS);
+    let to_other_network = rule().in_set(&[DESTINATION], CLUSTER_SUBNETS);
+
+    vec![
+        to_own_network.accept(),
+        from_internal_network.drop(),
         // These connections would have the node's address, and use up its limits.
-        is_to_port(rule(), TCP, ports::MANAGER)
-            .in_set(&[DESTINATION], NODE_IPS)
-            .drop(),
-        is_to_port(rule(), TCP, ports::TRANSFER)
-            .in_set(&[DESTINATION], NODE_IPS)
-            .drop(),
+        to_nodes(ports::MANAGER).drop(),
+        to_nodes(ports::TRANSFER).drop(),
         // Published ports are also reachable from other networks.
-        has_dnat()
-            .not_in_set(&[ORIGINAL_DESTINATION], VIRTUAL_IPS)
-            .accept(),
-        rule().in_set(&[DESTINATION], CLUSTER_SUBNETS).drop(),
+        to_published_port.accept(),
+        to_other_network.drop(),
         to(TUNNELS).drop(),
         rule().accept(),
     ]
 }
 
+/// Packets from a tunnel reach only the containers of this node: from the same network, or at a
+/// port to which a published port leads.
 fn from_nodes() -> Vec<RuleBuilder> {
+    const TARGET: [Field; 3] = [DESTINATION, PROTOCOL, DESTINATION_PORT];
+    const TARGET_AND_CLIENT: [Field; 4] = [DESTINATION, PROTOCOL, DESTINATION_PORT, SOURCE];
+
     vec![
         rule().not(OUTPUT, BRIDGES).drop(),
         rule().in_set(&[OUTPUT, SOURCE], BRIDGE_PEERS).accept(),
@@ -489,18 +580,8 @@ fn from_nodes() -> Vec<RuleBuilder> {
         rule().in_set(&[OUTPUT], INTERNAL_BRIDGES).drop(),
         // The rest applies to nodes that are not on this network, and to machines on the local
         // network that forge a tunnel packet with their own address inside.
-        rule()
-            .in_set(
-                &[DESTINATION, PROTOCOL, DESTINATION_PORT],
-                PUBLISHED_TARGETS,
-            )
-            .accept(),
-        rule()
-            .in_set(
-                &[DESTINATION, PROTOCOL, DESTINATION_PORT, SOURCE],
-                LIMITED_TARGETS,
-            )
-            .accept(),
+        rule().in_set(&TARGET, PUBLISHED_TARGETS).accept(),
+        rule().in_set(&TARGET_AND_CLIENT, LIMITED_TARGETS).accept(),
         rule().drop(),
     ]
 }
@@ -528,29 +609,28 @@ fn reject_connection() -> Vec<RuleBuilder> {
 
 /// Filters the packets for the node itself.
 fn filter_input() -> Vec<RuleBuilder> {
+    let not_new = rule().any_of(STATE, ESTABLISHED_OR_RELATED | UNTRACKED);
+    let to_virtual_ip = rule().in_set(&[DESTINATION], VIRTUAL_IPS);
+    let to_unavailable_port = rule().in_set(&PORT, NO_ENDPOINT_REJECT_PORTS);
+    let from_internal_network = rule().in_set(&[INPUT], INTERNAL_BRIDGES);
+
     vec![
-        rule()
-            .any_of(STATE, ESTABLISHED_OR_RELATED | UNTRACKED)
-            .accept(),
-        is_to_port(rule(), UDP, DNS_PORT).jump("dns_input"),
-        is_to_port(rule(), TCP, DNS_PORT).jump("dns_input"),
+        not_new.accept(),
+        rule().goes_to_port(UDP, DNS_PORT).jump("dns_input"),
+        rule().goes_to_port(TCP, DNS_PORT).jump("dns_input"),
         // Packets to frontends only get here if no task serves: otherwise they were forwarded.
         rule().in_set(&[DESTINATION], NO_ENDPOINT_DROP_IPS).drop(),
-        rule()
-            .in_set(&[DESTINATION], VIRTUAL_IPS)
-            .jump("reject_connection"),
+        to_virtual_ip.jump("reject_connection"),
         loopback_ports(),
         rule().in_set(&PORT, NO_ENDPOINT_DROP_PORTS).drop(),
-        rule()
-            .in_set(&PORT, NO_ENDPOINT_REJECT_PORTS)
-            .jump("reject_connection"),
-        rule()
-            .in_set(&[INPUT], INTERNAL_BRIDGES)
-            .jump("reject_connection"),
+        to_unavailable_port.jump("reject_connection"),
+        from_internal_network.jump("reject_connection"),
         // Containers have no use for skep's own ports, and could use up their limits.
-        is_to_port(from(BRIDGES), TCP, ports::MANAGER).drop(),
-        is_to_port(from(BRIDGES), TCP, ports::TRANSFER).drop(),
-        is_to_port(from(BRIDGES), UDP, ports::PEER_HEARTBEAT).drop(),
+        from(BRIDGES).goes_to_port(TCP, ports::MANAGER).drop(),
+        from(BRIDGES).goes_to_port(TCP, ports::TRANSFER).drop(),
+        from(BRIDGES)
+            .goes_to_port(UDP, ports::PEER_HEARTBEAT)
+            .drop(),
         // The host's own firewall may not expect packets from a tunnel.
         from(TUNNELS).not(PROTOCOL, &[ICMP]).drop(),
     ]
@@ -560,6 +640,7 @@ fn nat_postrouting() -> Vec<RuleBuilder> {
     let to_outside = rule()
         .in_set(&[SOURCE], CLUSTER_SUBNETS)
         .not_in_set(&[DESTINATION], CLUSTER_SUBNETS);
+
     vec![
         has_dnat().is(OUTPUT, BRIDGES).jump("snat_after_dnat"),
         has_dnat().is(OUTPUT, TUNNELS).jump("snat_after_dnat"),
@@ -569,12 +650,13 @@ fn nat_postrouting() -> Vec<RuleBuilder> {
 
 /// Keeps the client's address, unless the reply would not return through this node.
 fn snat_after_dnat() -> Vec<RuleBuilder> {
+    let task_to_itself = rule().in_set(&[SOURCE, DESTINATION], HAIRPIN_PAIRS);
+
     vec![
-        rule()
-            .in_set(&[SOURCE, DESTINATION], HAIRPIN_PAIRS)
-            .masquerade(),
+        task_to_itself.masquerade(),
         rule().in_set(&[SOURCE], VIRTUAL_IPS).masquerade(),
         rule().in_set(&[ORIGINAL_DESTINATION], VIRTUAL_IPS).accept(),
+        // The rest applies to published ports.
         rule().is(SOURCE_FIRST_BYTE, &[LOOPBACK]).masquerade(),
         rule().in_set(&[SOURCE], CLUSTER_SUBNETS).masquerade(),
         // The task may run on the client's node, which drops packets from its own addresses.

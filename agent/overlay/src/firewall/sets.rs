@@ -1,6 +1,7 @@
 //! The nftables sets and maps, and the encoding of their elements.
 
-use super::rules::{self, INGRESS_NODE_MARK};
+use super::fields::{self, FieldReader};
+use super::rules::INGRESS_NODE_MARK;
 use super::set_names::{
     ALLOWED_SOURCES, BRIDGE_PEERS, BRIDGE_SUBNETS, CLUSTER_SUBNETS, DOCKER_DNS_SERVERS,
     ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, GATEWAY_MACS, HAIRPIN_PAIRS, INGRESS_NODE_MARKS,
@@ -9,7 +10,6 @@ use super::set_names::{
     PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS, SECONDARY_NODE_IPS, STICKY_IPS,
     STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
 };
-use agent_core::network::MacAddress;
 use agent_core::network::balancing::Target;
 use agent_core::network::kernel_state::{Element, Frontend};
 use common::network::{Protocol, Subnet};
@@ -26,7 +26,7 @@ const RETRY_WINDOW: Duration = Duration::from_secs(10);
 /// After this time, a sender is verified again: the node may have been removed, or may use another
 /// device.
 const VERIFIED_FOR: Duration = Duration::from_secs(10);
-/// Size limit: further clients are rejected at their first attempt, and further senders are
+/// Beyond this number, further clients are rejected at their first attempt, and further senders are
 /// verified for every packet.
 const CACHED_MAX: u32 = 8192;
 
@@ -83,340 +83,364 @@ fn map(name: &'static str, key: &'static [Type], value: &'static [Type]) -> Set 
     }
 }
 
+/// `decode` gets the fields of an element's key and value.
 fn with_decoder(
     set: Set,
-    decode: impl Fn(&SetElement) -> Option<Element> + Send + Sync + 'static,
+    decode: impl Fn(&mut FieldReader<'_>, &mut FieldReader<'_>) -> Option<Element>
+    + Send
+    + Sync
+    + 'static,
 ) -> KernelSet {
-    let decode = Box::new(move |it: &SetElement| decode(it).map(ParsedElement::Element));
+    let decode = move |element: &SetElement| {
+        let mut key = FieldReader::of_key(element);
+        let mut value = FieldReader::of_value(element);
+        decode(&mut key, &mut value).map(ParsedElement::Element)
+    };
+
     KernelSet {
         family: Family::Ip,
         set,
-        decode,
+        decode: Box::new(decode),
     }
 }
 
 fn subnets(name: &'static str, element: fn(Subnet) -> Element) -> KernelSet {
     let set = range_set(name, &[IPV4]);
-    with_decoder(set, move |it| subnet(it, 0).map(element))
+    with_decoder(set, move |key, _| key.subnet().map(element))
 }
 
 fn addresses(name: &'static str, element: fn(Ipv4Addr) -> Element) -> KernelSet {
-    with_decoder(set(name, &[IPV4]), move |it| address(&it.key).map(element))
+    let set = set(name, &[IPV4]);
+    with_decoder(set, move |key, _| key.address().map(element))
 }
 
 fn ports(name: &'static str, element: fn(Protocol, u16) -> Element) -> KernelSet {
-    with_decoder(set(name, &[PROTOCOL, PORT]), move |it| {
-        port_of(&it.key).map(|(protocol, number)| element(protocol, number))
+    let set = set(name, &[PROTOCOL, PORT]);
+    with_decoder(set, move |key, _| {
+        let protocol = key.protocol()?;
+        let port = key.port()?;
+        Some(element(protocol, port))
     })
 }
 
-/// All sets and maps. Their names are part of the table's version.
+/// Returns all sets and maps. Their names are part of the table's version.
 pub(super) fn all() -> Vec<KernelSet> {
-    let mut all = vec![
+    let sticky_ip = |address| Element::Sticky(Frontend::Address(address));
+    let sticky_port = |protocol, port| Element::Sticky(Frontend::Port(protocol, port));
+    let dropped_ip = |address| Element::Dropped(Frontend::Address(address));
+    let dropped_port = |protocol, port| Element::Dropped(Frontend::Port(protocol, port));
+
+    vec![
         subnets(CLUSTER_SUBNETS, Element::ClusterSubnet),
         subnets(VIRTUAL_IPS, Element::VirtualIps),
         subnets(ENCRYPTED_SUBNETS, Element::Encrypted),
         addresses(NODE_IPS, Element::NodeAddress),
         addresses(SECONDARY_NODE_IPS, Element::SecondaryNodeAddress),
-        with_decoder(set(UPLINKS, &[DEVICE_INDEX]), |it| {
-            Some(Element::Uplink(u32::from_ne_bytes(bytes_at(&it.key, 0)?)))
-        }),
-        with_decoder(set(BRIDGE_PEERS, &[DEVICE, IPV4]), |it| {
-            Some(Element::BridgePeer(
-                text(&it.key)?,
-                address(it.key.get(16..)?)?,
-            ))
-        }),
-        with_decoder(range_set(BRIDGE_SUBNETS, &[DEVICE, IPV4]), |it| {
-            Some(Element::BridgeSubnet(text(&it.key)?, subnet(it, 16)?))
-        }),
-        with_decoder(set(INTERNAL_BRIDGES, &[DEVICE]), |it| {
-            text(&it.key).map(Element::Internal)
-        }),
+        uplinks(),
+        bridge_peers(),
+        bridge_subnets(),
+        internal_bridges(),
         subnets(EXTERNAL_CONTAINERS, Element::ExternalContainers),
         addresses(DOCKER_DNS_SERVERS, Element::NameServer),
-        with_decoder(set(HAIRPIN_PAIRS, &[IPV4, IPV4]), |it| {
-            address(&it.key).map(Element::LocalTask)
-        }),
-        with_decoder(map(INGRESS_NODE_MARKS, &[MAC], &[MARK]), |it| {
-            let mark = u32::from_ne_bytes(bytes_at(it.value.as_ref()?, 0)?);
-            Some(Element::IngressNode(mac(&it.key)?, (mark & 0xffff) as u16))
-        }),
-        with_decoder(set(PUBLISHED_TARGETS, &[IPV4, PROTOCOL, PORT]), |it| {
-            let (protocol, port) = port_of(it.key.get(4..)?)?;
-            Some(Element::PublishedTarget(address(&it.key)?, protocol, port))
-        }),
-        with_decoder(
-            range_set(LIMITED_TARGETS, &[IPV4, PROTOCOL, PORT, IPV4]),
-            |it| {
-                let task = address(&it.key)?;
-                let (protocol, port) = port_of(it.key.get(4..)?)?;
-                Some(Element::LimitedTarget {
-                    task,
-                    protocol,
-                    port,
-                    source: subnet(it, 12)?,
-                })
-            },
-        ),
+        hairpin_pairs(),
+        ingress_node_marks(),
+        published_targets(),
+        limited_targets(),
         ports(LIMITED_PORTS, Element::LimitedPort),
-        with_decoder(range_set(ALLOWED_SOURCES, &[PROTOCOL, PORT, IPV4]), |it| {
-            let (protocol, port) = port_of(&it.key)?;
-            Some(Element::AllowedSource(protocol, port, subnet(it, 8)?))
-        }),
+        allowed_sources(),
         ports(OPEN_TO_CONTAINERS, Element::OpenToContainers),
-        addresses(STICKY_IPS, |it| Element::Sticky(Frontend::Address(it))),
-        ports(STICKY_PORTS, |protocol, it| {
-            Element::Sticky(Frontend::Port(protocol, it))
-        }),
-        addresses(NO_ENDPOINT_DROP_IPS, |it| {
-            Element::Dropped(Frontend::Address(it))
-        }),
-        ports(NO_ENDPOINT_DROP_PORTS, |protocol, it| {
-            Element::Dropped(Frontend::Port(protocol, it))
-        }),
+        addresses(STICKY_IPS, sticky_ip),
+        ports(STICKY_PORTS, sticky_port),
+        addresses(NO_ENDPOINT_DROP_IPS, dropped_ip),
+        ports(NO_ENDPOINT_DROP_PORTS, dropped_port),
         ports(NO_ENDPOINT_REJECT_PORTS, Element::Rejected),
         ports(LOOPBACK_PORTS, Element::LoopbackPort),
-    ];
+        gateway_macs(),
+        cache(REFUSED_CLIENTS, &[IPV4, PORT], RETRY_WINDOW),
+        cache(VERIFIED_VXLAN_SOURCES, &[DEVICE_INDEX, IPV4], VERIFIED_FOR),
+        virtual_ip_endpoints(),
+        published_port_endpoints(),
+    ]
+}
 
-    let gateways = Set {
-        value: &[MAC],
+fn uplinks() -> KernelSet {
+    let set = set(UPLINKS, &[DEVICE_INDEX]);
+    with_decoder(set, |key, _| key.number().map(Element::Uplink))
+}
+
+fn bridge_peers() -> KernelSet {
+    let set = set(BRIDGE_PEERS, &[DEVICE, IPV4]);
+    with_decoder(set, |key, _| {
+        let bridge = key.device()?;
+        let peer = key.address()?;
+        Some(Element::BridgePeer(bridge, peer))
+    })
+}
+
+fn bridge_subnets() -> KernelSet {
+    let set = range_set(BRIDGE_SUBNETS, &[DEVICE, IPV4]);
+    with_decoder(set, |key, _| {
+        let bridge = key.device()?;
+        let subnet = key.subnet()?;
+        Some(Element::BridgeSubnet(bridge, subnet))
+    })
+}
+
+fn internal_bridges() -> KernelSet {
+    let set = set(INTERNAL_BRIDGES, &[DEVICE]);
+    with_decoder(set, |key, _| key.device().map(Element::Internal))
+}
+
+fn hairpin_pairs() -> KernelSet {
+    // Both addresses of a pair are the same.
+    let set = set(HAIRPIN_PAIRS, &[IPV4, IPV4]);
+    with_decoder(set, |key, _| key.address().map(Element::LocalTask))
+}
+
+fn ingress_node_marks() -> KernelSet {
+    let map = map(INGRESS_NODE_MARKS, &[MAC], &[MARK]);
+    with_decoder(map, |key, value| {
+        let mac = key.mac()?;
+        let mark = value.number()?;
+        let node_number = (mark & 0xffff) as u16;
+        Some(Element::IngressNode(mac, node_number))
+    })
+}
+
+fn published_targets() -> KernelSet {
+    let set = set(PUBLISHED_TARGETS, &[IPV4, PROTOCOL, PORT]);
+    with_decoder(set, |key, _| {
+        let task = key.address()?;
+        let protocol = key.protocol()?;
+        let port = key.port()?;
+        Some(Element::PublishedTarget(task, protocol, port))
+    })
+}
+
+fn limited_targets() -> KernelSet {
+    let set = range_set(LIMITED_TARGETS, &[IPV4, PROTOCOL, PORT, IPV4]);
+    with_decoder(set, |key, _| {
+        Some(Element::LimitedTarget {
+            task: key.address()?,
+            protocol: key.protocol()?,
+            port: key.port()?,
+            source: key.subnet()?,
+        })
+    })
+}
+
+fn allowed_sources() -> KernelSet {
+    let set = range_set(ALLOWED_SOURCES, &[PROTOCOL, PORT, IPV4]);
+    with_decoder(set, |key, _| {
+        let protocol = key.protocol()?;
+        let port = key.port()?;
+        let source = key.subnet()?;
+        Some(Element::AllowedSource(protocol, port, source))
+    })
+}
+
+/// This is the only map in the table for bridges.
+fn gateway_macs() -> KernelSet {
+    let map = Set {
         has_ranges: true,
-        ..set(GATEWAY_MACS, &[IPV4])
+        ..map(GATEWAY_MACS, &[IPV4], &[MAC])
     };
-    let gateways = with_decoder(gateways, |it| {
-        Some(Element::Gateway(subnet(it, 0)?, mac(it.value.as_ref()?)?))
+    let gateways = with_decoder(map, |key, value| {
+        let subnet = key.subnet()?;
+        let mac = value.mac()?;
+        Some(Element::Gateway(subnet, mac))
     });
-    all.push(KernelSet {
+
+    KernelSet {
         family: Family::Bridge,
         ..gateways
-    });
-
-    all.extend(caches());
-    all.extend(slots());
-    all
+    }
 }
 
-/// Sets that the kernel fills.
-fn caches() -> [KernelSet; 2] {
-    let cache = |name, key, lifetime| {
-        with_decoder(
-            Set {
-                cache: Some(Cache {
-                    lifetime,
-                    elements_max: CACHED_MAX,
-                }),
-                ..set(name, key)
-            },
-            |_| None,
-        )
+/// Returns a set that the kernel fills. Its elements are not part of the desired state.
+fn cache(name: &'static str, key: &'static [Type], lifetime: Duration) -> KernelSet {
+    let cache = Cache {
+        lifetime,
+        elements_max: CACHED_MAX,
     };
-    [
-        // Clients whose first attempt was refused.
-        cache(REFUSED_CLIENTS, &[IPV4, PORT], RETRY_WINDOW),
-        // Cluster nodes whose tunnel packets were verified recently, with the device.
-        cache(VERIFIED_VXLAN_SOURCES, &[DEVICE_INDEX, IPV4], VERIFIED_FOR),
-    ]
+    let set = Set {
+        cache: Some(cache),
+        ..set(name, key)
+    };
+    with_decoder(set, |_, _| None)
 }
 
-/// The load-balancing tables. The last field of their keys is the slot.
-fn slots() -> [KernelSet; 2] {
-    [
-        KernelSet {
-            family: Family::Ip,
-            set: map(VIRTUAL_IP_ENDPOINTS, &[IPV4, MARK], &[IPV4]),
-            decode: Box::new(|it| {
-                let target = Target {
-                    address: address(it.value.as_ref()?)?,
-                    port: None,
-                };
-                let frontend = Frontend::Address(address(&it.key)?);
-                Some(ParsedElement::Slot(frontend, number(&it.key, 4)?, target))
-            }),
-        },
-        KernelSet {
-            family: Family::Ip,
-            set: map(
-                PUBLISHED_PORT_ENDPOINTS,
-                &[PROTOCOL, PORT, MARK],
-                &[IPV4, PORT],
-            ),
-            decode: Box::new(|it| {
-                let value = it.value.as_ref()?;
-                let (protocol, published) = port_of(&it.key)?;
-                let target = Target {
-                    address: address(value)?,
-                    port: Some(port_at(value, 4)?),
-                };
-                let frontend = Frontend::Port(protocol, published);
-                Some(ParsedElement::Slot(frontend, number(&it.key, 8)?, target))
-            }),
-        },
-    ]
+fn virtual_ip_endpoints() -> KernelSet {
+    let decode = |element: &SetElement| {
+        let mut key = FieldReader::of_key(element);
+        let frontend = Frontend::Address(key.address()?);
+        let slot = key.number()?;
+
+        let mut value = FieldReader::of_value(element);
+        let target = Target {
+            address: value.address()?,
+            port: None,
+        };
+        Some(ParsedElement::Slot(frontend, slot as usize, target))
+    };
+
+    KernelSet {
+        family: Family::Ip,
+        set: map(VIRTUAL_IP_ENDPOINTS, &[IPV4, MARK], &[IPV4]),
+        decode: Box::new(decode),
+    }
 }
 
+fn published_port_endpoints() -> KernelSet {
+    let decode = |element: &SetElement| {
+        let mut key = FieldReader::of_key(element);
+        let frontend = Frontend::Port(key.protocol()?, key.port()?);
+        let slot = key.number()?;
+
+        let mut value = FieldReader::of_value(element);
+        let target = Target {
+            address: value.address()?,
+            port: Some(value.port()?),
+        };
+        Some(ParsedElement::Slot(frontend, slot as usize, target))
+    };
+
+    KernelSet {
+        family: Family::Ip,
+        set: map(
+            PUBLISHED_PORT_ENDPOINTS,
+            &[PROTOCOL, PORT, MARK],
+            &[IPV4, PORT],
+        ),
+        decode: Box::new(decode),
+    }
+}
+
+/// Encodes an element. Its fields must have the order in which its set declares and decodes them.
 pub(super) fn encode(element: &Element) -> EncodedElement {
-    let ipv4 = |address: &Ipv4Addr| key(address.octets());
-
-    let (set, element) = match element {
-        Element::ClusterSubnet(subnet) => (CLUSTER_SUBNETS, range(&[], *subnet)),
-        Element::VirtualIps(subnet) => (VIRTUAL_IPS, range(&[], *subnet)),
-        Element::Encrypted(subnet) => (ENCRYPTED_SUBNETS, range(&[], *subnet)),
-        Element::NodeAddress(address) => (NODE_IPS, ipv4(address)),
-        Element::SecondaryNodeAddress(address) => (SECONDARY_NODE_IPS, ipv4(address)),
-        Element::Uplink(device) => (UPLINKS, key(device.to_ne_bytes())),
-        Element::BridgePeer(bridge, address) => (
-            BRIDGE_PEERS,
-            key([rules::device(bridge), ipv4(address).key].concat()),
-        ),
-        Element::BridgeSubnet(bridge, subnet) => {
-            (BRIDGE_SUBNETS, range(&rules::device(bridge), *subnet))
+    match *element {
+        Element::ClusterSubnet(subnet) => in_set(CLUSTER_SUBNETS).subnet(subnet),
+        Element::VirtualIps(subnet) => in_set(VIRTUAL_IPS).subnet(subnet),
+        Element::Encrypted(subnet) => in_set(ENCRYPTED_SUBNETS).subnet(subnet),
+        Element::NodeAddress(address) => in_set(NODE_IPS).address(address),
+        Element::SecondaryNodeAddress(address) => in_set(SECONDARY_NODE_IPS).address(address),
+        Element::Uplink(device) => in_set(UPLINKS).field(fields::number(device)),
+        Element::BridgePeer(ref bridge, peer) => in_set(BRIDGE_PEERS).device(bridge).address(peer),
+        Element::BridgeSubnet(ref bridge, subnet) => {
+            in_set(BRIDGE_SUBNETS).device(bridge).subnet(subnet)
         }
-        Element::Internal(bridge) => (INTERNAL_BRIDGES, key(rules::device(bridge))),
-        Element::ExternalContainers(subnet) => (EXTERNAL_CONTAINERS, range(&[], *subnet)),
-        Element::NameServer(address) => (DOCKER_DNS_SERVERS, ipv4(address)),
-        Element::Gateway(subnet, mac) => (
-            GATEWAY_MACS,
-            SetElement {
-                value: Some(mac.0.to_vec()),
-                ..range(&[], *subnet)
-            },
-        ),
-        Element::LocalTask(address) => (HAIRPIN_PAIRS, key([address.octets(); 2].as_flattened())),
-        Element::PublishedTarget(address, protocol, it) => (
-            PUBLISHED_TARGETS,
-            key([ipv4(address).key, port(*protocol, *it).key].concat()),
-        ),
+        Element::Internal(ref bridge) => in_set(INTERNAL_BRIDGES).device(bridge),
+        Element::ExternalContainers(subnet) => in_set(EXTERNAL_CONTAINERS).subnet(subnet),
+        Element::NameServer(address) => in_set(DOCKER_DNS_SERVERS).address(address),
+        Element::Gateway(subnet, mac) => in_set(GATEWAY_MACS).subnet(subnet).value(mac.0.to_vec()),
+        Element::LocalTask(task) => in_set(HAIRPIN_PAIRS).address(task).address(task),
+        Element::PublishedTarget(task, protocol, port) => {
+            in_set(PUBLISHED_TARGETS).address(task).port(protocol, port)
+        }
         Element::LimitedTarget {
             task,
             protocol,
-            port: number,
+            port,
             source,
-        } => {
-            let target = [ipv4(task).key, port(*protocol, *number).key].concat();
-            (LIMITED_TARGETS, range(&target, *source))
+        } => in_set(LIMITED_TARGETS)
+            .address(task)
+            .port(protocol, port)
+            .subnet(source),
+        Element::LimitedPort(protocol, port) => in_set(LIMITED_PORTS).port(protocol, port),
+        Element::AllowedSource(protocol, port, source) => {
+            in_set(ALLOWED_SOURCES).port(protocol, port).subnet(source)
         }
-        Element::LimitedPort(protocol, it) => (LIMITED_PORTS, port(*protocol, *it)),
-        Element::AllowedSource(protocol, it, source) => {
-            (ALLOWED_SOURCES, range(&port(*protocol, *it).key, *source))
+        Element::OpenToContainers(protocol, port) => {
+            in_set(OPEN_TO_CONTAINERS).port(protocol, port)
         }
-        Element::OpenToContainers(protocol, it) => (OPEN_TO_CONTAINERS, port(*protocol, *it)),
-        Element::IngressNode(mac, number) => {
-            let mark = INGRESS_NODE_MARK | u32::from(*number);
-            (
-                INGRESS_NODE_MARKS,
-                SetElement {
-                    value: Some(mark.to_ne_bytes().to_vec()),
-                    ..key(mac.0)
-                },
-            )
+        Element::IngressNode(mac, node_number) => {
+            let mark = INGRESS_NODE_MARK | u32::from(node_number);
+            in_set(INGRESS_NODE_MARKS)
+                .field(mac.0.to_vec())
+                .value(fields::number(mark))
         }
-        Element::Sticky(Frontend::Address(address)) => (STICKY_IPS, ipv4(address)),
-        Element::Sticky(Frontend::Port(protocol, it)) => (STICKY_PORTS, port(*protocol, *it)),
-        Element::Dropped(Frontend::Address(address)) => (NO_ENDPOINT_DROP_IPS, ipv4(address)),
-        Element::Dropped(Frontend::Port(protocol, it)) => {
-            (NO_ENDPOINT_DROP_PORTS, port(*protocol, *it))
+        Element::Sticky(Frontend::Address(address)) => in_set(STICKY_IPS).address(address),
+        Element::Sticky(Frontend::Port(protocol, port)) => {
+            in_set(STICKY_PORTS).port(protocol, port)
         }
-        Element::Rejected(protocol, it) => (NO_ENDPOINT_REJECT_PORTS, port(*protocol, *it)),
-        Element::LoopbackPort(protocol, it) => (LOOPBACK_PORTS, port(*protocol, *it)),
-    };
-    EncodedElement { set, element }
+        Element::Dropped(Frontend::Address(address)) => {
+            in_set(NO_ENDPOINT_DROP_IPS).address(address)
+        }
+        Element::Dropped(Frontend::Port(protocol, port)) => {
+            in_set(NO_ENDPOINT_DROP_PORTS).port(protocol, port)
+        }
+        Element::Rejected(protocol, port) => in_set(NO_ENDPOINT_REJECT_PORTS).port(protocol, port),
+        Element::LoopbackPort(protocol, port) => in_set(LOOPBACK_PORTS).port(protocol, port),
+    }
 }
 
+/// Encodes one slot of a load-balancing table. The slot is the last field of the key.
 pub(super) fn encode_slot(frontend: Frontend, slot: usize, target: Target) -> EncodedElement {
-    let mut value = target.address.octets().to_vec();
-    let (set, mut element) = match frontend {
-        Frontend::Address(virtual_ip) => (VIRTUAL_IP_ENDPOINTS, key(virtual_ip.octets())),
-        Frontend::Port(protocol, number) => {
-            value.extend(padded(target.port.unwrap_or(number)));
-            (PUBLISHED_PORT_ENDPOINTS, port(protocol, number))
-        }
-    };
+    let slot = fields::number(slot as u32);
+    let mut value = fields::address(target.address);
 
-    element.key.extend((slot as u32).to_ne_bytes());
-    element.value = Some(value);
-    EncodedElement { set, element }
+    match frontend {
+        Frontend::Address(virtual_ip) => in_set(VIRTUAL_IP_ENDPOINTS)
+            .address(virtual_ip)
+            .field(slot)
+            .value(value),
+        Frontend::Port(protocol, published) => {
+            let target_port = target.port.unwrap_or(published);
+            value.extend(fields::port(target_port));
+            in_set(PUBLISHED_PORT_ENDPOINTS)
+                .port(protocol, published)
+                .field(slot)
+                .value(value)
+        }
+    }
 }
 
-fn key(key: impl Into<Vec<u8>>) -> SetElement {
-    SetElement {
-        key: key.into(),
+/// Begins an element with an empty key. The methods append fields to it.
+fn in_set(set: &'static str) -> EncodedElement {
+    let element = SetElement {
+        key: Vec::new(),
         end: None,
         value: None,
-    }
-}
-
-/// All addresses of a subnet, after the other fields of the key.
-fn range(fields: &[u8], subnet: Subnet) -> SetElement {
-    let IpAddr::V4(first) = subnet.first() else {
-        unreachable!("the plan contains only IPv4 networks")
     };
-    let host_bits = u32::MAX
-        .checked_shr(subnet.prefix_bits().into())
-        .unwrap_or(0);
-    let last = Ipv4Addr::from(u32::from(first) | host_bits);
+    EncodedElement { set, element }
+}
 
-    SetElement {
-        key: [fields, &first.octets()].concat(),
-        end: Some([fields, &last.octets()].concat()),
-        value: None,
+impl EncodedElement {
+    fn field(mut self, bytes: Vec<u8>) -> EncodedElement {
+        self.element.key.extend(bytes);
+        self
     }
-}
 
-fn port(protocol: Protocol, number: u16) -> SetElement {
-    key([[protocol_number(protocol), 0, 0, 0], padded(number)].as_flattened())
-}
-
-fn padded(port: u16) -> [u8; 4] {
-    let [high, low] = port.to_be_bytes();
-    [high, low, 0, 0]
-}
-
-pub(crate) fn protocol_number(protocol: Protocol) -> u8 {
-    match protocol {
-        Protocol::Tcp => 6,
-        Protocol::Udp => 17,
-        Protocol::Sctp => 132,
+    fn device(self, name: &str) -> EncodedElement {
+        self.field(fields::device(name))
     }
-}
 
-fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
-    bytes.get(at..)?.first_chunk().copied()
-}
+    fn address(self, address: Ipv4Addr) -> EncodedElement {
+        self.field(fields::address(address))
+    }
 
-fn address(bytes: &[u8]) -> Option<Ipv4Addr> {
-    bytes_at::<4>(bytes, 0).map(Ipv4Addr::from)
-}
+    fn port(self, protocol: Protocol, number: u16) -> EncodedElement {
+        self.field(fields::protocol_and_port(protocol, number))
+    }
 
-fn mac(bytes: &[u8]) -> Option<MacAddress> {
-    bytes_at(bytes, 0).map(MacAddress)
-}
+    /// Makes the element a range over the addresses of the subnet. This must be the last field.
+    fn subnet(mut self, subnet: Subnet) -> EncodedElement {
+        let IpAddr::V4(first) = subnet.first() else {
+            unreachable!("the plan contains only IPv4 networks")
+        };
+        let host_mask = u32::MAX
+            .checked_shr(subnet.prefix_bits().into())
+            .unwrap_or(0);
+        let last = first | Ipv4Addr::from(host_mask);
 
-fn subnet(element: &SetElement, at: usize) -> Option<Subnet> {
-    let end = element.end.as_ref().unwrap_or(&element.key);
-    let first = address(element.key.get(at..)?)?;
-    let last = address(end.get(at..)?)?;
+        let mut last_key = self.element.key.clone();
+        last_key.extend(fields::address(last));
+        self.element.end = Some(last_key);
+        self.address(first)
+    }
 
-    let size = u32::from(last).checked_sub(first.into())?;
-    Subnet::new(first.into(), u8::try_from(size.leading_zeros()).ok()?)
-}
-
-fn text(bytes: &[u8]) -> Option<String> {
-    let name = bytes.get(..16)?.split(|it| *it == 0).next()?;
-    String::from_utf8(name.to_vec()).ok()
-}
-
-fn port_of(key: &[u8]) -> Option<(Protocol, u16)> {
-    let number = *key.first()?;
-    let mut protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter();
-    let protocol = protocols.find(|it| protocol_number(*it) == number)?;
-    Some((protocol, port_at(key, 4)?))
-}
-
-fn port_at(bytes: &[u8], at: usize) -> Option<u16> {
-    bytes_at(bytes, at).map(u16::from_be_bytes)
-}
-
-fn number(bytes: &[u8], at: usize) -> Option<usize> {
-    usize::try_from(u32::from_ne_bytes(bytes_at(bytes, at)?)).ok()
+    fn value(mut self, bytes: Vec<u8>) -> EncodedElement {
+        self.element.value = Some(bytes);
+        self
+    }
 }
