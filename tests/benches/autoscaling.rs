@@ -82,7 +82,8 @@ fn measure(flags: &str, script: &str) -> Run {
     );
     host.shell(&format!("skep service create -q {flags} {PRODUCER}"))
         .ok();
-    let (mut run, start) = (Run::default(), Instant::now());
+    let mut run = Run::default();
+    let start = Instant::now();
     std::thread::scope(|scope| {
         scope.spawn(|| host.shell(script).ok());
         let load = scope.spawn(|| CLIENTS.map(|it| consume(host, it)).concat());
@@ -107,7 +108,8 @@ fn measure(flags: &str, script: &str) -> Run {
 }
 
 fn consume(host: &Host, clients: u32) -> Vec<String> {
-    let (program, address) = (binary("testbox"), host.address());
+    let program = binary("testbox");
+    let address = host.address();
     host.shell(&format!(
         "{} consume {address}:5000 {clients} {STAGE_SECONDS}",
         program.display()

@@ -16,7 +16,8 @@ fn main() -> std::io::Result<()> {
     } else {
         &[Orchestrator::Skep]
     };
-    let (orchestrators, pause) = (orchestrators.to_vec(), Duration::from_secs(2));
+    let orchestrators = orchestrators.to_vec();
+    let pause = Duration::from_secs(2);
     let results = run(&Plan {
         orchestrators,
         scenarios,

@@ -56,7 +56,8 @@ fn first_paint(browser: &Browser<'_>, base: &str, page: &str) {
     };
     let mut millis: Vec<f64> = (0..PAGE_LOADS).map(load).collect();
     millis.sort_by(f64::total_cmp);
-    let (median, bytes) = (millis[PAGE_LOADS / 2], browser.evaluate(bytes));
+    let median = millis[PAGE_LOADS / 2];
+    let bytes = browser.evaluate(bytes);
     eprintln!("/{page}: first paint after {median:.0} ms, {bytes} bytes");
 }
 

@@ -123,7 +123,8 @@ fn report(failure: Failure, failovers: &[Failover]) -> String {
         sorted.sort();
         let at = |share: usize| sorted[(sorted.len() - 1) * share / 100];
         let longest: Vec<_> = sorted.iter().rev().take(5).collect();
-        let (median, most) = (at(50), at(90));
+        let median = at(50);
+        let most = at(90);
         write_line(
             &mut text,
             &format!("{what}: median {median:.2?}, 90 % {most:.2?}"),

@@ -59,7 +59,9 @@ fn image(name: &str) -> Image {
 fn measure(lab: &Lab, what: &str, work: impl FnOnce() + Send) {
     lab.run_outside(&["sync"]).ok();
     let before: Vec<u64> = lab.hosts().map(memory_bytes).collect();
-    let (sent, started, mut growth) = (lab.host(1).sent_bytes(), Instant::now(), 0);
+    let sent = lab.host(1).sent_bytes();
+    let started = Instant::now();
+    let mut growth = 0;
     std::thread::scope(|scope| {
         let work = scope.spawn(work);
         while !work.is_finished() {
@@ -91,10 +93,8 @@ fn memory_bytes(host: &Host) -> u64 {
 
 fn copy(lab: &Lab, what: &str, image: &Image, constraint: &str) {
     lab.host(1).load_image(&image.archive());
-    let (name, image) = (
-        format!("web{:x}", runtime::clock::seed()),
-        image.reference(),
-    );
+    let name = format!("web{:x}", runtime::clock::seed());
+    let image = image.reference();
     let create = format!("service create -q --mode global --name {name} --constraint {constraint}");
     measure(lab, what, || {
         drop(skep(lab, &format!("{create} {image}")).ok())
@@ -120,7 +120,8 @@ fn load_locally(lab: &Lab, what: &str, hosts: usize) {
 
 /// Without the time for the push.
 fn pull(lab: &Lab) {
-    let (registry, name) = (Registry::new(lab), format!("{ADDRESS}/pulled:1"));
+    let registry = Registry::new(lab);
+    let name = format!("{ADDRESS}/pulled:1");
     registry.push(&image(&name));
     lab.hosts()
         .for_each(|it| drop(registry.docker_login(it).ok()));

@@ -29,7 +29,8 @@ pub(crate) struct History {
 }
 
 pub(crate) fn eventually<T>(mut check: impl FnMut() -> anyhow::Result<T>) -> T {
-    let (started, mut next_report) = (Instant::now(), Duration::from_secs(30));
+    let started = Instant::now();
+    let mut next_report = Duration::from_secs(30);
     let mut back_off = Duration::ZERO;
     loop {
         let error = match check() {
@@ -128,7 +129,8 @@ fn active_hosts(settings: &Settings) -> usize {
 }
 
 fn docker_runs_the_tasks(lab: &Lab, settings: &Settings) -> anyhow::Result<()> {
-    let (first, active) = (lab.host(1), active_hosts(settings));
+    let first = lab.host(1);
+    let active = active_hosts(settings);
     let counts = [settings[&Setting::Replicas].parse()?, active, 1];
     let extra = (settings[&Setting::Extra] == "true").then_some(("extra", 1));
     let mut listed = BTreeSet::new();
@@ -165,7 +167,8 @@ fn docker_runs_the_tasks(lab: &Lab, settings: &Settings) -> anyhow::Result<()> {
         containers.retain(|it| it.split_whitespace().count() == 3);
         actual.extend(containers);
     }
-    let (missing, surplus) = (&listed - &actual, &actual - &listed);
+    let missing = &listed - &actual;
+    let surplus = &actual - &listed;
     ensure!(
         listed == actual,
         "skep lists {missing:?}, but Docker runs {surplus:?}"
@@ -177,7 +180,8 @@ fn docker_runs_the_tasks(lab: &Lab, settings: &Settings) -> anyhow::Result<()> {
 /// count.
 fn jobs_are_complete(lab: &Lab, settings: &Settings, history: &mut History) -> anyhow::Result<()> {
     for (job, count) in JOBS.into_iter().zip([2, active_hosts(settings)]) {
-        let (mut newest, version) = (tasks(lab.host(1), job), &settings[&Setting::Version(job)]);
+        let mut newest = tasks(lab.host(1), job);
+        let version = &settings[&Setting::Version(job)];
         newest.dedup_by_key(|it| text(it, "Name").to_owned());
         newest.retain(|it| {
             text(it, "CurrentState").starts_with("Complete")
@@ -201,10 +205,8 @@ fn jobs_are_complete(lab: &Lab, settings: &Settings, history: &mut History) -> a
 }
 
 fn all_replicas_answer(lab: &Lab, host: usize, settings: &Settings) -> anyhow::Result<()> {
-    let (found, replicas) = (
-        answering(lab, host, PORT),
-        settings[&Setting::Replicas].parse()?,
-    );
+    let found = answering(lab, host, PORT);
+    let replicas = settings[&Setting::Replicas].parse()?;
     ensure!(
         found == Some(replicas),
         "{found:?} of {replicas} replicas answer on rasp{host}"
@@ -250,7 +252,8 @@ fn settings(manager: &Host) -> anyhow::Result<Settings> {
 
 /// Without faults, an update stops one replica at a time, and no request fails.
 pub(crate) fn rolling_update(lab: &Lab, workload: &mut Workload, history: &mut History) {
-    let (since, replicas) = (runtime::clock::wall(), running(lab.host(1), "web").len());
+    let since = runtime::clock::wall();
+    let replicas = running(lab.host(1), "web").len();
     let calls = call_published_port(lab, &[1], PORT, 1_000, || {
         skep(lab, "service update -d --force web").ok();
     });

@@ -166,7 +166,9 @@ impl Machines<'_> {
             variant,
         }: &Fault,
     ) {
-        let (lab, host, disk) = (self.lab, self.lab.host(index), &self.disks[index - 1]);
+        let lab = self.lab;
+        let host = self.lab.host(index);
+        let disk = &self.disks[index - 1];
         eprintln!("  {}: {kind:?}", host.name());
         match kind {
             Kind::PowerLoss => {
@@ -259,7 +261,8 @@ impl Machines<'_> {
             "worker"
         };
         eventually(|| {
-            let (name, label) = (host.name(), runtime::clock::seed());
+            let name = host.name();
+            let label = runtime::clock::seed();
             let line = format!("node update --role {role} --label-add check={label} {name}");
             let is_accepted = self.lab.hosts().any(|it| try_command(it, &line));
             anyhow::ensure!(is_accepted, "no manager accepts `{line}`");
@@ -273,7 +276,9 @@ impl Machines<'_> {
             kind, host: index, ..
         }: &Fault,
     ) {
-        let (lab, host, disk) = (self.lab, self.lab.host(index), &self.disks[index - 1]);
+        let lab = self.lab;
+        let host = self.lab.host(index);
+        let disk = &self.disks[index - 1];
         match kind {
             Kind::PowerLoss => {
                 lab.power_on(index);

@@ -60,7 +60,8 @@ fn main() -> anyhow::Result<ExitCode> {
         .unwrap_or_else(|| runtime::clock::seed() % 1_000_000);
     eprintln!("seed {seed}: booting {HOSTS} hosts");
     let started = Instant::now();
-    let (lab, mut rounds) = (Lab::new(&format!("chaos-{seed}"), HOSTS), Vec::new());
+    let lab = Lab::new(&format!("chaos-{seed}"), HOSTS);
+    let mut rounds = Vec::new();
     let duration = Duration::from_secs(60 * options.minutes);
     let first_program = options
         .upgrade_from
@@ -73,7 +74,8 @@ fn main() -> anyhow::Result<ExitCode> {
     if let Some(file) = &options.timeline {
         std::fs::write(file, report::timeline(&rounds))?;
     }
-    let (count, seconds) = (rounds.len(), started.elapsed().as_secs());
+    let count = rounds.len();
+    let seconds = started.elapsed().as_secs();
     if result.is_err() {
         lab.report();
         eprintln!("seed {seed}: a violation after {count} rounds in {seconds} s");
@@ -131,7 +133,8 @@ fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
     };
     chaos.wait_converged();
     chaos.upgrade(&mut IdGen::from_seed(!seed));
-    let (started, mut seeds) = (Instant::now(), IdGen::from_seed(seed));
+    let started = Instant::now();
+    let mut seeds = IdGen::from_seed(seed);
     while started.elapsed() < duration {
         eprintln!(
             "round {} at {} s",
@@ -184,7 +187,8 @@ impl Chaos<'_> {
     }
 
     fn round(&mut self, random: &mut IdGen) -> Round {
-        let (lab, hosts) = (self.lab, self.hosts(random));
+        let lab = self.lab;
+        let hosts = self.hosts(random);
         let count = [1, 1, 2, 2, 3][below(random, 5)];
         let faults = Fault::choose(&hosts[..count], random);
         let is_healthy = |host: &usize| faults.iter().all(|it| it.host != *host);
@@ -217,7 +221,8 @@ impl Chaos<'_> {
             self.migrations.wait_finished(lab, &faults);
             (broken, started.elapsed() - broken)
         });
-        let (failed, requests) = (calls.failed, calls.failed + calls.answered());
+        let failed = calls.failed;
+        let requests = calls.failed + calls.answered();
         eprintln!("  converged after {recovery:.1?}; {failed} of {requests} requests failed");
         if let Some(error) = calls.output.lines().find(|it| it.starts_with("error")) {
             eprintln!("  first {error}, through rasp{client}");

@@ -32,11 +32,9 @@ pub(crate) fn table(rounds: &[Round]) -> String {
         let Some(longest) = rounds.last().map(|it| it.recovery) else {
             continue;
         };
-        let (name, count, median) = (
-            format!("{kind:?}"),
-            rounds.len(),
-            rounds[rounds.len() / 2].recovery,
-        );
+        let name = format!("{kind:?}");
+        let count = rounds.len();
+        let median = rounds[rounds.len() / 2].recovery;
         let failed: usize = rounds.iter().map(|it| it.failed).sum();
         let all: usize = rounds.iter().map(|it| it.requests).sum();
         let replaced: usize = rounds.iter().map(|it| it.replacements.replaced).sum();
@@ -51,7 +49,8 @@ pub(crate) fn table(rounds: &[Round]) -> String {
 
 /// One row for the faults of each host, and one for the recoveries.
 pub(crate) fn timeline(rounds: &[Round]) -> String {
-    let (mut shapes, mut x) = (String::new(), 70.0);
+    let mut shapes = String::new();
+    let mut x = 70.0;
     let mut bar = |row: usize, x: f64, width: f64, color: &str, label: String| {
         let y = row * ROW_PIXELS;
         shapes +=

@@ -62,7 +62,8 @@ impl Workload {
 
     /// Runs a random command on a random manager.
     pub(crate) fn change(&mut self, lab: &Lab, random: &mut IdGen) {
-        let (host, number) = (lab.host(1 + below(random, MANAGERS)), below(random, 1_000));
+        let host = lab.host(1 + below(random, MANAGERS));
+        let number = below(random, 1_000);
         let (setting, value) = match below(random, 10) {
             service @ 0..3 => (Setting::Version(SERVICES[service]), number.to_string()),
             3 => (Setting::Version(JOBS[number % 2]), number.to_string()),

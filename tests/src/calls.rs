@@ -83,7 +83,8 @@ const PER_SECOND: usize = 100;
 pub fn call_host(lab: &Lab, host: usize, port: u16, count: usize, per_second: usize) -> Calls {
     let testbox = binary("testbox").display().to_string();
     let address = format!("{}:{port}", lab.host(host).current_address());
-    let (count, per_second) = (count.to_string(), per_second.to_string());
+    let count = count.to_string();
+    let per_second = per_second.to_string();
     Calls::read(&lab.run_outside(&[&testbox, "call", &address, &count, &per_second]))
 }
 
@@ -148,10 +149,8 @@ pub fn exec_in_service(lab: &Lab, service: &str, command: &[&str]) -> Output {
 
 /// The number of tasks to which a published port of this host leads. `None` if a request fails.
 pub fn answering(lab: &Lab, host: usize, port: u16) -> Option<usize> {
-    let (testbox, address) = (
-        binary("testbox").display().to_string(),
-        format!("127.0.0.1:{port}"),
-    );
+    let testbox = binary("testbox").display().to_string();
+    let address = format!("127.0.0.1:{port}");
     let output = lab
         .host(host)
         .run(&["timeout", "1", &testbox, "call", &address, "50", "200"]);

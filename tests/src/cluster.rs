@@ -235,14 +235,17 @@ pub fn ran_since(lab: &Lab, service: &str, since: WallTime, count: usize) -> Ran
         }));
     }
     events.sort_unstable();
-    let (mut now, mut least, mut most) = (count, count, count);
+    let mut now = count;
+    let mut least = count;
+    let mut most = count;
     for (_, is_start) in events {
         now = if is_start {
             now + 1
         } else {
             now.checked_sub(1).expect("only running containers end")
         };
-        (least, most) = (least.min(now), most.max(now));
+        least = least.min(now);
+        most = most.max(now);
     }
     least..=most
 }

@@ -45,7 +45,8 @@ impl<'a> Registry<'a> {
     }
 
     pub fn start(&self) {
-        let (host, program) = (self.lab.host(1), binary("tools/docker-registry"));
+        let host = self.lab.host(1);
+        let program = binary("tools/docker-registry");
         let command = [&program.display().to_string(), "serve", "/srv/registry.yml"];
         host.start_program(PROGRAM, &command.map(str::to_owned));
         self.lab.wait_for("the registry answers", WAIT_LIMIT, || {
@@ -60,7 +61,8 @@ impl<'a> Registry<'a> {
     /// Earlier logins become invalid, as when an access token expires.
     pub fn change_password(&mut self) {
         self.password = format!("{:x}", runtime::clock::seed());
-        let (host, bcrypt) = (self.lab.host(1), "print crypt(<>, '$2b$04$' . '.' x 22)");
+        let host = self.lab.host(1);
+        let bcrypt = "print crypt(<>, '$2b$04$' . '.' x 22)";
         let hash = host
             .run_with_input(&["perl", "-e", bcrypt], self.password.as_bytes())
             .ok();

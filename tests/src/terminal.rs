@@ -8,13 +8,15 @@ pub struct Terminal<'a>(&'a Lab, &'a Host);
 
 impl<'a> Terminal<'a> {
     pub fn open(lab: &'a Lab, host: &'a Host, (columns, rows): (u16, u16)) -> Terminal<'a> {
-        let (terminal, skep) = (Terminal(lab, host), binary("skep"));
+        let terminal = Terminal(lab, host);
+        let skep = binary("skep");
         let folder = skep
             .parent()
             .expect("a program has a parent folder")
             .display();
         let shell = format!("PATH={folder}:$PATH; cd /root; PS1='client> ' exec sh");
-        let (columns, rows) = (columns.to_string(), rows.to_string());
+        let columns = columns.to_string();
+        let rows = rows.to_string();
         terminal.tmux(&["new-session", "-d", "-x", &columns, "-y", &rows, &shell]);
         terminal.expect("client>");
         terminal

@@ -19,7 +19,8 @@ fn serialized_types(source: &str) -> Vec<String> {
     let lines = source
         .lines()
         .filter(|it| !it.trim_start().starts_with("//"));
-    let (mut types, mut current) = (Vec::new(), None);
+    let mut types = Vec::new();
+    let mut current = None;
     for line in lines {
         let begins_macro = line.starts_with("string_enum!");
         let is_by_hand = line.starts_with("use ") || line.contains("impl");

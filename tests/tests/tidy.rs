@@ -208,11 +208,14 @@ impl File {
             .filter(|(_, line)| !line.trim_start().starts_with("//"))
     }
 
+    fn code_without_comments(&self) -> String {
+        let lines: Vec<&str> = self.code().map(|(_, line)| line).collect();
+        lines.join("\n") + "\n"
+    }
+
     /// The text without comments, and without the module of tests at its end.
     fn code_without_tests(&self) -> String {
-        let lines: Vec<&str> = self.code().map(|(_, line)| line).collect();
-        let code = lines.join("\n") + "\n";
-
+        let code = self.code_without_comments();
         match code.split_once("\nmod tests {") {
             Some((before_tests, _)) => format!("{before_tests}\n"),
             None => code,
@@ -360,11 +363,8 @@ fn front_ends_leave_grpc_to_the_client() {
 #[test]
 fn unrelated_values_are_assigned_one_by_one() {
     let mut violations = Vec::new();
-    for file in files()
-        .iter()
-        .filter(|file| file.is_rust() && !file.is_test())
-    {
-        let code = file.code_without_tests();
+    for file in files().iter().filter(|file| file.is_rust()) {
+        let code = file.code_without_comments();
 
         let mut rest = code.as_str();
         while let Some((line, next_lines)) = rest.split_once('\n') {

@@ -88,7 +88,8 @@ fn new_format() -> Bytes {
 }
 
 fn convert(input: &Bytes, skipped: usize, piece: usize) -> Result<Vec<u8>, ArchiveError> {
-    let (mut export, mut output) = (Export::new(digests(), skipped), Vec::new());
+    let mut export = Export::new(digests(), skipped);
+    let mut output = Vec::new();
     for start in (0..input.len()).step_by(piece) {
         export.push(
             input.slice(start..input.len().min(start + piece)),
@@ -100,7 +101,8 @@ fn convert(input: &Bytes, skipped: usize, piece: usize) -> Result<Vec<u8>, Archi
 }
 
 fn files(archive: &[u8]) -> Vec<(String, usize)> {
-    let (mut at, mut files) = (0, Vec::new());
+    let mut at = 0;
+    let mut files = Vec::new();
     while archive[at] != 0 {
         let text = |from, to| String::from_utf8_lossy(&archive[at + from..at + to]).into_owned();
         let size = usize::from_str_radix(&text(124, 135), 8).expect("a size");
@@ -172,7 +174,8 @@ fn damage_is_found_before_a_file_is_complete() {
 fn an_archive_cannot_name_images() {
     let image = r#"[{"Config": "blobs/sha256/00", "Layers": [], "RepoTags": null}]"#;
     let index = r#"{"schemaVersion": 2, "manifests": [{"digest": "sha256:00", "size": 1}]}"#;
-    let (tags, no_tags) = (r#""RepoTags": ["app:1"]"#, r#""RepoTags": null"#);
+    let tags = r#""RepoTags": ["app:1"]"#;
+    let no_tags = r#""RepoTags": null"#;
     let annotations = r#""size": 1, "annotations": {"io.containerd.image.name": "app:1"}"#;
     for (path, content, is_allowed) in [
         ("manifest.json", image.to_owned(), true),
@@ -204,14 +207,16 @@ fn incomplete_exports_are_refused() {
     let input = new_format();
     assert!(convert(&input.slice(..input.len() / 2), 0, 512).is_err());
     let other = vec![Digest::of(b"another layer")];
-    let (mut export, mut output) = (Export::new(other, 0), Vec::new());
+    let mut export = Export::new(other, 0);
+    let mut output = Vec::new();
     export.push(input, &mut output).unwrap();
     assert_eq!(export.finish().unwrap_err(), ArchiveError::Incomplete);
 }
 
 #[test]
 fn a_survey_finds_the_layer_files() {
-    let (mut survey, mut output) = (Export::survey(), Vec::new());
+    let mut survey = Export::survey();
+    let mut output = Vec::new();
     survey.push(new_format(), &mut output).unwrap();
     assert!(output.is_empty());
     assert_eq!(survey.layer_files(&digests()), Ok(digests()));

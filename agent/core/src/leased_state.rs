@@ -75,10 +75,8 @@ mod tests {
         };
         let died = |state| {
             let kind = ContainerEventKind::Died(exit);
-            let (task, id) = (
-                "000000000000d".parse().unwrap(),
-                ContainerId("c1".to_owned()),
-            );
+            let task = "000000000000d".parse().unwrap();
+            let id = ContainerId("c1".to_owned());
             correct_event(state, ContainerEvent { task, id, kind }).kind
         };
         assert_eq!(

@@ -325,10 +325,8 @@ mod tests {
 
     #[test]
     fn at_first_all_published_ports_must_be_open() {
-        let (metrics, web) = (
-            "0: 00000000:2382 0:0000 0A\n",
-            "1: 00000000:0050 0:0000 0A\n",
-        );
+        let metrics = "0: 00000000:2382 0:0000 0A\n";
+        let web = "1: 00000000:0050 0:0000 0A\n";
         let published = ExpectedPorts::new(&[80, 9090], &[], ports(&[])).unwrap();
         assert!(published.check(metrics, Duration::ZERO).is_some());
         assert_eq!(

@@ -226,10 +226,8 @@ mod tests {
 
     #[test]
     fn both_versions_of_cgroups_are_parsed() {
-        let (v1, v2) = (
-            "3:cpu,cpuacct:/docker/a\n0::/b\n",
-            "0::/system.slice/docker-a.scope\n",
-        );
+        let v1 = "3:cpu,cpuacct:/docker/a\n0::/b\n";
+        let v2 = "0::/system.slice/docker-a.scope\n";
         assert_eq!(
             CgroupPath::of(v1, "cpuacct"),
             Some(CgroupPath::V1("/cpuacct/docker/a".into()))
@@ -260,13 +258,11 @@ mod tests {
 
     #[test]
     fn the_history_has_a_fixed_size_and_forgets_removed_services() {
-        let (mut history, load) = (
-            History::default(),
-            Load {
-                millicores: 5,
-                ..Load::default()
-            },
-        );
+        let mut history = History::default();
+        let load = Load {
+            millicores: 5,
+            ..Load::default()
+        };
         let many = (1..1_000).map(|it| (ServiceId(it), load)).collect();
         (0..HISTORY_POINTS + 5).for_each(|_| history.push(&many));
         assert_eq!(history.0.len(), SERIES_MAX);

@@ -110,7 +110,8 @@ mod tests {
         let manager = UnixDatagram::bind(&path).expect("a socket");
         let sockets = crate::open(&[([127, 0, 0, 1], 0).into()]).expect("a free port");
         send_to_systemd(path.as_os_str(), &sockets).expect("the message is sent");
-        let (mut message, mut space) = ([0; 64], cmsg_space!([RawFd; 4]));
+        let mut message = [0; 64];
+        let mut space = cmsg_space!([RawFd; 4]);
         let mut parts = [IoSliceMut::new(&mut message)];
         let flags = MsgFlags::empty();
         let received = recvmsg::<()>(manager.as_raw_fd(), &mut parts, Some(&mut space), flags);

@@ -441,7 +441,8 @@ fn ingress_network_allows_published_ports_only() {
 #[ignore = "needs root for network namespaces: run deploy/test"]
 fn connections_avoid_unresponsive_and_ended_tasks() {
     let mut lab = Lab::new("masked", BridgeNetfilter::On);
-    let (service, port) = ("10.61.15.1:80", "10.98.0.1:8080");
+    let service = "10.61.15.1:80";
+    let port = "10.98.0.1:8080";
     let flows = [("web1", service), ("client", port)].map(|(from, to)| {
         let mut flows = (0..200).map(|_| lab.udp_flow(from, to));
         flows

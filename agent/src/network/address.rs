@@ -192,7 +192,8 @@ mod tests {
 
     #[tokio::test]
     async fn loopback_never_replaces_an_address() {
-        let (own, gone) = ("127.0.0.1:7373", "192.0.2.1:7373");
+        let own = "127.0.0.1:7373";
+        let gone = "192.0.2.1:7373";
         assert_eq!(changed_address(own.parse().unwrap(), own).await, None);
         assert_eq!(changed_address(gone.parse().unwrap(), own).await, None);
     }

@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn other_programs_keep_their_ports() {
-        let (own, inner) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 53]));
+        let own = IpAddr::from([127, 0, 0, 1]);
+        let inner = IpAddr::from([127, 0, 0, 53]);
         let mut ports = ReservedPorts::default();
         for (other, foreign, loopback) in [(own, 1, 0), (inner, 0, 1)] {
             let other = TcpListener::bind((other, 0)).unwrap();

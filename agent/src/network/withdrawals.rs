@@ -114,7 +114,9 @@ mod tests {
 
     fn view() -> LocalView {
         let task = |id, serves| {
-            let (slot, node, addresses) = (Slot::Replica(1), NodeId(1), BTreeMap::new());
+            let slot = Slot::Replica(1);
+            let node = NodeId(1);
+            let addresses = BTreeMap::new();
             MappedTask {
                 id,
                 slot,
@@ -146,7 +148,8 @@ mod tests {
 
     #[tokio::test]
     async fn ended_tasks_are_withdrawn_once() {
-        let (scope, view) = (Scope::root("test"), view());
+        let scope = Scope::root("test");
+        let view = view();
         let map = watch::Sender::new(Arc::new(view.map.clone()));
         let peers = peers::start(&scope, view.own, 0, map.subscribe());
         let withdrawn = watch::Sender::new(BTreeSet::new());

@@ -202,7 +202,8 @@ async fn an_unresponsive_registry() {
     let image = format!("{}/skep/test:1", registry.local_addr().unwrap())
         .parse()
         .unwrap();
-    let (platform, share) = ("linux/arm64".parse().ok(), ImageShare::Never);
+    let platform = "linux/arm64".parse().ok();
+    let share = ImageShare::Never;
     let request = ImageRequest {
         image,
         platform,

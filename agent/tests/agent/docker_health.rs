@@ -93,7 +93,8 @@ async fn end(engine: &TestEngine, id: &ContainerId) {
 #[tokio::test]
 #[ignore = "needs Docker Engine: run deploy/test"]
 async fn events_and_lists_contain_check_results() {
-    let (engine, shared) = (TestEngine::open().await, Shared::new());
+    let engine = TestEngine::open().await;
+    let shared = Shared::new();
     let (sender, mut events) = mpsc::channel(64);
     let watching = engine.docker.watch(engine.owner, sender);
     tokio::pin!(watching);
@@ -173,7 +174,8 @@ async fn paused_containers_keep_their_health() {
 #[tokio::test]
 #[ignore = "needs Docker Engine: run deploy/test"]
 async fn probes_run_the_health_check() {
-    let (engine, shared) = (TestEngine::open().await, Shared::new());
+    let engine = TestEngine::open().await;
+    let shared = Shared::new();
     let probe = Probe {
         interval: Some(LONG),
         ..command("cat /host/healthy")
@@ -207,7 +209,8 @@ async fn failed_probes_have_a_reason() {
     let engine = TestEngine::open().await;
     let exec = |words: &[&str]| {
         let words = words.iter().map(|it| (*it).to_owned()).collect();
-        let (test, interval) = (Some(ProbeCommand::Exec(words)), Some(LONG));
+        let test = Some(ProbeCommand::Exec(words));
+        let interval = Some(LONG);
         Probe {
             test,
             interval,
@@ -287,7 +290,9 @@ fn only(task: TaskId, spec: ContainerSpec) -> AssignmentSet {
 #[tokio::test]
 #[ignore = "needs Docker Engine: run deploy/test"]
 async fn the_agent_waits_until_a_task_is_healthy() {
-    let (cluster, engine, shared) = (Cluster::new(), TestEngine::open().await, Shared::new());
+    let cluster = Cluster::new();
+    let engine = TestEngine::open().await;
+    let shared = Shared::new();
     let mut manager: FakeManager = cluster.manager(1).await;
     let agent = cluster.agent_with(Docker::new(&engine.address), &[&manager]);
     let seed = runtime::clock::seed();
@@ -324,10 +329,8 @@ async fn the_agent_waits_until_a_task_is_healthy() {
     let failed = manager.wait_for_state(sick, TaskState::Failed).await;
     let detail = "connection refused".to_owned();
     assert_eq!(failed.failure, Some(Failure::Unhealthy { detail }));
-    let (image, health) = (
-        UNHEALTHY_IMAGE.parse().unwrap(),
-        Some(HealthCheck::Disabled),
-    );
+    let image = UNHEALTHY_IMAGE.parse().unwrap();
+    let health = Some(HealthCheck::Disabled);
     let disabled = ContainerSpec {
         image,
         health,

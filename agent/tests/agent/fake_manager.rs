@@ -312,8 +312,10 @@ impl Dispatcher for Service {
             .await
             .unwrap();
         self.sessions.lock().unwrap().replace(to_agent.clone());
-        let (mut incoming, sender) = (request.into_inner(), self.sender.clone());
-        let (behaviour, answers) = (self.behaviour.clone(), to_agent.downgrade());
+        let mut incoming = request.into_inner();
+        let sender = self.sender.clone();
+        let behaviour = self.behaviour.clone();
+        let answers = to_agent.downgrade();
         drop(to_agent);
         self.scope.spawn("session", OnFailure::Log, async move {
             while let Some(Ok(message)) = incoming.next().await {
@@ -477,7 +479,8 @@ pub(crate) fn complete(assignments: Vec<Assignment>) -> AssignmentSet {
 
 /// A secret as a manager sends it, and a reference to it.
 pub(crate) fn sent_secret(clear: &[u8]) -> (ConfigSet, ConfigRef) {
-    let (secret, name) = (new_secrets_key(), "password".parse::<Name>().unwrap());
+    let secret = new_secrets_key();
+    let name = "password".parse::<Name>().unwrap();
     let content = SecretsKey::new(&secret)
         .unwrap()
         .content(ConfigKind::Secret, &name, clear)
@@ -488,10 +491,8 @@ pub(crate) fn sent_secret(clear: &[u8]) -> (ConfigSet, ConfigRef) {
         content,
     }];
     // Only root may set another owner.
-    let (uid, gid) = (
-        nix::unistd::geteuid().as_raw(),
-        nix::unistd::getegid().as_raw(),
-    );
+    let uid = nix::unistd::geteuid().as_raw();
+    let gid = nix::unistd::getegid().as_raw();
     let config_ref = ConfigRef {
         uid,
         gid,

@@ -51,7 +51,8 @@ fn all_ready() -> AssignmentSet {
 
 #[tokio::test]
 async fn prepared_tasks_start_on_request() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&[IMAGE]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     prepare(&mut manager).await;
@@ -85,7 +86,8 @@ async fn prepared_tasks_start_on_request() {
 
 #[tokio::test]
 async fn prepared_tasks_that_a_user_starts_are_stopped() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&[IMAGE]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     prepare(&mut manager).await;
@@ -101,7 +103,8 @@ async fn prepared_tasks_that_a_user_starts_are_stopped() {
 
 #[tokio::test]
 async fn a_task_is_running_once_the_engine_reports_it_healthy() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&[IMAGE]);
     engine.set_check(
         IMAGE,
         Check {
@@ -138,7 +141,8 @@ async fn a_task_is_running_once_the_engine_reports_it_healthy() {
 
 #[tokio::test]
 async fn the_agent_probes_when_the_engine_does_not() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&[IMAGE]);
     engine.set_check(
         IMAGE,
         Check {
@@ -192,7 +196,8 @@ async fn wait_for_message(manager: &mut FakeManager, message: &str) {
 
 #[tokio::test]
 async fn an_image_s_health_check_can_be_disabled() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&[IMAGE]);
     engine.set_check(
         IMAGE,
         Check {

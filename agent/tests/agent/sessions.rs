@@ -33,7 +33,8 @@ fn count(engine: &FakeEngine, call: Call) -> usize {
 
 #[tokio::test]
 async fn a_task_is_created_stopped_and_removed() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["redis:7"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["redis:7"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     let hello = manager.receive_hello().await;
@@ -61,7 +62,8 @@ async fn a_task_is_created_stopped_and_removed() {
 
 #[tokio::test]
 async fn exited_tasks_are_reported_and_not_restarted() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["job:1", "web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["job:1", "web:1"]);
     let after = Duration::from_millis(50);
     engine.set_behaviour(
         "job:1",
@@ -100,7 +102,8 @@ async fn exited_tasks_are_reported_and_not_restarted() {
 
 #[tokio::test]
 async fn a_hanging_registry_delays_no_other_tasks() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     for image in ["far:1", "far:2", "far:3", "far:4"] {
         engine.set_registry(image, Registry::Unresponsive { timeout: LONG });
     }
@@ -133,7 +136,8 @@ async fn a_hanging_registry_delays_no_other_tasks() {
 
 #[tokio::test]
 async fn an_image_that_does_not_exist() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::new());
+    let cluster = Cluster::new();
+    let engine = FakeEngine::new();
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -153,7 +157,8 @@ async fn an_image_that_does_not_exist() {
 
 #[tokio::test]
 async fn placeholders_are_expanded_on_the_node() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -197,7 +202,8 @@ async fn placeholders_are_expanded_on_the_node() {
 
 #[tokio::test]
 async fn stops_do_not_wait_for_starts() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -218,8 +224,10 @@ async fn stops_do_not_wait_for_starts() {
 
 #[tokio::test]
 async fn the_agent_follows_redirects_and_finds_a_new_leader() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
-    let (mut first, mut second) = (cluster.manager(1).await, cluster.manager(3).await);
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
+    let mut first = cluster.manager(1).await;
+    let mut second = cluster.manager(3).await;
     let leader = Some(second.address.to_string());
     first.behave(ManagerBehaviour {
         leader,
@@ -264,7 +272,8 @@ async fn the_agent_follows_redirects_and_finds_a_new_leader() {
 
 #[tokio::test]
 async fn unacknowledged_reports_are_sent_again() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     manager.behave(ManagerBehaviour {
         never_acknowledges: true,
@@ -290,7 +299,8 @@ async fn unacknowledged_reports_are_sent_again() {
 
 #[tokio::test]
 async fn a_restarted_agent_adopts_its_containers() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -346,7 +356,8 @@ async fn a_restarted_agent_adopts_its_containers() {
 
 #[tokio::test]
 async fn restarts_of_engine_and_machine_are_reported() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -376,7 +387,8 @@ async fn restarts_of_engine_and_machine_are_reported() {
 
 #[tokio::test]
 async fn an_engine_that_starts_later() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     engine.set_power(Power::Off);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
@@ -409,7 +421,8 @@ async fn an_engine_that_starts_later() {
 
 #[tokio::test]
 async fn a_hanging_engine_is_unhealthy_until_it_responds() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -436,7 +449,8 @@ async fn a_hanging_engine_is_unhealthy_until_it_responds() {
 
 #[tokio::test]
 async fn a_removed_node_removes_its_containers() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -459,7 +473,8 @@ async fn a_removed_node_removes_its_containers() {
 
 #[tokio::test]
 async fn errors_of_the_engine_are_reported() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let refused = OperationFailure::Refused {
         detail: "no space left on device".to_owned(),
     };
@@ -476,7 +491,8 @@ async fn errors_of_the_engine_are_reported() {
 
 #[tokio::test]
 async fn logs_are_streamed_to_the_manager() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -523,7 +539,8 @@ async fn logs_are_streamed_to_the_manager() {
 
 #[tokio::test]
 async fn a_network_check_reports_reachable_managers() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&[]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -546,7 +563,8 @@ async fn a_network_check_reports_reachable_managers() {
 
 #[tokio::test]
 async fn a_secret_is_mounted_and_removed_with_its_task() {
-    let (cluster, engine) = (Cluster::in_memory(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::in_memory();
+    let engine = FakeEngine::with_images(&["web:1"]);
     // A previous agent has left this folder for a task that no longer exists.
     let left = cluster.run_dir.path().join("files").join(TWO.to_string());
     std::fs::create_dir_all(&left).unwrap();
@@ -593,7 +611,8 @@ async fn a_secret_is_mounted_and_removed_with_its_task() {
 
 #[tokio::test]
 async fn a_task_whose_secret_was_not_sent_is_rejected_with_the_reason() {
-    let (cluster, engine) = (Cluster::in_memory(), FakeEngine::with_images(&["web:1"]));
+    let cluster = Cluster::in_memory();
+    let engine = FakeEngine::with_images(&["web:1"]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -612,7 +631,8 @@ async fn a_task_whose_secret_was_not_sent_is_rejected_with_the_reason() {
 
 #[tokio::test]
 async fn volumes_are_reported_and_removed_on_request() {
-    let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[]));
+    let cluster = Cluster::new();
+    let engine = FakeEngine::with_images(&[]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;

@@ -211,10 +211,11 @@ mod tests {
     #[test]
     fn only_the_current_unlock_key_opens_the_files() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, restart) = (folder.path().join("store.key"), || {
-            KeyFiles::open(folder.path())
-        });
-        let (first, second, keys) = (new_unlock_key(), new_unlock_key(), restart());
+        let path = folder.path().join("store.key");
+        let restart = || KeyFiles::open(folder.path());
+        let first = new_unlock_key();
+        let second = new_unlock_key();
+        let keys = restart();
         keys.write(&path, b"clear").unwrap();
         keys.set_unlock_key(Some(&first)).unwrap();
         keys.set_unlock_key(Some(&second)).unwrap();
@@ -234,7 +235,8 @@ mod tests {
     #[test]
     fn an_interrupted_encryption_is_completed() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, key) = (folder.path().join("store.key"), new_unlock_key());
+        let path = folder.path().join("store.key");
+        let key = new_unlock_key();
         KeyFiles::open(folder.path())
             .set_unlock_key(Some(&key))
             .unwrap();

@@ -26,7 +26,8 @@ mod tests {
 
     #[test]
     fn the_delay_grows_up_to_the_maximum() {
-        let (initial, max) = (Duration::from_millis(100), Duration::from_secs(1));
+        let initial = Duration::from_millis(100);
+        let max = Duration::from_secs(1);
         assert_eq!(delay(initial, max, 0, 0), Duration::from_millis(50));
         assert_eq!(delay(initial, max, 3, 0), Duration::from_millis(400));
         assert_eq!(delay(initial, max, 60, 0), Duration::from_millis(500));

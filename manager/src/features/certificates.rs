@@ -159,7 +159,8 @@ mod tests {
 
     #[test]
     fn serial_numbers_grow_even_with_a_wrong_clock() {
-        let (node, spec) = (NodeId(1), NodeSpec::of_role(Role::Worker));
+        let node = NodeId(1);
+        let spec = NodeSpec::of_role(Role::Worker);
         let address = ([127, 0, 0, 1], 7373).into();
         let added = Node::joining(node, "n1".parse().unwrap(), spec, address, NodeKind::Full);
         let revoked = Change::RevokeCertificates {

@@ -122,7 +122,8 @@ impl Run {
     }
 
     fn leader_loss(&self, service: &str) -> Figures {
-        let (lab, leader) = (&self.cluster.lab, self.cluster.leader());
+        let lab = &self.cluster.lab;
+        let leader = self.cluster.leader();
         self.spread(service, leader);
         let mut accepted = 0.0;
         let seconds = self.failover(service, leader, || {
@@ -147,7 +148,8 @@ impl Run {
 
     /// An attempt may hang, so the next one does not wait for it.
     fn first_write(&self, manager: usize) -> Instant {
-        let (accepted, start) = (&OnceLock::new(), Instant::now());
+        let accepted = &OnceLock::new();
+        let start = Instant::now();
         std::thread::scope(|scope| {
             while accepted.get().is_none() && start.elapsed() < WAIT_LIMIT {
                 let label = format!("--label-add attempt={}", start.elapsed().as_millis());
@@ -233,7 +235,8 @@ impl Run {
         self.cluster.deploy("client", 1, &on(1));
         self.deploy(service, 1, &on(WORKER));
         let host = self.cluster.lab.host(1);
-        let (client, address) = (&containers(host, "client")[0], format!("{service}:80"));
+        let client = &containers(host, "client")[0];
+        let address = format!("{service}:80");
         let measure = |what| {
             let millis = self.pause.as_millis().to_string();
             let output = host

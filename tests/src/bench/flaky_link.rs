@@ -33,7 +33,9 @@ pub fn run(length: Duration, busy_cores: usize) -> Outcome {
     lab.host(1)
         .start_program("spin", &["sh".to_owned(), "-c".to_owned(), spin]);
     lab.lose_packets(1);
-    let (since, start, mut pauses) = (runtime::clock::wall(), Instant::now(), 0);
+    let since = runtime::clock::wall();
+    let start = Instant::now();
+    let mut pauses = 0;
     let mut random = IdGen::from_seed(runtime::clock::seed());
     while start.elapsed() < length {
         lab.pause_link(pauses % HOSTS + 1, PAUSE);

@@ -177,7 +177,8 @@ impl Cluster {
     /// The seconds from `since` to each start of a container of the service, in ascending order.
     pub(super) fn starts(&self, service: &str, since: WallTime) -> Vec<f64> {
         let seconds = |at: WallTime| format!("{}.{:03}", at.0 / 1_000, at.0 % 1_000);
-        let (from, until) = (seconds(since), seconds(runtime::clock::wall()));
+        let from = seconds(since);
+        let until = seconds(runtime::clock::wall());
         let filters = format!(r#"{{"event":["start"],"label":["bench={service}"]}}"#);
         let path = format!("/events?since={from}&until={until}&filters={filters}");
         let answers: String = self
@@ -213,7 +214,8 @@ pub(super) fn containers(host: &Host, service: &str) -> Vec<String> {
 
 /// Cheaper than `docker`, which would slow down what is measured. Fails if the host is off.
 fn engine_get(host: &Host, path: &str) -> io::Result<String> {
-    let (mut stream, mut answer) = (UnixStream::connect(host.engine_socket())?, String::new());
+    let mut stream = UnixStream::connect(host.engine_socket())?;
+    let mut answer = String::new();
     stream.set_read_timeout(Some(WAIT_LIMIT))?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
     stream.read_to_string(&mut answer)?;

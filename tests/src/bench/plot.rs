@@ -41,7 +41,8 @@ fn panel(row: &Row) -> String {
     let length = |value: f64| (value.max(0.0) / max * BAR_WIDTH_MAX).round();
     let mut svg = format!(r#"<text font-weight="bold">{}</text>"#, row.name);
     for ((cell, color), y) in row.cells.iter().zip(COLORS).zip((8..).step_by(LINE_HEIGHT)) {
-        let (width, label) = (length(cell.median()), row.unit.format(cell.median()));
+        let width = length(cell.median());
+        let label = row.unit.format(cell.median());
         svg += &format!(r#"<rect y="{y}" width="{width}" height="12" fill="{color}"/>"#);
         for sample in &cell.samples {
             svg += &format!(r#"<circle cx="{}" cy="{}" r="2"/>"#, length(*sample), y + 6);

@@ -90,7 +90,8 @@ impl Results {
     /// `software`: what the results depend on, beside the machine and skep.
     pub fn new(software: &str) -> Results {
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-        let (processors, kernel) = (read("/proc/cpuinfo"), read("/proc/sys/kernel/osrelease"));
+        let processors = read("/proc/cpuinfo");
+        let kernel = read("/proc/sys/kernel/osrelease");
         let model = processors.lines().find(|it| it.starts_with("model name"));
         let model = model
             .and_then(|it| it.split_once(": "))

@@ -70,7 +70,8 @@ impl Bench<'_> {
         self.roll_out("Deploy", 1).await?;
         self.roll_out("Update of 10 %", 2).await?;
 
-        let (start, leader) = (self.begin(), self.leader().context("there is no leader")?);
+        let start = self.begin();
+        let leader = self.leader().context("there is no leader")?;
         self.cluster.daemon(leader).kill();
         self.agents
             .iter()
@@ -210,7 +211,8 @@ impl Bench<'_> {
             stream::iter(0..nodes).map(|it| Box::pin(Agent::join(it, &answer.address, &token)));
         let mut joins = joins.buffered(JOINS_AT_ONCE);
         while let Some(agent) = joins.try_next().await? {
-            let (scope, observed) = (Scope::root("agent"), Arc::clone(&agent.observed));
+            let scope = Scope::root("agent");
+            let observed = Arc::clone(&agent.observed);
             scope.spawn_until_cancelled("session", OnFailure::Log, agent.run());
             self.agents.push((scope, observed));
         }
@@ -231,7 +233,8 @@ impl Bench<'_> {
                 replicas: REPLICAS_MAX.min(self.tasks - first),
             };
             let mut spec = ServiceSpec::new(format!("s{first}").parse()?, mode, task);
-            (spec.stack, spec.update.parallelism) = (Some("bench".parse()?), REPLICAS_MAX / 10);
+            spec.stack = Some("bench".parse()?);
+            spec.update.parallelism = REPLICAS_MAX / 10;
             services.push((&spec).into());
         }
         let spec = Some(v1::StackSpec {
@@ -269,12 +272,14 @@ impl Bench<'_> {
         self.wait_until_running(self.tasks, version)
             .await
             .context(phase.to_owned())?;
-        let ((start, before), (end, after)) = (start, self.begin());
+        let (start, before) = start;
+        let (end, after) = self.begin();
         let written = after
             .iter()
             .zip(&before)
             .map(|(after, it)| after.1.saturating_sub(it.1));
-        let (seconds, written) = ((end - start).as_secs_f64(), written.max().unwrap_or(0));
+        let seconds = (end - start).as_secs_f64();
+        let written = written.max().unwrap_or(0);
         let leader = self.leader().context("there is no leader")?;
         let cpu = after[leader]
             .0
@@ -323,7 +328,8 @@ impl Bench<'_> {
     }
 
     async fn wait_until(&self, condition: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
-        let (start, mut progress) = (Instant::now(), Instant::now());
+        let start = Instant::now();
+        let mut progress = Instant::now();
         let running = || format!("{} + {} tasks run", self.running(1), self.running(2));
         while !condition(self) {
             ensure!(start.elapsed() < PHASE_LIMIT, running());

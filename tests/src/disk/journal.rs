@@ -84,8 +84,10 @@ fn read_one(rest: &mut &[u8]) -> anyhow::Result<Record> {
         |at| u32::from_ne_bytes(*head[at..].first_chunk().expect("the head has this field"));
     let large =
         |at| u64::from_ne_bytes(*head[at..].first_chunk().expect("the head has this field"));
-    let (kind, path_bytes) = (small(0), small(4) as usize);
-    let (inode, offset) = (InodeNumber(large(8)), large(16));
+    let kind = small(0);
+    let path_bytes = small(4) as usize;
+    let inode = InodeNumber(large(8));
+    let offset = large(16);
     let path = text(take(rest, path_bytes)?)?;
     let data = take(rest, usize::try_from(large(24))?)?;
     let size = usize::try_from(offset);

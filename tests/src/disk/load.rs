@@ -179,7 +179,8 @@ impl Node {
         };
         notes.write(&Note::Found(found.clone()))?;
         let heartbeat = watch::Sender::new(0_u64);
-        let (snapshots, store) = (self.snapshots, self.store);
+        let snapshots = self.snapshots;
+        let store = self.store;
         let mut others = IdGen::from_seed(seed ^ 1);
         let saver = save_snapshots(&notes, &snapshots, &found, heartbeat.subscribe());
         let [first, second] = [0, 1].map(|counter| {

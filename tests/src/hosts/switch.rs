@@ -104,7 +104,8 @@ impl Switch {
     }
 
     pub(super) fn block_one_way(&self, from: &HostNames, to: &HostNames) {
-        let (from, to) = (&from.mac, &to.mac);
+        let from = &from.mac;
+        let to = &to.mac;
         self.run(&[
             "nft",
             &format!("add element bridge lab blocked {{ {from} . {to} }}"),
@@ -144,6 +145,7 @@ impl Switch {
 }
 
 fn pair(verb: &str, one: &HostNames, other: &HostNames) -> String {
-    let (one, other) = (&one.mac, &other.mac);
+    let one = &one.mac;
+    let other = &other.mac;
     format!("{verb} element bridge lab blocked {{ {one} . {other}, {other} . {one} }}")
 }

@@ -220,7 +220,8 @@ impl Client {
     }
 
     pub async fn remove_config(&self, kind: ConfigKind, name: &str) -> Answer<()> {
-        let (kind, configs) = (v1::ConfigKind::from(kind).into(), vec![name.to_owned()]);
+        let kind = v1::ConfigKind::from(kind).into();
+        let configs = vec![name.to_owned()];
         let request = v1::RemoveConfigsRequest { kind, configs };
         self.control()
             .await?

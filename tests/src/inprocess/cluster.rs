@@ -33,7 +33,8 @@ pub struct Cluster {
 impl Cluster {
     /// Creates nodes named `n1`, `n2`, …, but does not start their daemons.
     pub fn new(count: u8) -> Cluster {
-        let (process, number) = (std::process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
+        let process = std::process::id();
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
         let mut builder = tempfile::Builder::new();
         let builder = builder.prefix("skep-cluster-");
         let data = builder.tempdir().expect("a folder can be created");
@@ -132,7 +133,8 @@ impl Cluster {
         what: impl Into<String>,
         mut condition: impl AsyncFnMut(&Cluster) -> bool,
     ) -> impl Future<Output = ()> {
-        let (caller, what) = (std::panic::Location::caller(), what.into());
+        let caller = std::panic::Location::caller();
+        let what = what.into();
         async move {
             let deadline = Instant::now() + WAIT_LIMIT;
             while !condition(self).await {
@@ -238,7 +240,8 @@ fn running(view: &v1::TaskView) -> Option<TaskId> {
 
 /// Creates a cluster. The node keeps its own name.
 pub fn init_request(node: &Node) -> v1::InitRequest {
-    let (name, address) = (node.name().to_owned(), node.address().to_string());
+    let name = node.name().to_owned();
+    let address = node.address().to_string();
     v1::InitRequest {
         advertise_addr: address,
         name,

@@ -57,7 +57,8 @@ enum DaemonCommand {
 
 impl Node {
     pub(super) fn new(name: &str, address: SocketAddr, [data, run]: [&Path; 2]) -> Node {
-        let (data_dir, run_dir) = (data.join(name), run.join(name));
+        let data_dir = data.join(name);
+        let run_dir = run.join(name);
         let engine = FakeEngine::with_images(&[IMAGE]);
         Node {
             name: name.to_owned(),

@@ -34,7 +34,8 @@ pub struct LoopbackCluster {
 impl LoopbackCluster {
     /// Creates daemons named `m1`, `m2`, …, but does not start them.
     pub fn new(count: usize) -> LoopbackCluster {
-        let (process, number) = (std::process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
+        let process = std::process::id();
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
         // By default a real disk, because syncs have no effect on a tmpfs.
         let parent = std::env::var_os("SKEP_TORTURE_DIR").map(PathBuf::from);
         let parent = parent.unwrap_or_else(std::env::temp_dir);
@@ -44,7 +45,8 @@ impl LoopbackCluster {
         let folder = folder.unwrap_or_else(|error| panic!("{}: {error}", parent.display()));
         // Each cluster has its own network, so that tests can run in parallel.
         let network = process.wrapping_mul(16).wrapping_add(number);
-        let (high, middle) = (1 + network / 254 % 254, 1 + network % 254);
+        let high = 1 + network / 254 % 254;
+        let middle = 1 + network % 254;
         let daemons = (1..=count).map(|number| {
             Daemon::new(
                 &format!("m{number}"),
@@ -74,7 +76,8 @@ impl LoopbackCluster {
         created.unwrap_or_else(|error| panic!("cannot create the cluster: {error}"));
         let token = first.client().manager_token().unwrap_or_else(failed);
         for daemon in &self.daemons[1..] {
-            let (name, address) = (daemon.name(), daemon.address());
+            let name = daemon.name();
+            let address = daemon.address();
             let joined = daemon.client().join(name, address, &token, first.address());
             joined.unwrap_or_else(|error| panic!("{name} cannot join: {error}"));
         }

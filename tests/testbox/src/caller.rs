@@ -72,7 +72,8 @@ fn call(address: &str, count: usize, per_second: u32) -> io::Result<()> {
     for number in 0..count {
         let due = Duration::from_secs(1) * u32::try_from(number).unwrap_or(u32::MAX) / per_second;
         sleep(due.saturating_sub(began.elapsed()));
-        let (done, address) = (done.clone(), address.to_owned());
+        let done = done.clone();
+        let address = address.to_owned();
         spawn(move || {
             let began = Instant::now();
             let answer = ask(&address).map_err(|error| error.to_string());
@@ -86,7 +87,9 @@ fn call(address: &str, count: usize, per_second: u32) -> io::Result<()> {
         });
     }
     drop(done);
-    let (mut slowest, mut by_host, mut errors) = (Duration::ZERO, BTreeMap::new(), Vec::new());
+    let mut slowest = Duration::ZERO;
+    let mut by_host = BTreeMap::new();
+    let mut errors = Vec::new();
     for Response { due, took, answer } in calls {
         slowest = slowest.max(took);
         match answer {

@@ -39,7 +39,8 @@ pub(crate) fn consume(address: &str, clients: u32, seconds: u64) -> io::Result<(
     let (results, received) = sync_channel(100_000);
     for client in 0..clients {
         let pause = REQUEST_PERIOD * client / clients;
-        let (address, results) = (address.to_owned(), results.clone());
+        let address = address.to_owned();
+        let results = results.clone();
         spawn(move || {
             sleep(pause);
             loop {
@@ -74,7 +75,9 @@ pub(crate) fn consume(address: &str, clients: u32, seconds: u64) -> io::Result<(
 /// Expects a JSON object as the body.
 pub(crate) fn print_requests(port: u16) -> io::Result<()> {
     for stream in TcpListener::bind(("0.0.0.0", port))?.incoming() {
-        let (mut stream, mut request, mut byte) = (stream?, Vec::new(), [0]);
+        let mut stream = stream?;
+        let mut request = Vec::new();
+        let mut byte = [0];
         while byte != *b"}" {
             stream.read_exact(&mut byte)?;
             request.extend(byte);

@@ -227,7 +227,8 @@ fn stamp(folder: &str) -> io::Result<()> {
 fn serve(port: u16, body: impl Fn() -> String + Clone + Send + 'static) -> io::Result<()> {
     let listener = TcpListener::bind(("0.0.0.0", port))?;
     for stream in listener.incoming() {
-        let (stream, body) = (stream?, body.clone());
+        let stream = stream?;
+        let body = body.clone();
         // Ignores errors, because the client sees them too.
         std::thread::spawn(move || answer(stream, &body));
     }
@@ -278,7 +279,9 @@ fn exchange(stream: &mut TcpStream, host: &str, path: &str) -> io::Result<String
 
 fn stat(path: &str) -> io::Result<String> {
     let found = std::fs::metadata(path)?;
-    let (mode, uid, gid) = (found.mode() & 0o7777, found.uid(), found.gid());
+    let mode = found.mode() & 0o7777;
+    let uid = found.uid();
+    let gid = found.gid();
     Ok(format!("{mode:o} {uid}:{gid}"))
 }
 

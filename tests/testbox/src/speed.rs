@@ -28,8 +28,10 @@ pub(crate) fn sink(port: u16) -> io::Result<()> {
 }
 
 pub(crate) fn throughput(address: &str, length: Duration) -> io::Result<()> {
-    let (mut stream, buffer) = (connect(address)?, vec![0; BUFFER_BYTES]);
-    let (start, mut bits) = (Instant::now(), 0.0);
+    let mut stream = connect(address)?;
+    let buffer = vec![0; BUFFER_BYTES];
+    let start = Instant::now();
+    let mut bits = 0.0;
     while start.elapsed() < length {
         stream.write_all(&buffer)?;
         bits += 8.0 * BUFFER_BYTES as f64;
@@ -44,7 +46,8 @@ pub(crate) fn throughput(address: &str, length: Duration) -> io::Result<()> {
 
 pub(crate) fn round_trip(address: &str, length: Duration) -> io::Result<()> {
     let mut stream = connect(address)?;
-    let (start, mut times) = (Instant::now(), vec![ask(&mut stream)?]);
+    let start = Instant::now();
+    let mut times = vec![ask(&mut stream)?];
     while start.elapsed() < length {
         times.push(ask(&mut stream)?);
     }

@@ -17,10 +17,8 @@ struct Receiver {
 
 impl Receiver {
     async fn add(cluster: &Cluster, name: &str, kind: ReceiverKind, url: &str) -> Receiver {
-        let (receiver, listener) = (
-            Receiver::default(),
-            TcpListener::bind("127.0.0.1:0").expect("a port"),
-        );
+        let receiver = Receiver::default();
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = url.replace(
             "HOST",
             &listener.local_addr().expect("an address").to_string(),
@@ -51,7 +49,8 @@ impl Receiver {
     }
 
     fn http(&self, mut stream: &TcpStream) -> std::io::Result<()> {
-        let (mut reader, mut text) = (BufReader::new(stream), String::new());
+        let mut reader = BufReader::new(stream);
+        let mut text = String::new();
         while reader.read_line(&mut text)? > 2 {}
         let length = text
             .lines()
@@ -65,7 +64,8 @@ impl Receiver {
     }
 
     fn smtp(&self, mut stream: &TcpStream) -> std::io::Result<()> {
-        let (mut reader, mut text) = (BufReader::new(stream), String::new());
+        let mut reader = BufReader::new(stream);
+        let mut text = String::new();
         stream.write_all(b"220-first\r\n220 ready\r\n")?;
         while reader.read_line(&mut text)? > 0 && !text.ends_with("\r\n.\r\n") {
             if text.ends_with("DATA\r\n") {

@@ -273,7 +273,8 @@ fn dated(
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
-    (params.not_before, params.not_after) = (date(from), date(to));
+    params.not_before = date(from);
+    params.not_after = date(to);
     let certificate = params
         .signed_by(&key, &issuer)
         .expect("the certificate can be signed");
@@ -339,10 +340,8 @@ async fn a_certificate_is_renewed_before_it_expires() {
 #[tokio::test]
 async fn an_expired_certificate_is_only_accepted_for_its_renewal() {
     let mut cluster = Cluster::formed(1, 1).await;
-    let (authority, own) = (
-        authority(&cluster.nodes()[0]),
-        identity(&cluster.nodes()[1]),
-    );
+    let authority = authority(&cluster.nodes()[0]);
+    let own = identity(&cluster.nodes()[1]);
     let manager = &cluster.nodes()[0];
     // A certificate from the future is accepted, because this manager's clock may be slow.
     let early = dated(&authority, &own, (days_from_now(5), days_from_now(95)));
@@ -432,7 +431,8 @@ async fn after_a_rotation_the_old_authority_is_worthless() {
     let mut cluster = Cluster::formed(3, 2).await;
     let manager = &cluster.nodes()[0];
     // A thief signs a certificate that no revocation covers, and keeps a connection open.
-    let (stolen, own) = (authority(manager), identity(manager));
+    let stolen = authority(manager);
+    let own = identity(manager);
     let subject = runtime::identity::member_of(&own.certificate_pem).expect("it is valid");
     let request = request_certificate().expect("a key can be generated");
     let subject = Subject {

@@ -37,10 +37,8 @@ async fn create(client: &Client, kind: ConfigKind, name: &str, clear: &[u8]) -> 
 
 /// A reference with the current user as owner, because only root may set another owner.
 fn reference(id: ConfigId, kind: ConfigKind, name: &str) -> ConfigRef {
-    let (uid, gid) = (
-        nix::unistd::geteuid().as_raw(),
-        nix::unistd::getegid().as_raw(),
-    );
+    let uid = nix::unistd::geteuid().as_raw();
+    let gid = nix::unistd::getegid().as_raw();
     ConfigRef {
         uid,
         gid,
@@ -144,7 +142,8 @@ async fn a_secret_is_only_stored_on_nodes_whose_tasks_use_it() {
         .remove_service("web")
         .await
         .expect("the service exists");
-    let (path, config) = (path.clone(), found["/app.conf"].clone());
+    let path = path.clone();
+    let config = found["/app.conf"].clone();
     cluster
         .wait_for("the files are deleted", async |_| {
             !path.exists() && !config.exists()

@@ -56,7 +56,8 @@ async fn nodes_with_the_same_host_name_get_different_names() {
         .await
         .expect("the manager returns the token");
     for (position, suffix) in [(1, "-2"), (2, "-3")] {
-        let (node, manager) = (&cluster.nodes()[position], &cluster.nodes()[0]);
+        let node = &cluster.nodes()[position];
+        let manager = &cluster.nodes()[0];
         let nameless = v1::LocalJoinRequest {
             name: String::new(),
             ..join_request(node, manager, &token)
@@ -69,7 +70,8 @@ async fn nodes_with_the_same_host_name_get_different_names() {
         assert_eq!(joined.name, format!("{host}{suffix}"));
     }
     cluster.wait_healthy().await;
-    let (node, manager) = (&cluster.nodes()[2], &cluster.nodes()[0]);
+    let node = &cluster.nodes()[2];
+    let manager = &cluster.nodes()[0];
     node.client()
         .leave(false)
         .await

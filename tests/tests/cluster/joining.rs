@@ -17,7 +17,8 @@ async fn a_failed_join_reports_the_cause_and_the_remedy() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
     cluster.init(0).await;
-    let (client, address) = (cluster.client(0), cluster.nodes()[0].address().to_string());
+    let client = cluster.client(0);
+    let address = cluster.nodes()[0].address().to_string();
     let old = client
         .token(v1::Role::Worker)
         .await
@@ -101,7 +102,8 @@ fn refusals(tokens: &Tokens, address: &str, other: &str) -> Vec<Refusal> {
     let mut altered: JoinToken = tokens.good.parse().expect("the token is valid");
     altered.secret[0] ^= 1;
     let to = |manager: &str, what, token: &str, message| {
-        let (token, manager) = (token.to_owned(), manager.to_owned());
+        let token = token.to_owned();
+        let manager = manager.to_owned();
         Refusal {
             what,
             token,

@@ -92,7 +92,8 @@ async fn promoted_workers_become_voters_and_demoted_managers_do_not_vote() {
 async fn a_manager_that_is_demoted_and_promoted_at_once_votes_again() {
     let mut cluster = Cluster::formed(3, 0).await;
     let leader = cluster.wait_leader().await;
-    let (changed, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let changed = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let name = cluster.nodes()[changed].name().to_owned();
     cluster
         .client(leader)
@@ -145,9 +146,11 @@ async fn a_manager_that_was_offline_follows_a_leader_that_was_promoted_since() {
 async fn a_demotion_that_would_lose_the_quorum_is_refused() {
     let mut cluster = Cluster::formed(3, 0).await;
     let leader = cluster.wait_leader().await;
-    let (failed, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let failed = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let name = |it: &Cluster, position: usize| it.nodes()[position].name().to_owned();
-    let (failed_name, other_name) = (name(&cluster, failed), name(&cluster, other));
+    let failed_name = name(&cluster, failed);
+    let other_name = name(&cluster, other);
     cluster.node(failed).kill();
     let has_noticed = async |it: &Cluster| {
         let rows = it
@@ -216,7 +219,8 @@ async fn either_of_two_managers_can_leave() {
 async fn a_demotion_right_after_a_failure_keeps_the_quorum() {
     let mut cluster = Cluster::formed(3, 0).await;
     let leader = cluster.wait_leader().await;
-    let (failed, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let failed = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let other_name = cluster.nodes()[other].name().to_owned();
     cluster.node(failed).kill();
     // May succeed or fail. The test only checks the result.
@@ -227,7 +231,8 @@ async fn a_demotion_right_after_a_failure_keeps_the_quorum() {
             .await,
     );
     for attempt in 0..10 {
-        let (client, value) = (cluster.client(leader), attempt.to_string());
+        let client = cluster.client(leader);
+        let value = attempt.to_string();
         let written = client.put_label(&other_name, "n", &value).await;
         written.expect("two managers accept a write");
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
@@ -252,7 +257,8 @@ async fn a_manager_must_be_demoted_before_it_can_be_removed() {
         .expect("the leader accepts a write");
     cluster.wait_running(0, "web", 3).await;
     let leader = cluster.wait_leader().await;
-    let (via, name) = ((leader + 1) % 3, cluster.nodes()[leader].name().to_owned());
+    let via = (leader + 1) % 3;
+    let name = cluster.nodes()[leader].name().to_owned();
     let other = (leader + 2) % 3;
     let client = cluster.client(via);
     let refused = client

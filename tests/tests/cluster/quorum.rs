@@ -49,7 +49,8 @@ async fn reads_are_stale(cluster: &mut Cluster, remaining: usize) {
                 .services()
                 .await
                 .expect("reads are answered");
-            let (count, stale) = (services.rows.len(), services.stale.unwrap_or_default());
+            let count = services.rows.len();
+            let stale = services.stale.unwrap_or_default();
             assert!(count >= 1, "the manager returns its own copy of the state");
             stale.contains("may be out of date")
         })

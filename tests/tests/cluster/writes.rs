@@ -40,7 +40,8 @@ async fn create_many(how: Stop) {
     for number in 0..SERVICES {
         // Each writer starts with another manager.
         let clients = [1, 2, 0].map(|it| cluster.client((leader + it + number) % 3));
-        let (report, name) = (report.clone(), format!("s{number}"));
+        let report = report.clone();
+        let name = format!("s{number}");
         scope.spawn("writer", OnFailure::StopScope, async move {
             create_with_retries(&clients, &name).await;
             report.send(name).await

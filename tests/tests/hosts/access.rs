@@ -141,10 +141,8 @@ fn exec_and_run_work_in_scripts() {
     assert!(cluster.shell("skep exec web nothing").code >= 126);
 
     // The process reads none of its input, and has a child in the background.
-    let (client, blocked) = (
-        cluster.client(),
-        "exec skep exec -i web sh -c 'sleep 4242 & wait' </dev/zero",
-    );
+    let client = cluster.client();
+    let blocked = "exec skep exec -i web sh -c 'sleep 4242 & wait' </dev/zero";
     client.start_program("exec", &["sh", "-c", &script(blocked)].map(str::to_owned));
     cluster.wait_until_worker("the process", "pgrep -fx 'sleep 4242'");
     client.kill_program("exec");

@@ -8,7 +8,8 @@ use tests::hosts::{Lab, binary};
 const CREATE: &str = "service create -q --name web --mode global -p 8080:80 box:1 http 80";
 
 fn wait_recovered(lab: &Lab, managers: usize, what: &str) {
-    let (started, count) = (Instant::now(), lab.hosts().count());
+    let started = Instant::now();
+    let count = lab.hosts().count();
     lab.wait_for(what, 2 * WAIT_LIMIT, || {
         lab.hosts().all(|host| {
             let node = skep(lab, &format!("node inspect {}", host.name())).stdout;

@@ -29,7 +29,8 @@ fn restart(host: &Host) {
 fn managers_start_only_with_the_unlock_key() {
     let lab = boot("autolock", 2);
     form(&lab, 2);
-    let (first, second) = (lab.host(1), lab.host(2));
+    let first = lab.host(1);
+    let second = lab.host(2);
     let wait_clear_keys = |host, count| {
         lab.wait_for("the key files are converted", WAIT_LIMIT, || {
             clear_keys(host) == count
@@ -53,10 +54,8 @@ fn managers_start_only_with_the_unlock_key() {
         .ok();
     assert_eq!(header, "skep backup 1, encrypted");
 
-    let (old, lock_file) = (
-        skep(&lab, "unlock-key -q").ok(),
-        ["cksum", "/var/lib/skep/autolock"],
-    );
+    let old = skep(&lab, "unlock-key -q").ok();
+    let lock_file = ["cksum", "/var/lib/skep/autolock"];
     let before: Vec<String> = lab.hosts().map(|it| it.run(&lock_file).ok()).collect();
     let key = skep(&lab, "unlock-key -q --rotate").ok();
     lab.wait_for("both managers have the new key", WAIT_LIMIT, || {
@@ -125,11 +124,9 @@ fn no_request_fails_during_a_rotation_of_the_ca() {
             .map(|it| containers(it, "web"))
             .collect::<Vec<_>>()
     };
-    let (authority, old_token, before) = (
-        skep(&lab, "ca show").ok(),
-        token(first, "worker"),
-        running(),
-    );
+    let authority = skep(&lab, "ca show").ok();
+    let old_token = token(first, "worker");
+    let before = running();
     assert!(skep(&lab, "ca rotate").refused().contains("add --yes"));
     let calls = call_published_port(&lab, &[3], 8080, 400, || {
         drop(skep(&lab, "ca rotate -y").ok())

@@ -35,7 +35,9 @@ fn join(host: &Host, manager: &Host, role: &str) -> tests::hosts::Output {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_node_with_a_wrong_clock_joins_or_reports_the_cause() {
     let lab = boot("clock", 3);
-    let (manager, slow, fast) = (lab.host(1), lab.host(2), lab.host(3));
+    let manager = lab.host(1);
+    let slow = lab.host(2);
+    let fast = lab.host(3);
     manager.start_daemon(Daemon::Full);
     manager
         .skep(&["init", "--advertise-addr", manager.address()])

@@ -105,7 +105,8 @@ fn the_dashboard_shows_and_changes_the_cluster() {
         ))
         .ok();
     }
-    let (browser, login) = (Browser::start(&lab, host), login_url(host, &[]));
+    let browser = Browser::start(&lab, host);
+    let login = login_url(host, &[]);
     assert_eq!(status_of(host, &origin), "401");
     browser.open(&login);
     assert_eq!(status_of(host, &login), "401");

@@ -52,7 +52,8 @@ fn a_manager_with_a_full_disk_keeps_its_tasks_and_recovers() {
     wait_running(&lab, lab.host(1), "web", 3);
     let first = leader(lab.host(1)).expect("there is a leader");
     for index in [first % 3 + 1, first] {
-        let (host, observer) = (lab.host(index), lab.host((first + 1) % 3 + 1));
+        let host = lab.host(index);
+        let observer = lab.host((first + 1) % 3 + 1);
         // `dd` fails when the disk is full.
         let fill = "dd if=/dev/zero of=/var/lib/skep/filler bs=64k 2>/dev/null";
         assert!(
@@ -162,7 +163,8 @@ fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
 }
 
 fn rejoin_with_token(lab: &Lab, host: &Host) {
-    let (manager, error) = (lab.host(1), host.skep(&["daemon"]).refused());
+    let manager = lab.host(1);
+    let error = host.skep(&["daemon"]).refused();
     assert!(
         error.contains("delete it, start skep and run `skep rejoin`"),
         "{error}"

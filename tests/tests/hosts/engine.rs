@@ -28,7 +28,10 @@ fn join(host: &Host, manager: &Host) {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn node_inspect_shows_why_docker_engine_cannot_be_used() {
     let lab = Lab::new("engines", 4);
-    let (manager, absent, killed, forbidden) = (lab.host(1), lab.host(2), lab.host(3), lab.host(4));
+    let manager = lab.host(1);
+    let absent = lab.host(2);
+    let killed = lab.host(3);
+    let forbidden = lab.host(4);
     manager.start_daemon(Daemon::Full);
     manager
         .skep(&["init", "--advertise-addr", manager.address()])
@@ -122,7 +125,8 @@ fn node_inspect_shows_why_docker_engine_cannot_be_used() {
 fn a_node_with_an_outdated_engine_shows_the_required_version() {
     let lab = boot("old-engine", 2);
     form(&lab, 1);
-    let (manager, host) = (lab.host(1), lab.host(2));
+    let manager = lab.host(1);
+    let host = lab.host(2);
     let socket = lab.folder().join("old.sock");
     let address = format!("unix://{}", socket.display());
     let is_stopping = AtomicBool::new(false);

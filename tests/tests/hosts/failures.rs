@@ -238,7 +238,8 @@ fn a_worker_leaves_a_leader_that_is_cut_off_from_the_other_managers() {
         "service create -q --name web --constraint node.role==worker box:1",
     )
     .ok();
-    let (worker, second) = (lab.host(4), lab.host(2));
+    let worker = lab.host(4);
+    let second = lab.host(2);
     let before = containers(worker, "web");
     assert_eq!(leader(second), Some(1));
     lab.cut_between(1, 2);

@@ -20,9 +20,12 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 fn floods_neither_stop_nor_fill_a_manager() {
     let mut cluster = LoopbackCluster::new(1);
     cluster.form();
-    let (manager, seconds) = (&cluster.daemons()[0], number("SKEP_HOSTILE_SECONDS", 5));
-    let (address, socket) = (manager.address(), manager.socket());
-    let (memory, stored) = (manager.peak_memory_bytes(), manager.stored_bytes());
+    let manager = &cluster.daemons()[0];
+    let seconds = number("SKEP_HOSTILE_SECONDS", 5);
+    let address = manager.address();
+    let socket = manager.socket();
+    let memory = manager.peak_memory_bytes();
+    let stored = manager.stored_bytes();
     let mut times = Vec::new();
     std::thread::scope(|scope| {
         let attack = scope.spawn(|| attack(address, &socket, Duration::from_secs(seconds)));
@@ -162,7 +165,8 @@ fn description(number: u64, bytes: usize) -> v1::NodeDescription {
 }
 
 fn hello() -> v1::Hello {
-    let (address, kind) = ("127.0.0.9:7373".to_owned(), v1::NodeKind::AgentOnly.into());
+    let address = "127.0.0.9:7373".to_owned();
+    let kind = v1::NodeKind::AgentOnly.into();
     v1::Hello {
         description: Some(description(0, 1)),
         address,

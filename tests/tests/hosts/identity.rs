@@ -34,7 +34,8 @@ fn nodes_with_the_same_host_name_get_different_names() {
         host.run(&["hostname", "raspberrypi"]).ok();
     }
     form(&lab, 1);
-    let (manager, third) = (lab.host(1), lab.host(3));
+    let manager = lab.host(1);
+    let third = lab.host(3);
     assert_eq!(
         names(manager),
         ["raspberrypi", "raspberrypi-2", "raspberrypi-3"]
@@ -276,7 +277,10 @@ fn managers_can_leave_and_rejoin_one_after_another() {
 fn only_the_current_join_token_is_accepted() {
     let lab = Lab::new("tokens", 4);
     form_with_members(&lab, &[1]);
-    let (manager, other, joiner, small) = (lab.host(1), lab.host(2), lab.host(3), lab.host(4));
+    let manager = lab.host(1);
+    let other = lab.host(2);
+    let joiner = lab.host(3);
+    let small = lab.host(4);
     other.start_daemon(Daemon::Full);
     other
         .skep(&["init", "--advertise-addr", other.address()])
@@ -339,7 +343,10 @@ fn form_with_members(lab: &Lab, members: &[usize]) {
 fn joining_with_a_wrong_address_reports_the_cause() {
     let lab = Lab::new("addresses", 4);
     form_with_members(&lab, &[1]);
-    let (manager, empty, joiner, off) = (lab.host(1), lab.host(2), lab.host(3), lab.host(4));
+    let manager = lab.host(1);
+    let empty = lab.host(2);
+    let joiner = lab.host(3);
+    let off = lab.host(4);
     joiner.start_daemon(Daemon::Full);
     let worker = token(manager, "worker");
     let error = join_error(joiner, &worker, &manager_of(empty));

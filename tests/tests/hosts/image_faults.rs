@@ -178,7 +178,8 @@ fn the_source_sends_an_image_only_once_for_four_nodes() {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_update_sends_only_the_changed_layer() {
     let lab = cluster("image-update", 2);
-    let (source, receiver) = (lab.host(1), lab.host(2));
+    let source = lab.host(1);
+    let receiver = lab.host(2);
     let image = image();
     source.load_image(&image.clone().layer("version", "1").archive());
     create(&lab, &["node.hostname==rasp2"]);
@@ -201,7 +202,8 @@ fn an_update_sends_only_the_changed_layer() {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_copy_continues_after_a_changed_byte() {
     let lab = cluster("image-byte", 2);
-    let (source, size) = (lab.host(1), load(&lab, &[1]));
+    let source = lab.host(1);
+    let size = load(&lab, &[1]);
     create(&lab, &["node.hostname==rasp2"]);
     wait_half_sent(&lab, &[1], size);
     // Changes one packet. Virtual cables do not verify TCP's checksum.
@@ -272,7 +274,8 @@ fn a_copy_succeeds_after_the_receiver_s_disk_was_full() {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_pull_is_cancelled_before_the_disk_is_full() {
     let lab = cluster_with_small_disk("pull-full");
-    let (registry, image) = (Registry::new(&lab), format!("{ADDRESS}/{IMAGE}"));
+    let registry = Registry::new(&lab);
+    let image = format!("{ADDRESS}/{IMAGE}");
     registry.push(&large(&image, LAYERS, LAYER_BYTES));
     registry.skep_login(lab.host(1)).ok();
     lab.host(1).limit_speed(SPEED);

@@ -32,7 +32,9 @@ impl Nights<'_> {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_broken_image_is_taken_at_night_and_rolled_back() {
     let lab = Lab::new("night", 1);
-    let (clock, host, registry) = (with_clock(&lab), lab.host(1), Registry::new(&lab));
+    let clock = with_clock(&lab);
+    let host = lab.host(1);
+    let registry = Registry::new(&lab);
     registry.skep_login(host).ok();
     let [first, fixed] = ["1.0.0", "1.0.2"].map(|it| format!("{ADDRESS}/app:{it}"));
     registry.push(&testbox(&first));

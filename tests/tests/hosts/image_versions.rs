@@ -56,7 +56,8 @@ fn versions(lab: &Lab) -> Vec<String> {
 fn all_replicas_run_the_version_of_the_last_deployment() {
     let lab = boot("versions", 2);
     form(&lab, 1);
-    let (first, second) = (lab.host(1), lab.host(2));
+    let first = lab.host(1);
+    let second = lab.host(2);
     first.write_file(FILE, COMPOSE.as_bytes());
     build(first, "VERSION=1");
     let one = deploy(first);
@@ -88,7 +89,8 @@ fn all_replicas_run_the_version_of_the_last_deployment() {
 fn only_the_tags_of_users_make_a_version_the_newest() {
     let lab = boot("tag-times", 2);
     form(&lab, 1);
-    let (first, second) = (lab.host(1), lab.host(2));
+    let first = lab.host(1);
+    let second = lab.host(2);
     let tag = |host: &Host| host.docker(&["tag", "app:dev", "app:dev"]).ok();
     let create = "service create -q --constraint node.hostname==rasp1 --name";
     let update = || {

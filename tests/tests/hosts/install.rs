@@ -62,7 +62,8 @@ pub(super) fn package(lab: &Lab) -> String {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_laptop_installs_and_upgrades_a_cluster() {
     let lab = Lab::new("install", 4);
-    let (laptop, nodes) = (lab.host(4), [1, 2, 3].map(|it| lab.host(it)));
+    let laptop = lab.host(4);
+    let nodes = [1, 2, 3].map(|it| lab.host(it));
     let packages = package(&lab);
     let key = create_ssh_key(laptop);
     nodes.iter().for_each(|it| prepare(&lab, it, &key));

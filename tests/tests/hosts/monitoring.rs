@@ -97,7 +97,8 @@ fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
             "{{image: box:1, network_mode: none, command: [lines, '{LINES_EACH}'], deploy: {{replicas: {replicas}, placement: {{constraints: [node.hostname{constraint}]}}}}}}"
         )
     };
-    let (many, one) = (service("!=rasp3", 10), service("==rasp3", 1));
+    let many = service("!=rasp3", 10);
+    let one = service("==rasp3", 1);
     host.write_file(
         "/root/compose.yml",
         format!("services: {{a: {many}, b: {many}, c: {one}}}").as_bytes(),
@@ -115,7 +116,8 @@ fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
         "{}",
         output.stderr
     );
-    let (mut last, mut times) = (BTreeMap::new(), Vec::new());
+    let mut last = BTreeMap::new();
+    let mut times = Vec::new();
     let lines = output.lines();
     for line in &lines {
         let [time, task, "|", number] = line.split_whitespace().collect::<Vec<_>>()[..] else {

@@ -235,7 +235,8 @@ fn check_isolation(lab: &Lab) {
 
 /// Containers started by `docker run` can use attachable networks, even on nodes without a task.
 fn check_external_containers(lab: &Lab) {
-    let (first, last) = (lab.host(1), lab.host(3));
+    let first = lab.host(1);
+    let last = lab.host(3);
     first
         .skep(&["network", "create", "--attachable", "open"])
         .ok();
@@ -268,7 +269,8 @@ fn check_external_containers(lab: &Lab) {
 
 /// `skep netcheck` finds a new firewall rule, and deleted nftables rules are restored.
 fn check_netcheck(lab: &Lab) {
-    let (first, second) = (lab.host(1), lab.host(2));
+    let first = lab.host(1);
+    let second = lab.host(2);
     let succeeds = || first.skep(&["netcheck"]).is_ok();
     lab.wait_for("all connections work", WAIT_LIMIT, succeeds);
     let rule = "INPUT -p udp --dport 7375 -j DROP";

@@ -8,7 +8,9 @@ use tests::images::testbox;
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn operators_have_the_access_that_they_were_given() {
     let lab = Lab::new("operators", 3);
-    let (first, second, laptop) = (lab.host(1), lab.host(2), lab.host(3));
+    let first = lab.host(1);
+    let second = lab.host(2);
+    let laptop = lab.host(3);
     first.load_image(&testbox("box:1").archive());
     [first, second]
         .iter()

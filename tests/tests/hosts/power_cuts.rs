@@ -34,7 +34,8 @@ fn acknowledged_writes_survive_power_cuts() {
         not_opened,
         lost_writes,
     } = cuts.run().unwrap();
-    let (damaged, lossy) = (not_opened.len(), lost_writes.len());
+    let damaged = not_opened.len();
+    let lossy = lost_writes.len();
     println!("{intact} disks intact, {damaged} damaged, {lossy} without an acknowledged write");
     println!("{with_lost_data} disks lost unsynced data");
     assert!(lost_writes.is_empty(), "seed {seed}: {lost_writes:#?}");

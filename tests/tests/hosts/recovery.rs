@@ -34,7 +34,8 @@ fn a_backup_restores_the_cluster_on_new_machines() {
     let lab = boot("restore", 3);
     form(&lab, 3);
     deploy(&lab);
-    let (first, third) = (lab.host(1), lab.host(3));
+    let first = lab.host(1);
+    let third = lab.host(3);
     skep(&lab, "node update --label-add disk=ssd rasp3").ok();
     let db = "db --constraint node.labels.disk==ssd --mount src=data,dst=/data box:1";
     skep(&lab, &format!("{CREATE} {db}")).ok();

@@ -36,7 +36,8 @@ fn assert_runs(lab: &Lab, number: &str) {
 fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
     let lab = boot("registry", 3);
     form(&lab, 1);
-    let (mut registry, first) = (Registry::new(&lab), lab.host(1));
+    let mut registry = Registry::new(&lab);
+    let first = lab.host(1);
     registry.push(&version("1"));
     let refused = login(first, &binary("skep").display().to_string(), "wrong").refused();
     assert!(refused.contains("wrong user name or password"), "{refused}");
@@ -124,7 +125,8 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
 fn a_pull_succeeds_after_a_restart_of_the_registry() {
     let lab = boot("registry-restart", 2);
     form(&lab, 1);
-    let (registry, first) = (Registry::new(&lab), lab.host(1));
+    let registry = Registry::new(&lab);
+    let first = lab.host(1);
     registry.push(&large(IMAGE, 1, 8 << 20));
     first.limit_speed("20mbit");
     skep(
@@ -148,7 +150,8 @@ fn a_pull_succeeds_after_a_restart_of_the_registry() {
 fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
     let lab = Lab::with_engines("base-images", &[Engine::Installed, Engine::ContainerdStore]);
     form(&lab, 1);
-    let (registry, first) = (Registry::new(&lab), lab.host(1));
+    let registry = Registry::new(&lab);
+    let first = lab.host(1);
     registry.skep_login(first).ok();
     first.write_file(
         "/root/base/Dockerfile",
@@ -182,7 +185,8 @@ fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
 fn an_image_runs_although_the_containerd_store_lacks_its_layer_files() {
     let lab = Lab::with_engines("no-files", &[Engine::Installed, Engine::ContainerdStore]);
     form(&lab, 1);
-    let (registry, worker) = (Registry::new(&lab), "node.role==worker");
+    let registry = Registry::new(&lab);
+    let worker = "node.role==worker";
     registry.push(&version("1"));
     skep(
         &lab,

@@ -10,7 +10,8 @@ const STACK: &str = "services: {web: {image: 'box:1', command: [graceful]}}";
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_laptop_manages_a_cluster_over_ssh() {
     let lab = Lab::new("remote", 2);
-    let (manager, laptop) = (lab.host(1), lab.host(2));
+    let manager = lab.host(1);
+    let laptop = lab.host(2);
     let shell = |line: &str| laptop.run(&["sh", "-ec", &format!("export HOME=/root; {line}")]);
     for host in lab.hosts() {
         host.write_file(

@@ -27,7 +27,8 @@ pub(crate) fn wait_for_alert(lab: &Lab, title: &str) {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_scheduled_job_runs_keeps_its_logs_and_reports_a_failure() {
     let lab = boot("cron", 1);
-    let (clock, host) = (with_clock(&lab), lab.host(1));
+    let clock = with_clock(&lab);
+    let host = lab.host(1);
     let create = "skep service create -q --name backup --schedule 03:00 --timezone";
     assert!(
         host.shell(&format!("{create} Mars/Base box:1"))

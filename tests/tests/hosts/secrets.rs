@@ -114,8 +114,10 @@ fn inside(host: &Host, container: &str, command: &[&str]) -> tests::hosts::Outpu
 fn a_secret_is_only_stored_where_a_container_uses_it() {
     let lab = boot("secrets", MANAGERS + 1);
     form_with(&lab, MANAGERS, Daemon::Worker);
-    let (first, last) = (lab.host(2), lab.host(3));
-    let (secret, config) = (random_text(), random_text());
+    let first = lab.host(2);
+    let last = lab.host(3);
+    let secret = random_text();
+    let config = random_text();
     let id = create(first, "secret", "db-password", &secret);
     create(first, "config", "app.conf", &config);
     let create = [

@@ -54,7 +54,8 @@ fn a_leader_that_shuts_down_transfers_its_leadership_and_tasks() {
     deploy(&lab);
     let first = leader(lab.host(1)).expect("there is a leader");
     let others: Vec<usize> = (1..=3).filter(|it| *it != first).collect();
-    let (going, observer) = (lab.host(first), lab.host(others[0]));
+    let going = lab.host(first);
+    let observer = lab.host(others[0]);
     set_long_timeout(observer, going.name());
 
     going.write_file(MARK, b"");
@@ -93,7 +94,8 @@ fn a_shutdown_is_detected_with_systemd() {
     let lab = boot("systemd", 2);
     form(&lab, 1);
     deploy(&lab);
-    let (manager, worker) = (lab.host(1), lab.host(2));
+    let manager = lab.host(1);
+    let worker = lab.host(2);
     set_long_timeout(manager, "rasp2");
     let before = all_containers(&lab);
     let set_state = |state: &str| {

@@ -42,7 +42,8 @@ fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
     );
 
     assert!(shell("skep stack deploy").ok().contains("| page one"));
-    let (first_task, first_password) = (task(), password());
+    let first_task = task();
+    let first_password = password();
     assert_eq!(first_password.len(), 32);
     assert!(
         !shell("skep stack deploy").ok().contains("before-update"),

@@ -53,7 +53,8 @@ const COMMANDS: [&str; 31] = [
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn templates_print_the_same_as_in_docker() {
     let lab = boot("templates", 2);
-    let (ours, theirs) = (lab.host(1), lab.host(2));
+    let ours = lab.host(1);
+    let theirs = lab.host(2);
     ours.start_daemon(Daemon::Full);
     ours.skep(&["init"]).ok();
     theirs

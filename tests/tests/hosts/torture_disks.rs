@@ -97,7 +97,8 @@ fn slow_disks_cause_no_election_and_no_node_goes_down() {
     let seconds = number("SKEP_TORTURE_SLOW_SECONDS", SLOW_SECONDS);
     let (mut cluster, shims) = cluster_on_shims();
     let ledger = Arc::new(Ledger::default());
-    let (elected, before) = (elections(&cluster), states(&cluster.daemons()[0].client()));
+    let elected = elections(&cluster);
+    let before = states(&cluster.daemons()[0].client());
     set_faults(&shims, SLOW);
     let writers = Writers::start(&cluster.sockets(), &ledger, LIGHT, seconds);
     let started = Instant::now();

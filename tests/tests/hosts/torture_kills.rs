@@ -40,7 +40,8 @@ impl Statistics {
             during_start,
             recovery_max,
         } = self;
-        let (passed, counts) = (started.elapsed(), ledger.counts());
+        let passed = started.elapsed();
+        let counts = ledger.counts();
         let megabytes = cluster
             .daemons()
             .iter()
@@ -61,7 +62,8 @@ impl Statistics {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn killed_daemons_keep_all_acknowledged_writes() {
-    let (kills, seed) = (number("SKEP_TORTURE_KILLS", KILLS), seed());
+    let kills = number("SKEP_TORTURE_KILLS", KILLS);
+    let seed = seed();
     let mut cluster = LoopbackCluster::new(MANAGERS);
     cluster.form();
     let ledger = Arc::new(Ledger::default());
@@ -107,8 +109,8 @@ fn kill_many(cluster: &mut LoopbackCluster, ledger: &Ledger, kills: u64, seed: u
                 rng.below(SECOND_KILL_AFTER_MILLIS_MAX),
             ));
             cluster.daemon(victim).kill();
-            (statistics.kills, statistics.during_start) =
-                (statistics.kills + 1, statistics.during_start + 1);
+            statistics.kills += 1;
+            statistics.during_start += 1;
         }
         cluster.start(victim);
         cluster.wait_healthy();

@@ -65,7 +65,8 @@ fn a_database_stays_on_the_node_with_its_volume() {
     manager.write_file(FILE, SURVEY.as_bytes());
     deploy(&lab);
     let at = host_of_db(&lab);
-    let (host, other) = (lab.host(at), lab.host(5 - at));
+    let host = lab.host(at);
+    let other = lab.host(5 - at);
     inside(host, &["touch", "/data/row"]);
 
     manager.skep(&["stack", "rm", "survey"]).ok();

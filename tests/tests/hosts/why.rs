@@ -118,7 +118,8 @@ fn break_service(host: &Host, (name, script, ..): Case<'_>) {
 
 /// Runs the suggested command as it is printed.
 fn mend(lab: &Lab, (name, _, cause, remedy): Case<'_>) {
-    let (host, mut command) = (lab.host(1), None);
+    let host = lab.host(1);
+    let mut command = None;
     lab.wait_for(
         &format!("why {name} names `{cause}` and `{remedy}`"),
         WAIT_LIMIT,

@@ -172,8 +172,12 @@ fn shown(answer: Answer) -> String {
 #[test]
 fn answers_by_client() {
     let index = NameIndex::of(&view());
-    let (shop_web, shop_db, blog_web) = ("10.1.0.11", "10.1.0.21", "10.2.0.31");
-    let (unknown, external, host) = ("192.168.1.7", "10.2.0.99", "127.0.0.1");
+    let shop_web = "10.1.0.11";
+    let shop_db = "10.1.0.21";
+    let blog_web = "10.2.0.31";
+    let unknown = "192.168.1.7";
+    let external = "10.2.0.99";
+    let host = "127.0.0.1";
     let task = |host: u64| TaskId(host).to_string();
     let full = format!("shop_web.2.{}", task(12));
     let other_slot = format!("shop_web.1.{}", task(12));
@@ -315,7 +319,8 @@ fn queries_are_forwarded_if_any_network_has_outside_access() {
 fn name_servers_of_a_service() {
     let mut view = view();
     let vault = Arc::make_mut(view.map.services.get_mut(&ServiceId(5)).unwrap());
-    let (own, server) = (address(INTERNAL, 51), [9, 9, 9, 9].into());
+    let own = address(INTERNAL, 51);
+    let server = [9, 9, 9, 9].into();
     vault.name_servers.push(server);
     let index = NameIndex::of(&view);
     assert_eq!(index.name_servers(own), [server]);
@@ -368,7 +373,8 @@ fn answers_are_balanced() {
         *first_places.entry(addresses[0]).or_default() += 1;
     }
     assert_eq!(first_places.len(), 100);
-    let (least, most) = (first_places.values().min(), first_places.values().max());
+    let least = first_places.values().min();
+    let most = first_places.values().max();
     assert!(
         least >= Some(&50) && most <= Some(&160),
         "{least:?} to {most:?} of 100"

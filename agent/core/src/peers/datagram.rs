@@ -218,12 +218,15 @@ mod tests {
             reporter: 8,
             age_millis: 9,
         }];
-        let (ended, acknowledged) = (vec![TaskId(5)], vec![TaskId(6)]);
+        let ended = vec![TaskId(5)];
+        let acknowledged = vec![TaskId(6)];
         let nonce = |incarnation, at| Nonce {
             incarnation,
             at: BootTime(at),
         };
-        let (from, to, echoed) = (NodeId(1), NodeId(2), vec![nonce(10, 11)]);
+        let from = NodeId(1);
+        let to = NodeId(2);
+        let echoed = vec![nonce(10, 11)];
         let nonce = nonce(3, 4);
         let datagram = Datagram {
             from,

@@ -26,7 +26,8 @@ fn view() -> LocalView {
         ..LocalView::default()
     };
     for number in 1..=2_u8 {
-        let (address, inner) = ([192, 168, 0, number].into(), [10, 9, 0, number].into());
+        let address = [192, 168, 0, number].into();
+        let inner = [10, 9, 0, number].into();
         let public_key = Some(PublicKey([number; 32]));
         let peer = Peer {
             address,
@@ -114,7 +115,8 @@ fn create_bridge(scene: &mut Scene) {
 }
 
 fn publish_port(view: &mut Scene) {
-    let (protocol, network) = (Protocol::Tcp, NETWORK);
+    let protocol = Protocol::Tcp;
+    let network = NETWORK;
     service(view).ports.push(PublishedPort {
         published: 8080,
         protocol,
@@ -135,7 +137,8 @@ fn check(steps: &[Step], expected: Expect) {
         ..HostNetwork::default()
     };
     let mut scene = Scene { view: view(), host };
-    let (mut actual, mut output) = (ActualNetworkState::default(), String::new());
+    let mut actual = ActualNetworkState::default();
+    let mut output = String::new();
     let mut wireguard = None;
     for (name, step) in steps {
         step(&mut scene);

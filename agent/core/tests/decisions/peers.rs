@@ -293,13 +293,15 @@ fn idle_nodes_rarely_wake_up() {
     let mut table = String::from("per node and second\n");
     for nodes in [1, 2, 3, 10, 12, 40] {
         let mut world = World::new(nodes, 7);
-        (world.sent, world.awake) = (0, Default::default());
+        world.sent = 0;
+        world.awake = Default::default();
         assert_eq!(world.play("run 60000"), "");
         // Events within a few milliseconds count as one wake-up.
         let moments = world.awake.iter().map(|(at, node)| (*node, at / 8));
         let moments: std::collections::BTreeSet<(u64, u64)> = moments.collect();
         let rate = |of: u64| of as f64 / 60.0 / nodes as f64;
-        let (awake, sent) = (rate(moments.len() as u64), rate(world.sent));
+        let awake = rate(moments.len() as u64);
+        let sent = rate(world.sent);
         table += &format!("{nodes:>2} nodes: awake {awake:.1} times, {sent:.1} datagrams\n");
     }
     expect![[r#"

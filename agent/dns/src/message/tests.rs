@@ -12,7 +12,8 @@ fn damaged_queries_are_handled() {
     let index = NameIndex::default();
     let mut random = IdGen::from_seed(5);
     let mut below = |bound: usize| random.below(bound as u64) as usize;
-    let (mut answered, mut ignored) = (0, 0);
+    let mut answered = 0;
+    let mut ignored = 0;
     for round in 0..20_000 {
         let mut query = QUERY.to_vec();
         for _ in 0..=below(4) {

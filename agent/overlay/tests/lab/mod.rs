@@ -399,7 +399,8 @@ impl Lab {
     fn connected_space(&mut self, name: &str, number: u8) -> Netns {
         self.space(name);
         let space = self.spaces.remove(name).expect("it was created above");
-        let (namespace, port) = (self.namespace(name), format!("port{number}"));
+        let namespace = self.namespace(name);
+        let port = format!("port{number}");
         ip(
             &self.spaces["switch"],
             &format!(
@@ -415,7 +416,8 @@ impl Lab {
     }
 
     fn bridge(&self, network: u8, machine: u8) {
-        let (name, last) = (bridge_name(id(network)), 16 * machine + network);
+        let name = bridge_name(id(network));
+        let last = 16 * machine + network;
         let second = 60 + network;
         ip(
             self.at(&format!("m{machine}")),
@@ -435,7 +437,8 @@ impl Lab {
             .position(|it| it.0 == name)
             .expect("it is in the list");
         for (number, network) in networks.iter().enumerate() {
-            let (port, bridge) = (format!("{name}-{network}"), bridge_name(id(*network)));
+            let port = format!("{name}-{network}");
+            let bridge = bridge_name(id(*network));
             ip(
                 self.at(&format!("m{machine}")),
                 &format!(
@@ -533,7 +536,8 @@ fn container_address(network: u8, machine: u8, index: usize) -> Ipv4Addr {
 fn map(machines: &[Machine]) -> NetworkMap {
     let peer = |machine: &Machine| {
         let number = machine.number;
-        let (address, inner) = ([10, 98, 0, number].into(), [10, 99, 0, number].into());
+        let address = [10, 98, 0, number].into();
+        let inner = [10, 99, 0, number].into();
         let public_key = Some(machine.public_key());
         let peer = Peer {
             address,

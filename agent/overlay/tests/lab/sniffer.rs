@@ -17,7 +17,8 @@ impl Sniffer {
     /// Captures on the switch, without the traffic between the client and the machines.
     pub(super) fn new(switch: &Netns) -> Sniffer {
         let open = || {
-            let (family, protocol) = (AddressFamily::Packet, SockProtocol::EthAll);
+            let family = AddressFamily::Packet;
+            let protocol = SockProtocol::EthAll;
             socket(family, SockType::Raw, SockFlag::empty(), protocol).expect("this runs as root")
         };
         let mut socket = File::from(switch.run(open));

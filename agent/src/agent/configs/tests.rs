@@ -52,7 +52,8 @@ fn sent() -> Sent {
     let secret = new_secrets_key();
     let key = SecretsKey::new(&secret).expect("a good key");
     let clear = runtime::clock::random_bytes::<64>().to_vec();
-    let (config, password) = (name("app.conf"), name("password"));
+    let config = name("app.conf");
+    let password = name("password");
     let sealed = key
         .content(ConfigKind::Secret, &password, &clear)
         .expect("it is small");
@@ -69,10 +70,8 @@ fn sent() -> Sent {
         },
     ];
     // Every process may set its own user as the owner.
-    let (uid, gid) = (
-        nix::unistd::geteuid().as_raw(),
-        nix::unistd::getegid().as_raw(),
-    );
+    let uid = nix::unistd::geteuid().as_raw();
+    let gid = nix::unistd::getegid().as_raw();
     let own = |config_ref: ConfigRef| ConfigRef {
         uid,
         gid,
@@ -117,14 +116,12 @@ fn refused(detail: &str, written: Result<Assignment, String>) {
 
 #[test]
 fn configs_are_written_as_specified_and_removed_with_their_task() {
-    let (
-        run_dir,
-        Sent {
-            set,
-            config_refs,
-            clear,
-        },
-    ) = (in_memory(), sent());
+    let run_dir = in_memory();
+    let Sent {
+        set,
+        config_refs,
+        clear,
+    } = sent();
     let mut configs = ConfigStore::open(run_dir.path());
     configs.update(set);
     assert!(

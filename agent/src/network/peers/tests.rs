@@ -41,7 +41,9 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
             other_addresses: Vec::new(),
         })
     };
-    let (slot, node, addresses) = (Slot::Replica(1), NodeId(1), BTreeMap::new());
+    let slot = Slot::Replica(1);
+    let node = NodeId(1);
+    let addresses = BTreeMap::new();
     let service = MappedService {
         name: "web".parse().expect("it is a name"),
         endpoints: BTreeMap::new(),

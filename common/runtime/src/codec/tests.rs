@@ -201,10 +201,8 @@ fn the_key_file_is_created_once_and_only_for_its_owner() {
 
 #[test]
 fn large_values_can_be_compressed() {
-    let (key, value) = (
-        SealKey::from_bytes(&KEY),
-        "task ".repeat(COMPRESSED_BYTES_MIN),
-    );
+    let key = SealKey::from_bytes(&KEY);
+    let value = "task ".repeat(COMPRESSED_BYTES_MIN);
     let sealed = key.encode_compressed(CONTEXT, &value).unwrap();
     assert!(sealed.len() < value.len() / 10);
     assert_eq!(key.decode::<String>(CONTEXT, &sealed).unwrap(), value);

@@ -91,7 +91,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_client_has_its_own_limits() {
-        let (quota, started) = (Quota::new(2), Instant::now());
+        let quota = Quota::new(2);
+        let started = Instant::now();
         assert_eq!(
             [1, 1, 1, 2]
                 .map(|it| quota.acquire(it))

@@ -34,10 +34,8 @@ async fn check(case: Case) {
 
 #[tokio::test]
 async fn only_members_of_the_same_cluster_can_connect() {
-    let (cluster, other) = (
-        TestCluster::new(7, days_ago(200)),
-        TestCluster::new(8, days_ago(1)),
-    );
+    let cluster = TestCluster::new(7, days_ago(200));
+    let other = TestCluster::new(8, days_ago(1));
     let manager = || cluster.identity(1, Manager, days_ago(0));
     let worker = || cluster.identity(2, Worker, days_ago(0));
     let foreign_manager = || other.identity(3, Manager, days_ago(0));
@@ -52,10 +50,8 @@ async fn only_members_of_the_same_cluster_can_connect() {
         serial: 0,
     };
     let mixed = cluster.identity_for(mixed, days_ago(0));
-    let (token, other_token) = (
-        Expect::AuthorityDigest(cluster.digest()),
-        Expect::AuthorityDigest(other.digest()),
-    );
+    let token = Expect::AuthorityDigest(cluster.digest());
+    let other_token = Expect::AuthorityDigest(other.digest());
     let node_1 = Expect::Node(NodeId(1));
     for (what, server, client, expect, outcome) in [
         (

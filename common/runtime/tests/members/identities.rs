@@ -33,10 +33,8 @@ fn a_power_cut_during_a_save_keeps_the_old_identity() {
     let cluster = TestCluster::new(7, days_ago(1));
     let folder = tempfile::tempdir().unwrap();
     let identities = IdentityFolder::at(folder.path().to_owned(), KeyFiles::default());
-    let (old, new) = (
-        cluster.identity(3, Worker, days_ago(0)),
-        cluster.identity(3, Manager, days_ago(0)),
-    );
+    let old = cluster.identity(3, Worker, days_ago(0));
+    let new = cluster.identity(3, Manager, days_ago(0));
     identities.save(&old).unwrap();
     let temporary_path = folder.path().join("node.pem.new");
     std::fs::write(&temporary_path, "-----BEGIN PRIV").unwrap();
@@ -51,10 +49,8 @@ fn a_damaged_identity_is_an_error() {
     let cluster = TestCluster::new(7, days_ago(1));
     let folder = tempfile::tempdir().unwrap();
     let identities = IdentityFolder::at(folder.path().to_owned(), KeyFiles::default());
-    let (one, other) = (
-        cluster.identity(3, Worker, days_ago(0)),
-        cluster.identity(4, Worker, days_ago(0)),
-    );
+    let one = cluster.identity(3, Worker, days_ago(0));
+    let other = cluster.identity(4, Worker, days_ago(0));
     identities.save(&one).unwrap();
     let path = folder.path().join("node.pem");
     let whole = std::fs::read(&path).unwrap();

@@ -135,7 +135,8 @@ mod tests {
         "#]]
         .assert_eq(&list(ConfigKind::Config, &config, &none, at(300)).table());
         let mut newer = view(ConfigKind::Config, "app.conf", None);
-        (newer.id, newer.version) = (ConfigId(2), Version(9));
+        newer.id = ConfigId(2);
+        newer.version = Version(9);
         let [older] = config;
         let both = [older, newer];
         expect![[r#"

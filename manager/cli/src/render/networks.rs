@@ -70,7 +70,8 @@ mod tests {
             pools: vec![pool],
             ..NetworkSpec::new("back".parse().expect("a name"))
         };
-        let (created, updated) = (Stamp::default(), Stamp::default());
+        let created = Stamp::default();
+        let updated = Stamp::default();
         let network = Network {
             id: NetworkId(1),
             version: Version(7),
@@ -79,7 +80,9 @@ mod tests {
             spec,
         };
         let subnet = "10.1.0.0/16".parse().expect("a subnet");
-        let (task, name, address) = (5, "web.1".to_owned(), "10.1.0.7".to_owned());
+        let task = 5;
+        let name = "web.1".to_owned();
+        let address = "10.1.0.7".to_owned();
         NetworkView {
             network,
             services: vec!["web".to_owned()],

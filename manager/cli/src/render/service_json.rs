@@ -52,7 +52,8 @@ mod tests {
                 &format!("no progress for 600 s; {stall}"),
             ),
         ] {
-            let (started, since) = (Stamp::default(), Stamp::default());
+            let started = Stamp::default();
+            let since = Stamp::default();
             let mut view = plain_service();
             view.service.update = Some(Update {
                 state,

@@ -275,7 +275,8 @@ mod tests {
                 ..Usage::default()
             }),
         };
-        let (name, tasks) = ("rasp1".to_owned(), (1..=31).map(task).collect());
+        let name = "rasp1".to_owned();
+        let tasks = (1..=31).map(task).collect();
         Screen {
             nodes: vec![NodeUsage {
                 name,
@@ -312,7 +313,8 @@ mod tests {
 
     #[test]
     fn traffic_is_shown_per_second() {
-        let (mut screen, mut nodes) = (Screen::new(), screen().nodes);
+        let mut nodes = screen().nodes;
+        let mut screen = Screen::new();
         for sent_bytes in [1 << 30, (1 << 30) + 600] {
             nodes[0].tasks[0].usage = Some(Usage {
                 sent_bytes,

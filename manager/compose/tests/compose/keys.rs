@@ -76,7 +76,9 @@ fn keys_md_is_up_to_date() {
          `*` stands for any name, `[]` for the items of a list. Other keys that start with `x-`\n\
          are ignored without a warning. `--strict` turns warnings into errors.\n",
     );
-    let (mut supported, mut ignored, mut refused) = (String::new(), String::new(), String::new());
+    let mut supported = String::new();
+    let mut ignored = String::new();
+    let mut refused = String::new();
     for (path, status) in keys() {
         match status {
             Status::Supported => supported += &format!("- `{path}`\n"),

@@ -89,11 +89,13 @@ mod tests {
                 ..spec
             }
         };
-        let (a, b) = (("/a", Access::ReadWrite), ("/b", Access::ReadWrite));
+        let a = ("/a", Access::ReadWrite);
+        let b = ("/b", Access::ReadWrite);
         let before = stored(spec("redis:7", &[("/a", Access::ReadOnly)]));
         let created = create_service(&State::default(), before, &mut IdGen::from_seed(1)).unwrap();
         let state = State::default().dry_run(created.changes).unwrap();
-        let (service, base) = (created.id, state.service(created.id).unwrap().version);
+        let service = created.id;
+        let base = state.service(created.id).unwrap().version;
         let old = spec("redis:7", &[a]);
         let new = spec("redis:8", &[b, a]);
         let (changes, _) = edit_service(&state, service, base, &old, &new).unwrap();

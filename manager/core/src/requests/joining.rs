@@ -154,10 +154,8 @@ mod tests {
 
     fn machine(id: u64, last: u8, hostname: &str) -> Node {
         let address = ([10, 0, 0, last], 7373).into();
-        let (name, spec) = (
-            "joining".parse().expect("a name"),
-            NodeSpec::of_role(Role::Worker),
-        );
+        let name = "joining".parse().expect("a name");
+        let spec = NodeSpec::of_role(Role::Worker);
         let mut node = Node::joining(NodeId(id), name, spec, address, NodeKind::Full);
         node.description.hostname = hostname.to_owned();
         node

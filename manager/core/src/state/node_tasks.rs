@@ -80,11 +80,14 @@ mod tests {
 
     #[test]
     fn it_behaves_like_a_sorted_map_and_clones_do_not_change() {
-        let (mut tasks, mut model) = (NodeTasks::default(), BTreeMap::new());
-        let (mut random, mut clones) = (IdGen::from_seed(1), Vec::new());
+        let mut tasks = NodeTasks::default();
+        let mut model = BTreeMap::new();
+        let mut random = IdGen::from_seed(1);
+        let mut clones = Vec::new();
         for additions in [1, 31, 32, 33, 100] {
             for _ in 0..additions {
-                let (task, service) = (random.task(), ServiceId(random.next_u64()));
+                let task = random.task();
+                let service = ServiceId(random.next_u64());
                 tasks.add(task, service);
                 model.insert(task, service);
                 clones.push((tasks.clone(), model.clone()));

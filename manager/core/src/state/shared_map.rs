@@ -210,8 +210,10 @@ mod tests {
     /// Grows to many chunks and shrinks to none, several times.
     #[test]
     fn it_behaves_like_a_btree_map_and_clones_do_not_change() {
-        let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
-        let (mut random, mut clones) = (IdGen::from_seed(1), Vec::new());
+        let mut map = SharedMap::default();
+        let mut model = BTreeMap::new();
+        let mut random = IdGen::from_seed(1);
+        let mut clones = Vec::new();
         for step in 0..60_000_u64 {
             let key = random.below(1_000);
             match (step / 10_000 % 2, step % 4) {

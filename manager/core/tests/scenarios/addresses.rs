@@ -38,7 +38,8 @@ impl World {
     fn new(nodes: u8) -> World {
         let state = State::default();
         let builder = NetworkMapBuilder::new(&state);
-        let (ids, received) = (IdGen::from_seed(1), NetworkMap::default());
+        let ids = IdGen::from_seed(1);
+        let received = NetworkMap::default();
         let mut world = World {
             state,
             ids,
@@ -222,7 +223,9 @@ fn service(text: &str, networks: &[&str], replicas: u32) -> ServiceSpec {
 }
 
 fn publishing(spec: ServiceSpec, published: Option<u16>) -> ServiceSpec {
-    let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
+    let protocol = Protocol::Tcp;
+    let mode = PortMode::Ingress;
+    let host_ip = None;
     let port = Port {
         target: 80,
         published,
@@ -460,10 +463,8 @@ fn a_removed_service_stays_in_the_map_until_its_tasks_have_stopped() {
     world.network("back", "").expect("a network");
     world.service(db()).expect("a service");
     world.settle();
-    let (id, before) = (
-        world.state.service_named("db").expect("db").id,
-        world.mapped("db").clone(),
-    );
+    let id = world.state.service_named("db").expect("db").id;
+    let before = world.mapped("db").clone();
     let remove = |world: &mut World| {
         let changes = requests::remove_services(&world.state, &["db".to_owned()]);
         world.must(changes.expect("it can be removed"));
@@ -491,7 +492,8 @@ fn very_large_routed_subnets_do_not_block_a_network() {
     let node = world.state.node(NodeId(1)).expect("a node").clone();
     let mut description = Box::new(node.description.clone());
     description.subnets = vec!["10.0.0.0/8".parse().expect("a subnet")];
-    let (kind, address) = (node.kind, node.address);
+    let kind = node.kind;
+    let address = node.address;
     world.must(vec![Change::DescribeNode {
         node: node.id,
         description,
@@ -513,7 +515,8 @@ fn one_node_cannot_use_up_all_subnets() {
         let node = world.state.node(NodeId(id)).expect("a node").clone();
         let mut description = Box::new(node.description.clone());
         description.subnets = vec![routed.parse().expect("a subnet")];
-        let (kind, address) = (node.kind, node.address);
+        let kind = node.kind;
+        let address = node.address;
         world.must(vec![Change::DescribeNode {
             node: node.id,
             description,
@@ -536,7 +539,8 @@ fn conflicts_on_a_node_are_reported() {
     let mut description = Box::new(node.description.clone());
     description.subnets = vec!["192.168.0.0/16".parse().expect("a subnet")];
     description.foreign_ports = [(Protocol::Tcp, 80)].into();
-    let (kind, address) = (node.kind, node.address);
+    let kind = node.kind;
+    let address = node.address;
     world.must(vec![Change::DescribeNode {
         node: node.id,
         description,
@@ -551,7 +555,9 @@ fn conflicts_on_a_node_are_reported() {
     };
     assert!(conflict.starts_with("network back: 192.168.7.0/24 overlaps with 192.168.0.0/16"));
     let web = world.state.service_named("web").expect("web");
-    let (id, base, spec) = (web.id, web.version, web.spec.clone());
+    let id = web.id;
+    let base = web.version;
+    let spec = web.spec.clone();
     let (_, warnings) =
         requests::update_service(&world.state, id, base, spec).expect("it is accepted");
     assert_eq!(
@@ -625,7 +631,8 @@ fn report_to_new_leader(
     map: &mut NetworkMap,
     reported: &[(TaskId, &[u16])],
 ) -> Option<Vec<u16>> {
-    let (session, now) = (SessionId(1), Stamp::default());
+    let session = SessionId(1);
+    let now = Stamp::default();
     let node = world.state.node(NodeId(1)).expect("it exists");
     let hello = Box::new(Hello {
         digests: Default::default(),

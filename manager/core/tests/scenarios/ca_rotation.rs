@@ -29,10 +29,8 @@ fn cluster() -> State {
         secrets_key: Secret::default(),
         peer_key: Secret::default(),
     };
-    let [mut a, mut b] = [
-        node(NODES[0], "a", "linux/amd64"),
-        node(NODES[1], "b", "linux/amd64"),
-    ];
+    let mut a = node(NODES[0], "a", "linux/amd64");
+    let mut b = node(NODES[1], "b", "linux/amd64");
     a.description.feature_level = FEATURE_LEVEL + 1;
     b.description.feature_level = FEATURE_LEVEL;
     let mut state = State::default();

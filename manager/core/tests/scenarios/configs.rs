@@ -198,7 +198,8 @@ fn the_total_size_is_limited() {
             .unwrap()
             .1
     };
-    let (one, other) = (create(&mut world, "x"), create(&mut world, "y"));
+    let one = create(&mut world, "x");
+    let other = create(&mut world, "y");
     world.must(one);
     assert_eq!(
         world.apply(other),
@@ -219,7 +220,8 @@ fn secrets_in_use_cannot_be_removed() {
         configs::remove(&world.state, ConfigKind::Secret, &[given.to_owned()])
     };
     let error = remove(&world, "db-password").unwrap_err().to_string();
-    let (one, other) = (error.contains("web"), error.contains("db"));
+    let one = error.contains("web");
+    let other = error.contains("db");
     assert!(one && other && error.contains("in use by"), "{error}");
     // A service may start to use the secret between the check and the commit.
     assert!(matches!(
@@ -464,7 +466,8 @@ fn a_node_receives_each_config_once_and_only_while_its_tasks_need_it() {
     );
 
     // One task completes, the other one is stopped: now no task needs the secret.
-    let (task, node) = (tasks[0], NODES[0]);
+    let task = tasks[0];
+    let node = NODES[0];
     let observed = Observation::of(TaskState::Complete);
     world.must(vec![Change::ObserveTask {
         task,

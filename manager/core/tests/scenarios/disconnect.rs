@@ -23,10 +23,8 @@ fn now() -> Stamp {
 /// A leader with one connected worker.
 fn leader() -> Leader {
     let mut state = State::default();
-    let (name, spec) = (
-        "a".parse().expect("a name"),
-        NodeSpec::of_role(Role::Worker),
-    );
+    let name = "a".parse().expect("a name");
+    let spec = NodeSpec::of_role(Role::Worker);
     let mut node = Node::joining(NODE, name, spec, ADDRESS, NodeKind::AgentOnly);
     node.status.state = NodeState::Ready;
     let changes = vec![Change::AddNode(Box::new(node))];

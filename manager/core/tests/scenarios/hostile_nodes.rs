@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 /// The key that is stored for a node that reports this one.
 fn stored_key(reported: PublicKey) -> Option<PublicKey> {
-    let (mut state, mut owner) = (State::default(), node(NodeId(1), "a", "linux/amd64"));
+    let mut state = State::default();
+    let mut owner = node(NodeId(1), "a", "linux/amd64");
     owner.description.public_key = Some(PublicKey([1; 32]));
     let other = node(NodeId(2), "b", "linux/amd64");
     let hello = Hello {
@@ -39,7 +40,8 @@ fn stored_key(reported: PublicKey) -> Option<PublicKey> {
         None,
         now,
     );
-    let (session, hello) = (SessionId(1), Box::new(hello));
+    let session = SessionId(1);
+    let hello = Box::new(hello);
     leader.handle(
         Input::SessionOpened {
             session,

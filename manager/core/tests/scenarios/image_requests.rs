@@ -32,10 +32,8 @@ pub(crate) fn web(image: &str) -> ServiceSpec {
 
 pub(crate) fn node(id: NodeId, name: &str, platform: &str) -> Node {
     let address = ([10, 0, 0, 1], 7373).into();
-    let (name, spec) = (
-        name.parse().expect("a name"),
-        NodeSpec::of_role(Role::Worker),
-    );
+    let name = name.parse().expect("a name");
+    let spec = NodeSpec::of_role(Role::Worker);
     let mut node = Node::joining(id, name, spec, address, NodeKind::Full);
     node.status.state = NodeState::Ready;
     node.description.platform = platform.parse().expect("a platform");
@@ -54,7 +52,8 @@ pub(crate) fn image(name: &str, version: &str) -> NodeImage {
 
 /// A service that was updated from `web:1` to `web:2`. Node A also has an image of its own.
 fn cluster() -> (State, ReportedState) {
-    let (mut state, mut reported) = (State::default(), ReportedState::default());
+    let mut state = State::default();
+    let mut reported = ReportedState::default();
     for (id, name, platform) in [(A, "a", "linux/amd64"), (B, "b", "linux/arm/v7")] {
         commit(
             &mut state,
@@ -69,7 +68,8 @@ fn cluster() -> (State, ReportedState) {
         (service.id, service.version)
     };
     update(&mut state, id, version);
-    let [one, two] = [image("web:1", "sha256:01"), image("web:2", "sha256:02")];
+    let one = image("web:1", "sha256:01");
+    let two = image("web:2", "sha256:02");
     reported.set_images(
         A,
         vec![one.clone(), two.clone(), image("own:1", "sha256:03")],
@@ -89,7 +89,8 @@ fn images_are_listed_with_their_users() {
     let listed: Vec<String> = images::all(&state, &reported)
         .iter()
         .map(|it| {
-            let (nodes, users) = (it.nodes.len(), &it.users);
+            let nodes = it.nodes.len();
+            let users = &it.users;
             let counts = (users.services.len(), users.rollbacks.len());
             format!("{} {nodes} {counts:?}", it.image.version)
         })

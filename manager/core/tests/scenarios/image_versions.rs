@@ -17,7 +17,8 @@ const B: NodeId = NodeId(2);
 pub(crate) fn nodes() -> State {
     let mut state = State::default();
     for (id, name, role) in [(A, "a", Role::Worker), (B, "b", Role::Manager)] {
-        let (name, address) = (name.parse().expect("a name"), ([10, 0, 0, 1], 7373).into());
+        let name = name.parse().expect("a name");
+        let address = ([10, 0, 0, 1], 7373).into();
         let mut node = Node::joining(id, name, NodeSpec::of_role(role), address, NodeKind::Full);
         node.status.state = NodeState::Ready;
         commit(&mut state, vec![Change::AddNode(Box::new(node))]);
@@ -26,7 +27,8 @@ pub(crate) fn nodes() -> State {
 }
 
 pub(crate) fn image(names: &str, version: &str, created: u64) -> NodeImage {
-    let (version, created) = (version.to_owned(), WallTime(created));
+    let version = version.to_owned();
+    let created = WallTime(created);
     let mut image = NodeImage {
         version,
         created,
@@ -124,7 +126,8 @@ fn a_build_for_several_platforms_is_one_version() {
 
 #[test]
 fn a_new_build_for_one_of_two_platforms_keeps_the_version() {
-    let (mut state, pinned) = (nodes(), format!("app:1@{}", build_digest(1)));
+    let mut state = nodes();
+    let pinned = format!("app:1@{}", build_digest(1));
     commit(
         &mut state,
         vec![Change::AddNode(Box::new(node(
@@ -147,7 +150,8 @@ fn a_new_build_for_one_of_two_platforms_keeps_the_version() {
 /// Deploys `me/app:1`. The service had the digests of `history`, and the registry answers the
 /// lookups in order with a digest or `down`. Returns the new digest, and whether there is a warning.
 fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (String, bool) {
-    let (mut state, mut reported) = (nodes(), ReportedState::default());
+    let mut state = nodes();
+    let mut reported = ReportedState::default();
     for digest in history {
         let spec = web(&format!("me/app:1@sha256:{digest}"));
         let changes = match state.service_named("web") {

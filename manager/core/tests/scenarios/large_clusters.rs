@@ -69,7 +69,8 @@ fn service(id: u64, replicas: u32) -> Change {
 
 /// Returns the number of plans.
 fn plan_all(state: &mut State, plans_max: usize) -> usize {
-    let (mut planner, mut ids) = (Planner::new(CREATED_PER_PLAN_MAX), IdGen::from_seed(1));
+    let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
+    let mut ids = IdGen::from_seed(1);
     planner.on_event(state, Event::Resync);
     let is_last = |_: &usize| {
         let plan = planner.plan(Draft::new(state, &Default::default(), at(1), &mut ids));
@@ -176,7 +177,8 @@ fn a_new_leader_continues_a_failover_at_once() {
     plan_all(&mut state, 100);
     apply(&mut state, vec![node(3), service(2, 1)]);
     plan_all(&mut state, 100);
-    let (node, down) = (NodeId(3), NodeState::Down(DownReason::ShutDown));
+    let node = NodeId(3);
+    let down = NodeState::Down(DownReason::ShutDown);
     let schedulable_at = Timestamp(0);
     apply(
         &mut state,
@@ -197,7 +199,8 @@ fn a_new_leader_sends_only_what_has_changed() {
     let mut state = with_nodes(2);
     apply(&mut state, vec![service(1, 4)]);
     plan_all(&mut state, 10);
-    let (mut digests, mut assigned) = (Digests::default(), AssignedTasks::default());
+    let mut digests = Digests::default();
+    let mut assigned = AssignedTasks::default();
     let mut received = |state: &State| {
         let commands = connect(&mut elect(state), 2, digests);
         let [
@@ -232,7 +235,8 @@ fn a_new_leader_ignores_only_reports_that_say_nothing_new() {
     let mut state = with_nodes(1);
     apply(&mut state, vec![service(1, 1)]);
     plan_all(&mut state, 10);
-    let (task, node) = (state.tasks().next().expect("it is valid").id, NodeId(1));
+    let task = state.tasks().next().expect("it is valid").id;
+    let node = NodeId(1);
     let observed = Observation::of(TaskState::Running);
     apply(
         &mut state,
@@ -249,7 +253,8 @@ fn a_new_leader_ignores_only_reports_that_say_nothing_new() {
             message: message.to_owned(),
             ..Observation::of(state)
         };
-        let (session, reports) = (SessionId(1), vec![(task, observed)]);
+        let session = SessionId(1);
+        let reports = vec![(task, observed)];
         leader.handle(
             Input::TaskReports {
                 session,

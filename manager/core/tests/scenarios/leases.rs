@@ -25,10 +25,8 @@ fn at(millis: u64) -> Stamp {
 
 fn state() -> State {
     let mut state = State::default();
-    let (name, spec) = (
-        "a".parse().expect("a name"),
-        NodeSpec::of_role(Role::Worker),
-    );
+    let name = "a".parse().expect("a name");
+    let spec = NodeSpec::of_role(Role::Worker);
     let mut node = Node::joining(NODE, name, spec, ADDRESS, NodeKind::AgentOnly);
     node.status.state = NodeState::Ready;
     let changes = vec![Change::AddNode(Box::new(node))];
@@ -63,7 +61,8 @@ fn leader() -> Leader {
 
 /// Whether the reply to a heartbeat grants a lease. The leader last had a quorum at `quorum_at`.
 fn granted(leader: &mut Leader, now: u64, quorum_at: u64) -> bool {
-    let (number, quorum_at) = (now, Timestamp(quorum_at));
+    let number = now;
+    let quorum_at = Timestamp(quorum_at);
     let heartbeat = Heartbeat {
         number,
         wall: WallTime(0),
@@ -140,7 +139,8 @@ fn a_node_that_goes_down_gets_no_lease() {
     );
     let mut state = state();
     state.apply(Version(2), &batch.expect("a proposal"));
-    let (state, events) = (Arc::new(state), vec![Event::NodeChanged(NODE)]);
+    let state = Arc::new(state);
+    let events = vec![Event::NodeChanged(NODE)];
     leader.handle(Input::StateChanged { state, events }, at(2_600));
     assert!(
         !granted(&mut leader, 2_700, 2_700),

@@ -132,7 +132,8 @@ fn end_of_pause(pauses: &[Pause], at: u64) -> Option<u64> {
 /// When each heartbeat arrives.
 fn arrivals(profile: LinkProfile, backoff: Backoff, pauses: &[Pause], rng: &mut IdGen) -> Vec<u64> {
     let mut arrivals = Vec::new();
-    let (mut sent, mut last) = (0, 0);
+    let mut sent = 0;
+    let mut last = 0;
     while sent < HOUR {
         let expected = sent + 1 + rng.below(profile.jitter + 1);
         let arrived = match end_of_pause(pauses, expected) {
@@ -180,7 +181,8 @@ fn moves(messages: &BTreeMap<NodeId, Vec<(u64, Message)>>, stalls: &[Pause]) -> 
     let awake = |at: u64| end_of_pause(stalls, at).unwrap_or(at);
     let mut inbox = inbox.into_iter().peekable();
     let mut down: BTreeMap<NodeId, bool> = BTreeMap::new();
-    let (mut moves, mut now) = (0, 0);
+    let mut moves = 0;
+    let mut now = 0;
     while let Some((arrived, _, _)) = inbox.peek() {
         let check_at = liveness.next_check_at(|node| !down.get(&node).copied().unwrap_or(false));
         let next = check_at.map_or(u64::MAX, |it| it.0).min(*arrived);
@@ -262,7 +264,8 @@ fn nodes_on_bad_links_and_busy_machines() {
         let witnessed = by_skep(Backoff::Constant, Peers::Report);
         let mut rng = IdGen::from_seed(7);
         let hours = (0..HOURS).map(|_| one_hour(profile, Backoff::Constant, Peers::None, &mut rng));
-        let (mut fixed, mut longest) = (0, 0);
+        let mut fixed = 0;
+        let mut longest = 0;
         for heartbeats in hours {
             fixed += gaps(&heartbeats).filter(|it| *it > 2_000).count();
             longest = gaps(&heartbeats).fold(longest, u64::max);

@@ -170,7 +170,8 @@ fn without_follow_a_client_gets_the_existing_logs() {
     let [first, second] = &out[..] else {
         panic!("not two subscriptions: {out:?}")
     };
-    let ((first, at_a, query), (second, at_b, _)) = (subscribed(first), subscribed(second));
+    let (first, at_a, query) = subscribed(first);
+    let (second, at_b, _) = subscribed(second);
     assert_eq!((at_a, at_b, query), (A, B, PLAIN));
     let source = LineSource {
         task_name: "web.1",

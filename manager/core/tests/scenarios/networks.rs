@@ -157,7 +157,8 @@ fn network(text: &str, subnets: &[&str]) -> NetworkSpec {
 }
 
 fn pool(subnet: &str) -> AddressPool {
-    let (range, gateway) = (None, None);
+    let range = None;
+    let gateway = None;
     AddressPool {
         subnet: subnet.parse().expect("a subnet"),
         range,
@@ -499,7 +500,8 @@ fn an_ingress_port_belongs_to_one_service() {
     let other = published("other", &[(80, Ingress)]);
     let created =
         requests::create_service(&world.state, other, &mut world.ids).expect("it is accepted");
-    let (protocol, owner) = (Protocol::Tcp, name("shop_b"));
+    let protocol = Protocol::Tcp;
+    let owner = name("shop_b");
     let expected = Conflict::PortTaken {
         name: name("other"),
         port: 80,
@@ -544,7 +546,9 @@ fn deploying_the_same_stack_again_resumes_a_paused_update() {
         .service_named("shop_web")
         .expect("a service")
         .clone();
-    let (service, number, state) = (found.id, found.number, UpdateState::Paused);
+    let service = found.id;
+    let number = found.number;
+    let state = UpdateState::Paused;
     world.must(vec![Change::SetUpdateState {
         service,
         number,

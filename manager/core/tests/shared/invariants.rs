@@ -84,7 +84,8 @@ fn config_refs(state: &State, found: &mut Vec<String>) {
     for service in state.active_services() {
         for config_ref in &service.spec.task.container.config_refs {
             if state.config(config_ref.file).is_none() {
-                let (kind, name) = (config_ref.kind, &config_ref.name);
+                let kind = config_ref.kind;
+                let name = &config_ref.name;
                 found.push(format!("{}: {kind} {name} is missing", service.spec.name));
             }
         }

@@ -236,7 +236,8 @@ pub(crate) fn event(world: &mut World, node: NodeId, life: u64, event: Event) {
         Event::Attach => watch::attach(world, node),
         Event::EngineLost { watch } if machine.agent.watch() == Some(watch) => {
             let agent = &mut world.machine_mut(node).agent;
-            (agent.watch, agent.listed) = (None, None);
+            agent.watch = None;
+            agent.listed = None;
             decide(world, node, WorkerInput::EngineLost);
             soon(world, node, (100, 1_000), Event::Attach);
         }
@@ -376,13 +377,15 @@ fn heartbeat(world: &mut World, node: NodeId) {
         (HEARTBEAT_MS - 50, HEARTBEAT_MS + 50),
         Event::Heartbeat,
     );
-    let (now, wall) = (world.now, world.wall(node));
+    let now = world.now;
+    let wall = world.wall(node);
     let silent_peers = peers::unresponsive(world, node);
     let machine = world.machine_mut(node);
     let Some(session) = &machine.agent.session else {
         return;
     };
-    let (session, lost) = (session.id, now - session.replied > REPLY_TIMEOUT_MS);
+    let lost = now - session.replied > REPLY_TIMEOUT_MS;
+    let session = session.id;
     machine.agent.heartbeats += 1;
     let number = machine.agent.heartbeats;
     machine.agent.sent.insert(number, now);
@@ -534,7 +537,8 @@ fn report(world: &mut World, node: NodeId) {
     let Some(batch) = agent.outbox.next_batch() else {
         return;
     };
-    let (number, id) = (batch.number, session.id);
+    let number = batch.number;
+    let id = session.id;
     session.unacknowledged.insert(number, batch.reports.clone());
     let reports = batch
         .reports

@@ -159,7 +159,8 @@ impl Engine {
 
     pub(crate) fn lose_power(&mut self) {
         self.kill_all();
-        (self.status, self.unresponsive_since) = (Status::Healthy, None);
+        self.status = Status::Healthy;
+        self.unresponsive_since = None;
     }
 
     fn kill_all(&mut self) -> Vec<TaskId> {
@@ -233,7 +234,8 @@ pub(crate) fn request(world: &mut World, node: NodeId, task: TaskId, operation: 
         Operation::Remove(_) => world.between(5, 100),
     };
     let machine = world.machine(node);
-    let (boot, life) = (machine.engine.boot, machine.agent.life());
+    let boot = machine.engine.boot;
+    let life = machine.agent.life();
     let event = Event::Perform {
         life,
         is_late,
@@ -326,7 +328,8 @@ pub(crate) fn event(world: &mut World, node: NodeId, boot: u64, event: Event) {
         }
         Event::Restarted if engine.boot == boot => {
             let engine = &mut world.machine_mut(node).engine;
-            (engine.status, engine.unresponsive_since) = (Status::Healthy, None);
+            engine.status = Status::Healthy;
+            engine.unresponsive_since = None;
         }
         Event::Restarted => {}
         Event::Exits { task, exit } => {
@@ -419,7 +422,8 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
 
 /// Copies the image from another machine, or pulls it.
 fn pull(world: &mut World, node: NodeId, request: &ImageRequest) -> Result<(), OperationFailure> {
-    let (image, detail) = (&request.image, String::new());
+    let image = &request.image;
+    let detail = String::new();
     let has_image = |it: &Machine| it.has_power() && it.engine.images.contains(image.full());
     if request.share != ImageShare::Never && world.machines.values().any(has_image) {
         set_image(world, node, image.full(), true);
@@ -591,10 +595,8 @@ fn emit(world: &mut World, node: NodeId, event: ContainerEvent) {
     let jitter = world.between(0, 20);
     let now = world.now;
     let machine = world.machine_mut(node);
-    let (life, delay) = (
-        machine.agent.life(),
-        machine.engine_events.next(now, jitter),
-    );
+    let life = machine.agent.life();
+    let delay = machine.engine_events.next(now, jitter);
     let event = agent::Event::Container { watch, event };
     world.after(delay, SimEvent::Agent { node, life, event });
 }
@@ -617,7 +619,8 @@ pub(crate) fn set_hung(world: &mut World, node: NodeId, hung: bool) {
     let engine = &mut world.machine_mut(node).engine;
     let status = if hung { Status::Hung } else { Status::Healthy };
     if engine.status != Status::Restarting && engine.status != status {
-        (engine.status, engine.unresponsive_since) = (status, hung.then_some(now));
+        engine.status = status;
+        engine.unresponsive_since = hung.then_some(now);
     }
 }
 
@@ -638,7 +641,8 @@ pub(crate) fn restart(world: &mut World, node: NodeId) {
     let now = world.now;
     let engine = &mut world.machine_mut(node).engine;
     let killed = engine.kill_all();
-    (engine.status, engine.unresponsive_since) = (Status::Restarting, Some(now));
+    engine.status = Status::Restarting;
+    engine.unresponsive_since = Some(now);
     let boot = engine.boot;
     let away = world.between(300, 4_000);
     world.after(

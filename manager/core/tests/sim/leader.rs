@@ -141,7 +141,8 @@ impl World {
         self.after(next, SimEvent::Election);
         if let Some(leading) = &self.leader {
             if self.has_quorum(leading.node) {
-                let (node, at) = (leading.node, self.now);
+                let node = leading.node;
+                let at = self.now;
                 self.last_leader = LastLeader::Silent { node, at };
                 return;
             }
@@ -281,7 +282,8 @@ impl World {
 
     /// Adds the time of the leader's last quorum to a heartbeat, with a random age.
     fn add_quorum_time(&mut self, heartbeat: &mut Heartbeat) {
-        let (age, now) = (self.between(0, 600), self.stamp().at);
+        let age = self.between(0, 600);
+        let now = self.stamp().at;
         let has_quorum = self
             .leader
             .as_ref()

@@ -101,7 +101,8 @@ impl Machine {
         self.power = false;
         self.boot_mark = AgentStart::FirstSinceBoot;
         self.engine.lose_power();
-        (self.watchdog, self.frozen) = (Watchdog::default(), None);
+        self.watchdog = Watchdog::default();
+        self.frozen = None;
         self.agent = Agent::new(self.agent.life() + 1, self.boot_mark);
     }
 

@@ -10,7 +10,8 @@ impl World {
         if self.cut_links.contains(&(a.min(b), a.max(b))) {
             return false;
         }
-        let (a, b) = (self.machine(a), self.machine(b));
+        let a = self.machine(a);
+        let b = self.machine(b);
         a.has_power() && b.has_power() && (a.node == b.node || !a.is_cut && !b.is_cut)
     }
 
@@ -66,13 +67,15 @@ impl World {
         let Some(leading) = self.leader_of(session) else {
             return false;
         };
-        let (leader, term) = (leading.node, leading.term);
+        let leader = leading.node;
+        let term = leading.term;
         if !self.reaches(node, leader) || self.broken.contains(&session) {
             // The message is lost, and neither side has noticed it yet.
             self.broken.insert(session);
             return true;
         }
-        let (now, jitter) = (self.now, self.between(1, 5));
+        let now = self.now;
+        let jitter = self.between(1, 5);
         let delay = self.machine_mut(node).outward.next(now, jitter);
         self.after(delay, SimEvent::ToLeader { term, input });
         true
@@ -84,7 +87,8 @@ impl World {
             .as_ref()
             .and_then(|it| it.sessions.get(&session).copied());
         let Some(node) = owner else { return };
-        let (now, jitter) = (self.now, self.between(1, 5));
+        let now = self.now;
+        let jitter = self.between(1, 5);
         let delay = self.machine_mut(node).inward.next(now, jitter);
         self.after(
             delay,

@@ -47,10 +47,12 @@ pub(crate) fn create_service(world: &mut World) {
     task.at_most_one = world.one_in(3);
     let (ports, endpoint) = connect(world, number, &mut task);
     let name = format!("service{number}").parse().expect("a valid name");
-    let [mut update, mut rollback] = [any_policy(world), any_policy(world)];
+    let mut update = any_policy(world);
+    let mut rollback = any_policy(world);
     rollback.on_failure = FailureAction::Pause;
     if task.at_most_one {
-        (update.order, rollback.order) = (UpdateOrder::StopFirst, UpdateOrder::StopFirst);
+        update.order = UpdateOrder::StopFirst;
+        rollback.order = UpdateOrder::StopFirst;
     }
     let depends_on = any_dependency(world, number).into_iter().collect();
     let plain = ServiceSpec::new(name, mode, task);
@@ -80,7 +82,9 @@ fn connect(world: &mut World, number: u64, task: &mut TaskSpec) -> (Vec<Port>, E
         return (Vec::new(), EndpointMode::DnsRoundRobin);
     }
     let published = [None, Some(8_000 + number as u16 / 2)][world.rng.below(2) as usize];
-    let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
+    let protocol = Protocol::Tcp;
+    let mode = PortMode::Ingress;
+    let host_ip = None;
     let port = Port {
         target: 80,
         published,
@@ -152,7 +156,8 @@ fn mount(world: &mut World, task: &mut TaskSpec) {
         name: Some(name.clone()),
         ..VolumeMount::default()
     };
-    let (source, target) = (MountSource::Volume(volume), "/data".to_owned());
+    let source = MountSource::Volume(volume);
+    let target = "/data".to_owned();
     task.container.mounts = vec![Mount {
         target,
         access: Access::ReadWrite,
@@ -424,7 +429,8 @@ pub(crate) fn end(world: &mut World) {
         if is_paused || is_bad {
             // All slots at once: if one slot has no free node, the others must not keep the bad
             // image.
-            let (parallelism, default) = (0, UpdatePolicy::default());
+            let parallelism = 0;
+            let default = UpdatePolicy::default();
             spec.update = UpdatePolicy {
                 progress_deadline,
                 parallelism,

@@ -202,7 +202,8 @@ async fn reopen(disk: &FakeDisk) -> String {
         }
     };
     let found = indexes(&mut log, 0..u64::MAX).await;
-    let (first, last) = (found[0], found[found.len() - 1]);
+    let first = found[0];
+    let last = found[found.len() - 1];
     let state = log.get_log_state().await.unwrap();
     assert_eq!(state.last_log_id.map(|it| it.index), Some(last));
     // The truncated entries are deleted, and the next start finds the same log.

@@ -112,7 +112,8 @@ async fn damage_is_reported_with_its_cause() {
     let (snapshots, thread) = open(&disk);
     snapshots.save(meta(1), &data(10_000)).await.unwrap();
     thread.stop().await.unwrap();
-    let (tree, key) = (Tree::RaftSnapshot, piece_key(1, 2));
+    let tree = Tree::RaftSnapshot;
+    let key = piece_key(1, 2);
     let moved = disk.get(tree, &piece_key(1, 1)).unwrap().unwrap();
     let cases = [
         (

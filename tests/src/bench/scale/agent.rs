@@ -82,7 +82,8 @@ impl Agent {
         token: &JoinToken,
     ) -> anyhow::Result<Agent> {
         // Managers limit the handshakes of each address.
-        let (ip, keys) = (Ipv4Addr::from(0x7fff_0001 + number), request_certificate()?);
+        let ip = Ipv4Addr::from(0x7fff_0001 + number);
+        let keys = request_certificate()?;
         let open = || {
             connect(
                 ip,
@@ -171,7 +172,8 @@ impl Agent {
             .map(|(id, it)| (*id, it.state))
             .collect();
         send(self.report(states)).await;
-        let (mut ticks, mut number) = (tokio::time::interval(HEARTBEAT_PERIOD), 0);
+        let mut ticks = tokio::time::interval(HEARTBEAT_PERIOD);
+        let mut number = 0;
         let mut last_answer = Instant::now();
         loop {
             if self.observed().has_lost_power {

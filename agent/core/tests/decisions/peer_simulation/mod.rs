@@ -173,7 +173,8 @@ impl World {
                 self.wake(*node);
             }
             ("end", [node, tasks @ ..]) => {
-                let (now, tasks) = (self.now, tasks.iter().copied().map(TaskId));
+                let now = self.now;
+                let tasks = tasks.iter().copied().map(TaskId);
                 let tasks: Vec<TaskId> = tasks.collect();
                 let state = self.node(*node);
                 state.peers.withdraw(&tasks, at(now));
@@ -182,7 +183,8 @@ impl World {
             }
             ("serving", tasks) => {
                 self.map = map(self.map.peers.len() as u64, tasks);
-                let (map, now) = (self.map.clone(), at(self.now));
+                let map = self.map.clone();
+                let now = at(self.now);
                 self.nodes
                     .values_mut()
                     .for_each(|it| it.peers.update_map(&map, now));
@@ -279,7 +281,8 @@ impl World {
         let (datagrams, wake) = node.peers.poll(at(now));
         // At least one millisecond later: the clock has no finer resolution.
         node.wake = wake.map(|it| (it.0 / 1_000_000 - 1_000).max(now + 1));
-        let (peers, stopping) = (&node.peers, &mut node.stopping);
+        let peers = &node.peers;
+        let stopping = &mut node.stopping;
         let stopped: Vec<TaskId> = stopping
             .keys()
             .copied()
@@ -362,7 +365,9 @@ impl World {
             if datagram.from.0 == self.liar.0 {
                 datagram.failure_reports.clone_from(&self.liar.1);
             }
-            let (from, to, bytes) = (datagram.from.0, datagram.to.0, datagram.write());
+            let from = datagram.from.0;
+            let to = datagram.to.0;
+            let bytes = datagram.write();
             self.sent += 1;
             self.recorded.push((from, to, bytes.clone()));
             if self.arrives(from, to) {

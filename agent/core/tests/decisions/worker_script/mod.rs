@@ -161,7 +161,8 @@ fn assigned(text: &str) -> Assignment {
     };
     let mut assignment = assignment(task(name), desired);
     let spec = Arc::make_mut(&mut assignment.spec);
-    (spec.container.pull_policy, spec.container.image_share) = (policy, share);
+    spec.container.pull_policy = policy;
+    spec.container.image_share = share;
     spec.at_most_one = at_most_one;
     assignment
 }

@@ -59,7 +59,8 @@ fn check_from(before: &ServiceSpec, line: &str, expected: Expect) {
     let changes = match update(line, before) {
         Err(error) => error,
         Ok(after) => {
-            let (before, after) = (flat(before), flat(&after));
+            let before = flat(before);
+            let after = flat(&after);
             let old = before
                 .iter()
                 .filter(|it| !after.contains(it))

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_task_that_never_pauses_is_printed_every_second() {
-        let (mut merger, start) = (Merger::new(true), Instant::now());
+        let mut merger = Merger::new(true);
+        let start = Instant::now();
         (0..10).for_each(|it| merger.add(line(1, it), start + Duration::from_millis(100) * it));
         assert_eq!(merger.due_at(), Some(start + Duration::from_secs(1)));
     }

@@ -83,7 +83,8 @@ fn update_orders_of_at_most_one_services() {
 
 #[test]
 fn ports() {
-    let (ingress, host) = (PortMode::Ingress, PortMode::Host);
+    let ingress = PortMode::Ingress;
+    let host = PortMode::Host;
     let udp = || Port {
         protocol: Protocol::Udp,
         ..port(80, PortMode::Ingress)

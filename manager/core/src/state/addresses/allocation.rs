@@ -160,7 +160,8 @@ mod tests {
         for (range, gateway, services) in cases {
             let range: Subnet = range.parse().expect("a subnet");
             let gateway = gateway.parse().expect("an address");
-            let (subnet, taken) = ("10.1.0.0/16".parse().expect("a subnet"), BTreeMap::new());
+            let subnet = "10.1.0.0/16".parse().expect("a subnet");
+            let taken = BTreeMap::new();
             let pool = AddressPool {
                 subnet,
                 range: Some(range),

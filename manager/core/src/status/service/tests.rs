@@ -10,7 +10,8 @@ fn update(state: UpdateState, has_failed: bool) -> Option<Update> {
     let trouble = has_failed.then_some(UpdateFailure::NoProgress {
         for_at_least: Duration::from_secs(600),
     });
-    let (started, since) = (Stamp::default(), Stamp::default());
+    let started = Stamp::default();
+    let since = Stamp::default();
     Some(Update {
         state,
         started,
@@ -27,7 +28,8 @@ fn only_the_command_s_own_update_counts() {
         number,
         is_under_way,
     };
-    let (in_progress, unchanged) = (of(2, true), of(2, false));
+    let in_progress = of(2, true);
+    let unchanged = of(2, false);
     let paused = "update paused: no progress for 600 s";
     let rollback_paused = "rollback paused: no progress for 600 s";
     let rolled_back = "update rolled back: no progress for 600 s";

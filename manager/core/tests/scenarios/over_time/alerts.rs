@@ -31,22 +31,26 @@ fn load(second: u64) -> NodeLoad {
 fn play(seed: u64) -> String {
     let mut web = spec(Mode::Replicated { replicas: 3 });
     Arc::make_mut(&mut web.task).replicas_max_per_node = Some(1);
-    let (mut cluster, mut random) = (Cluster::new(web, Stamp::default()), IdGen::from_seed(seed));
+    let mut cluster = Cluster::new(web, Stamp::default());
+    let mut random = IdGen::from_seed(seed);
     let receiver = Receiver {
         kind: ReceiverKind::Ntfy,
         url: <_>::default(),
         host: String::new(),
     };
-    let (name, receiver) = ("phone".parse().expect("a name"), Some(receiver));
+    let name = "phone".parse().expect("a name");
+    let receiver = Some(receiver);
     cluster.commit(vec![Change::Alert(AlertChange::SetReceiver {
         name,
         receiver,
     })]);
-    let (mut monitor, mut election_at) = (AlertMonitor::default(), 0);
+    let mut monitor = AlertMonitor::default();
+    let mut election_at = 0;
     for second in (0..4_000).step_by(2) {
         cluster.advance(Duration::from_secs(2));
         if second >= election_at {
-            (monitor, election_at) = (AlertMonitor::default(), second + 130 + random.below(400));
+            monitor = AlertMonitor::default();
+            election_at = second + 130 + random.below(400);
             cluster.elect();
         }
         let is_down = (100..700).contains(&second) && second != 400 || second == 900;

@@ -28,7 +28,8 @@ impl Cluster {
     fn serve(&mut self, seconds: u64, mut millicores: impl FnMut(u64) -> f64) {
         for _ in 0..seconds {
             self.advance(Duration::from_secs(1));
-            let (tasks, total) = (self.running(), millicores(self.now.wall.0 / 1000));
+            let tasks = self.running();
+            let total = millicores(self.now.wall.0 / 1000);
             for task in &tasks {
                 let is_starting = task
                     .ran
@@ -84,10 +85,8 @@ fn a_step_scales_up_at_once_and_down_after_five_quiet_minutes() {
 #[test]
 fn noise_and_single_peaks_cause_no_flapping() {
     for (seed, base) in (100..3_600).step_by(125).enumerate() {
-        let (mut cluster, mut random) = (
-            Cluster::new(scaled(0), Stamp::default()),
-            IdGen::from_seed(seed as u64),
-        );
+        let mut cluster = Cluster::new(scaled(0), Stamp::default());
+        let mut random = IdGen::from_seed(seed as u64);
         cluster.serve(3_600, |second| {
             let factor = if second % 97 == 0 {
                 300
@@ -163,8 +162,10 @@ fn a_node_and_the_leader_are_lost_at_the_peak() {
 fn an_update_and_a_user_keep_the_replicas() {
     let mut cluster = Cluster::new(scaled(0), Stamp::default());
     cluster.serve(30, |_| 1_700.0);
-    let (service, mut slow) = (cluster.service(), cluster.service().spec.clone());
-    (Arc::make_mut(&mut slow.task).force, slow.update.delay) = (1, Duration::from_secs(300));
+    let service = cluster.service();
+    let mut slow = cluster.service().spec.clone();
+    Arc::make_mut(&mut slow.task).force = 1;
+    slow.update.delay = Duration::from_secs(300);
     let update = requests::update_service(&cluster.state, service.id, service.version, slow);
     cluster.commit(update.unwrap().0);
     cluster.serve(800, |_| 0.0);

@@ -49,7 +49,9 @@ fn is_logged(change: &Change) -> bool {
 impl Cluster {
     /// Three nodes with 2 GiB each, and one service.
     fn new(spec: ServiceSpec, now: Stamp) -> Cluster {
-        let (state, reported, planner) = (State::default(), <_>::default(), Planner::new(1_000));
+        let state = State::default();
+        let reported = <_>::default();
+        let planner = Planner::new(1_000);
         let mut it = Cluster {
             state,
             reported,
@@ -93,7 +95,8 @@ impl Cluster {
 
     /// A new leader has nothing but the state.
     fn elect(&mut self) {
-        (self.planner, self.reported) = (Planner::new(1_000), ReportedState::default());
+        self.planner = Planner::new(1_000);
+        self.reported = ReportedState::default();
         self.state
             .nodes()
             .for_each(|it| self.reported.set_up_to_date(it.id, true));
@@ -166,7 +169,8 @@ impl Cluster {
             ),
         };
         for task in self.running() {
-            let (node, observed) = (task.placement.node().expect("it runs"), observed.clone());
+            let node = task.placement.node().expect("it runs");
+            let observed = observed.clone();
             self.commit(vec![Change::ObserveTask {
                 task: task.id,
                 node,
@@ -182,7 +186,8 @@ impl Cluster {
         } else {
             NodeState::Down(DownReason::ShutDown)
         };
-        let (node, schedulable_at) = (NodeId(node), self.now.at);
+        let node = NodeId(node);
+        let schedulable_at = self.now.at;
         self.commit(vec![Change::SetNodeState {
             node,
             state,

@@ -63,7 +63,8 @@ fn expected_times(rule: &str, matches: Matches) -> BTreeSet<u64> {
     let local =
         |it: u64| zone.to_datetime(jiff::Timestamp::from_millisecond(it as i64).expect("a time"));
     let first = START - START % MINUTE;
-    let (mut reached, mut times) = (local(first), BTreeSet::new());
+    let mut reached = local(first);
+    let mut times = BTreeSet::new();
     for time in (first..END).step_by(MINUTE as usize) {
         let now = local(time);
         while reached < now {
@@ -76,7 +77,8 @@ fn expected_times(rule: &str, matches: Matches) -> BTreeSet<u64> {
 
 /// Leaders change, some with a wrong clock, and some only after days.
 fn live_a_year(cluster: &mut Cluster, times: &BTreeSet<u64>, random: &mut IdGen) {
-    let (mut real, mut offset) = (START, 0_i64);
+    let mut real = START;
+    let mut offset = 0_i64;
     while real < END {
         let next = times
             .range(real + 1..)
@@ -125,7 +127,9 @@ fn each_time_of_a_year_runs_once_or_is_listed_as_missed() {
             };
             let mut cluster = cluster(cron, |it| (it.zone, it.missed) = (zone, missed));
             live_a_year(&mut cluster, &times, &mut IdGen::from_seed(seed as u64));
-            let (mut ran, mut listed, mut completed) = (BTreeSet::new(), BTreeSet::<u64>::new(), 0);
+            let mut ran = BTreeSet::new();
+            let mut listed = BTreeSet::<u64>::new();
+            let mut completed = 0;
             for (_, change) in &cluster.log {
                 let Change::Schedule { change, .. } = change else {
                     continue;
@@ -240,7 +244,8 @@ fn a_pause_misses_nothing_and_old_runs_are_removed() {
 fn neither_an_update_nor_a_lost_node_repeats_a_run() {
     let mut cluster = cluster("* * * * *", |_| {});
     cluster.wait_minutes(1);
-    let (task, service) = (cluster.running().remove(0), cluster.service());
+    let task = cluster.running().remove(0);
+    let service = cluster.service();
     let mut spec = Box::new(service.spec.clone());
     Arc::make_mut(&mut spec.task).force += 1;
     cluster.commit(vec![Change::SetServiceSpec {

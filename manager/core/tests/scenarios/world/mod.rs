@@ -168,7 +168,8 @@ impl World {
             ["drain", name] => self.set_spec(name, |it| it.availability = Availability::Drain),
             ["active", name] => self.set_spec(name, |it| it.availability = Availability::Active),
             ["remove-node", name] => {
-                let (node, base) = (self.node(name).id, self.node(name).version);
+                let node = self.node(name).id;
+                let base = self.node(name).version;
                 self.commit(vec![Change::RemoveNode { node, base }]);
             }
             ["images", name, images @ ..] => self.report_images(name, images),
@@ -179,7 +180,8 @@ impl World {
                 self.planner.on_volumes_reported(node);
             }
             [command @ ("remove-volume" | "forget-volume"), name] => {
-                let (volumes, forget) = (vec![(*name).to_owned()], *command == "forget-volume");
+                let volumes = vec![(*name).to_owned()];
+                let forget = *command == "forget-volume";
                 let removal = VolumeRemoval {
                     volumes,
                     nodes: vec![],
@@ -415,7 +417,8 @@ impl World {
     }
 
     fn set_spec(&mut self, name: &str, change: impl FnOnce(&mut NodeSpec)) {
-        let (node, base) = (self.node(name).id, self.node(name).version);
+        let node = self.node(name).id;
+        let base = self.node(name).version;
         let mut spec = self.node(name).spec.clone();
         change(&mut spec);
         self.commit(vec![Change::SetNodeSpec { node, base, spec }]);
@@ -454,7 +457,8 @@ impl World {
     fn update(&mut self, name: &str, settings: &[&str]) {
         let service = self.service(name);
         let known = self.state.service(service).expect("a service");
-        let (base, mut spec) = (known.version, known.spec.clone());
+        let base = known.version;
+        let mut spec = known.spec.clone();
         configure(&mut spec, settings);
         self.commit(vec![Change::SetServiceSpec {
             service,
@@ -523,7 +527,8 @@ impl World {
             .container
             .image
             .clone();
-        let (task, image) = (task.id, image.as_given().to_owned());
+        let task = task.id;
+        let image = image.as_given().to_owned();
         let detail = String::new();
         let observed = match state {
             "ready" => Observation::of(TaskState::Ready),
@@ -564,7 +569,9 @@ impl World {
 
     fn log_in(&mut self, registry: &str) {
         let registry = registry.parse().expect("a registry");
-        let (user, since, sealed) = ("pi".to_owned(), Stamp::default(), Blob::default());
+        let user = "pi".to_owned();
+        let since = Stamp::default();
+        let sealed = Blob::default();
         let login = Some(RegistryLogin {
             user,
             since,
@@ -576,7 +583,8 @@ impl World {
     /// The images are built for the node's platform.
     fn report_images(&mut self, node: &str, images: &[&str]) {
         let node = self.node(node);
-        let (id, platform) = (node.id, node.description.platform.clone());
+        let id = node.id;
+        let platform = node.description.platform.clone();
         let image = |it: &&str| {
             let image: ImageRef = it.parse().expect("an image");
             NodeImage {

@@ -25,7 +25,9 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     }
     if let Some(published) = number("port") {
         let published = u16::try_from(published).ok();
-        let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
+        let protocol = Protocol::Tcp;
+        let mode = PortMode::Ingress;
+        let host_ip = None;
         spec.ports = vec![Port {
             target: 80,
             published,

@@ -28,7 +28,8 @@ pub(super) fn attach(world: &mut World, node: NodeId) {
         return soon(world, node, (100, 2_000), Event::Attach);
     }
     machine.agent.watches += 1;
-    let (id, list_due) = (machine.agent.watches, u64::MAX);
+    let id = machine.agent.watches;
+    let list_due = u64::MAX;
     machine.agent.watch = Some(Watch {
         id,
         is_listing: false,
@@ -82,7 +83,8 @@ pub(super) fn listed(world: &mut World, node: NodeId, seen: Vec<ListedContainer>
     let machine = world.machine_mut(node);
     machine.agent.listed = Some(seen.iter().map(|it| it.task).collect());
     if let Some(watch) = &mut machine.agent.watch {
-        (watch.is_listing, watch.list_due) = (false, u64::MAX);
+        watch.is_listing = false;
+        watch.list_due = u64::MAX;
     }
     let watchdog = &world.machine(node).watchdog;
     let complete =

@@ -21,7 +21,8 @@ const CONFIRMED_TIMEOUT_MIN_MS: u64 = 666;
 const RECONNECT_MIN_MS: u64 = 5_000;
 
 pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Vec<Violation> {
-    let (before, known) = (leading.core.state(), &leading.known);
+    let before = leading.core.state();
+    let known = &leading.known;
     let mut found = Vec::new();
     let mut report_violation = |rule, detail| found.push(Violation { rule, detail });
     if known.proposals_under_way > 0 {
@@ -141,7 +142,8 @@ fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
 
 /// A task must run where its volume is. Elsewhere it would start with an empty volume.
 fn separated_from_data(task: &Task, before: &State) -> Option<Violation> {
-    let (node, home) = (task.placement.node()?, data::home(before, task)?);
+    let node = task.placement.node()?;
+    let home = data::home(before, task)?;
     (node != home).then(|| {
         let detail = format!(
             "{} was placed on {node}, and its data is on {home}",

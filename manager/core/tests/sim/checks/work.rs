@@ -121,7 +121,8 @@ pub(crate) fn reported_end(world: &World, node: NodeId, report: &TaskReport) -> 
     let is_wrong = observation.failure == Some(Failure::ContainerGone)
         || observation.state.is_terminal() && container.phase.is_running();
     is_wrong.then(|| {
-        let (state, phase) = (observation.state, container.phase.clone());
+        let state = observation.state;
+        let phase = container.phase.clone();
         let detail = format!("{node} reports {state} for {task}, but its container is {phase:?}");
         Violation {
             rule: Rule::EndedTasksStopped,
@@ -140,7 +141,8 @@ pub(crate) fn acknowledged(
         let Some(known) = world.log.state().task(task) else {
             continue;
         };
-        let (reported, persisted) = (observation.state, known.status.state);
+        let reported = observation.state;
+        let persisted = known.status.state;
         if reported.is_persisted() && persisted < reported && !persisted.is_terminal() {
             let detail =
                 format!("{task}: {reported} was acknowledged, but the state is {persisted}");

@@ -66,13 +66,15 @@ impl SimulatedNode {
             vote == expected.vote || vote == expected.vote_tried,
             "{vote:?}"
         );
-        (expected.vote, expected.vote_tried) = (vote, None);
+        expected.vote = vote;
+        expected.vote_tried = None;
         let snapshot = snapshots.load().unwrap();
         assert!(
             snapshot == expected.snapshot || snapshot == expected.snapshot_tried,
             "the snapshot is lost"
         );
-        (expected.snapshot, expected.snapshot_tried) = (snapshot, None);
+        expected.snapshot = snapshot;
+        expected.snapshot_tried = None;
         expected.check_log(&mut log).await;
         Ok(SimulatedNode {
             random: IdGen::from_seed(seed),
@@ -236,7 +238,8 @@ impl ExpectedState {
         let committed = log.read_committed().await.unwrap();
         assert!(committed <= state.last_log_id, "{committed:?}");
         self.entries = found;
-        (self.purged, self.purged_tried) = (purged, purged);
+        self.purged = purged;
+        self.purged_tried = purged;
         // Truncated entries may be back. In Raft, the entries of a new leader replace them.
         self.term += 1;
     }
