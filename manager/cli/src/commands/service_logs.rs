@@ -73,12 +73,17 @@ pub(super) struct Logs {
 #[derive(Debug, Clone, Copy, Default)]
 struct Tail(Option<u32>);
 
-fn parse_tail(text: &str) -> Result<Tail, &'static str> {
-    match (text, text.parse()) {
-        ("all", _) => Ok(Tail(None)),
-        (_, Ok(lines)) => Ok(Tail(Some(lines))),
-        (_, Err(_)) => Err("expected a number of lines or `all`"),
+#[derive(Debug, thiserror::Error)]
+#[error("expected a number of lines or `all`")]
+struct BadTail;
+
+fn parse_tail(text: &str) -> Result<Tail, BadTail> {
+    if text == "all" {
+        return Ok(Tail(None));
     }
+
+    let lines = text.parse().map_err(|_| BadTail)?;
+    Ok(Tail(Some(lines)))
 }
 
 pub(super) async fn run(client: &Client, given: Logs) -> Result<(), CliError> {

@@ -42,11 +42,15 @@ struct Connection {
     remote_port: u16,
 }
 
-fn parse_ports(text: &str) -> Result<Ports, &'static str> {
+#[derive(Debug, thiserror::Error)]
+#[error("expected a port such as 5432, or two such as 8080:80")]
+struct BadPorts;
+
+fn parse_ports(text: &str) -> Result<Ports, BadPorts> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
     match (local.parse(), remote.parse()) {
         (Ok(local), Ok(remote @ 1..)) => Ok(Ports { local, remote }),
-        _ => Err("expected a port such as 5432, or two such as 8080:80"),
+        _ => Err(BadPorts),
     }
 }
 

@@ -34,10 +34,13 @@ pub(crate) struct Add {
     machines: Vec<Destination>,
 }
 
-fn parse_destination(text: &str) -> Result<Destination, &'static str> {
-    text.trim_start_matches("ssh://")
-        .parse()
-        .map_err(|_| "expected USER@HOST, such as pi@rasp2")
+#[derive(Debug, thiserror::Error)]
+#[error("expected USER@HOST, such as pi@rasp2")]
+struct BadDestination;
+
+fn parse_destination(text: &str) -> Result<Destination, BadDestination> {
+    let address = text.trim_start_matches("ssh://");
+    address.parse().map_err(|_| BadDestination)
 }
 
 struct Step {

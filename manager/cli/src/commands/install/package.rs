@@ -134,14 +134,22 @@ impl FileName {
     }
 }
 
-pub(super) fn parse_package(path: &str) -> Result<Package, &'static str> {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BadPackage {
+    #[error("expected a package, such as skep_0.1.0-1_arm64.deb")]
+    UnknownName,
+    #[error("the file does not exist")]
+    Missing,
+}
+
+pub(super) fn parse_package(path: &str) -> Result<Package, BadPackage> {
     let file_name = path.rsplit('/').next().unwrap_or_default();
     let name = match FileName::parse(file_name) {
         Some(name) if file_name.ends_with(".deb") => name,
-        Some(_) | None => return Err("expected a package, such as skep_0.1.0-1_arm64.deb"),
+        Some(_) | None => return Err(BadPackage::UnknownName),
     };
     if !Path::new(path).is_file() {
-        return Err("the file does not exist");
+        return Err(BadPackage::Missing);
     }
 
     let path = path.into();
