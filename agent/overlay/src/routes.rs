@@ -76,10 +76,18 @@ impl Devices {
 fn has_gro(device: &Path) -> bool {
     let bus = std::fs::read_link(device.join("device/subsystem")).unwrap_or_default();
     let is_usb_or_wifi = bus.ends_with("usb") || device.join("phy80211").exists();
+    let is_tun = device.join("tun_flags").exists();
+    if is_usb_or_wifi || is_tun {
+        return false;
+    }
 
-    let all = std::fs::read_dir(device).into_iter().flatten().flatten();
-    let mut lower = all.filter(|it| it.file_name().as_encoded_bytes().starts_with(b"lower_"));
-    !is_usb_or_wifi && !device.join("tun_flags").exists() && lower.all(|it| has_gro(&it.path()))
+    let Ok(entries) = std::fs::read_dir(device) else {
+        return true;
+    };
+    entries
+        .flatten()
+        .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"lower_"))
+        .all(|port| has_gro(&port.path()))
 }
 
 impl Routes {
@@ -93,8 +101,13 @@ impl Routes {
 
     pub(crate) async fn devices(&mut self) -> Result<Devices, KernelError> {
         let devices = Devices(self.socket.list().await.context("list devices")?);
-        let found = |it: Tunnel| Some((it, devices.named(it.device())?.index));
-        self.tunnels = Tunnel::ALL.into_iter().filter_map(found).collect();
+
+        self.tunnels.clear();
+        for tunnel in Tunnel::ALL {
+            if let Some(device) = devices.named(tunnel.device()) {
+                self.tunnels.insert(tunnel, device.index);
+            }
+        }
         Ok(devices)
     }
 
@@ -125,14 +138,13 @@ impl Routes {
             .map(|it| it.device)
             .collect();
 
-        let physical = devices
+        let uplinks = devices
             .0
             .iter()
-            .filter(|it| !is_virtual_interface(&it.name));
-        Ok(physical
+            .filter(|it| on_subnet.contains(&it.index) && !is_virtual_interface(&it.name))
             .map(|it| it.index)
-            .filter(|it| on_subnet.contains(it))
-            .collect())
+            .collect();
+        Ok(uplinks)
     }
 
     async fn device_with<'a>(
@@ -141,8 +153,10 @@ impl Routes {
         devices: &'a Devices,
     ) -> Result<Option<&'a Device>, KernelError> {
         let addresses = self.addresses().await?;
-        let found = addresses.iter().find(|it| it.address == address);
-        Ok(found.and_then(|found| devices.0.iter().find(|it| it.index == found.device)))
+        let Some(found) = addresses.iter().find(|it| it.address == address) else {
+            return Ok(None);
+        };
+        Ok(devices.0.iter().find(|it| it.index == found.device))
     }
 
     async fn addresses(&self) -> Result<Vec<Address>, KernelError> {
@@ -364,25 +378,30 @@ impl Routes {
         let routes: Vec<Route> = self.socket.list().await.context("list routes")?;
         let rules: Vec<Rule> = self.socket.list().await.context("list routing rules")?;
 
-        let ours = rules.iter().filter(|it| it.protocol == PROTOCOL);
-        let return_tables: BTreeSet<u32> = ours.map(|it| it.table).collect();
-
-        let ours = routes.iter().filter(|it| it.protocol == PROTOCOL);
-        let mut entries: BTreeSet<RouteEntry> = ours
-            .filter_map(|it| read_route(it, &return_tables, &self.tunnels))
+        let return_tables: BTreeSet<u32> = rules
+            .iter()
+            .filter(|rule| rule.protocol == PROTOCOL)
+            .map(|rule| rule.table)
+            .collect();
+        let mut entries: BTreeSet<RouteEntry> = routes
+            .iter()
+            .filter(|route| route.protocol == PROTOCOL)
+            .filter_map(|route| read_route(route, &return_tables, &self.tunnels))
             .collect();
         entries.extend(self.neighbors().await?);
 
         let addresses = self.addresses().await?;
-        let read = |tunnel: Tunnel| {
-            let device = devices.named(tunnel.device())?;
-            let inner = addresses
-                .iter()
-                .find(|it| it.device == device.index)?
-                .address;
-            Some((tunnel, read_tunnel(tunnel, device, inner)?))
-        };
-        Ok((Tunnel::ALL.into_iter().filter_map(read).collect(), entries))
+        let mut tunnels = BTreeMap::new();
+        for tunnel in Tunnel::ALL {
+            if let Some(device) = devices.named(tunnel.device())
+                && let Some(inner) = addresses.iter().find(|it| it.device == device.index)
+                && let Some(settings) = read_tunnel(tunnel, device, inner.address)
+            {
+                tunnels.insert(tunnel, settings);
+            }
+        }
+
+        Ok((tunnels, entries))
     }
 
     async fn neighbors(&self) -> Result<Vec<RouteEntry>, KernelError> {
@@ -478,12 +497,11 @@ fn read_route(
         return Some(RouteEntry::Block { subnet, through });
     }
 
-    let is_node = tunnels.values().any(|it| *it == device);
-    Some(if is_node {
-        RouteEntry::Node { inner: route.to }
-    } else {
-        RouteEntry::LocalSubnet { subnet, device }
-    })
+    let is_in_tunnel = tunnels.values().any(|it| *it == device);
+    if is_in_tunnel {
+        return Some(RouteEntry::Node { inner: route.to });
+    }
+    Some(RouteEntry::LocalSubnet { subnet, device })
 }
 
 /// Reads the settings of a tunnel. Returns `None` if the device has other settings than skep's.
