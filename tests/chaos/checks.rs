@@ -7,7 +7,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use tests::calls::{answering, call_published_port};
+use tests::calls::{answering, under_load};
 use tests::cluster::{ran_since, rows, running, runs, skep, tasks, text};
 use tests::hosts::{Host, Lab};
 
@@ -254,8 +254,10 @@ fn settings(manager: &Host) -> anyhow::Result<Settings> {
 pub(crate) fn rolling_update(lab: &Lab, workload: &mut Workload, history: &mut History) {
     let since = runtime::clock::wall();
     let replicas = running(lab.host(1), "web").len();
-    let calls = call_published_port(lab, &[1], PORT, 1_000, || {
-        skep(lab, "service update -d --force web").ok();
+
+    // The requests go on until the update has ended, however long a busy machine needs for it.
+    let (calls, ()) = under_load(lab, &[1], PORT, 100, || {
+        skep(lab, "service update --force web").ok();
     });
     wait_converged(lab, workload, history);
     assert_eq!(
