@@ -74,15 +74,18 @@ impl Cell {
 }
 
 impl Row {
-    /// Whether this column compares with skep, and has the better median.
-    fn is_ahead_of_skep(&self, cell: &Cell) -> bool {
-        let sign = if self.unit == Unit::GigabitsPerSecond {
-            -1.0
-        } else {
-            1.0
+    /// Whether the row compares skep with others, and no column has a better median than this one.
+    fn is_best(&self, cell: &Cell) -> bool {
+        let is_comparison = self.cells.iter().any(|it| it.column == "skep");
+        let is_better = |other: &Cell| {
+            if self.unit == Unit::GigabitsPerSecond {
+                other.median() > cell.median()
+            } else {
+                other.median() < cell.median()
+            }
         };
-        let skep = self.cells.iter().find(|it| it.column == "skep");
-        skep.is_some_and(|it| sign * cell.median() < sign * it.median())
+
+        is_comparison && !self.cells.iter().any(is_better)
     }
 }
 
@@ -155,12 +158,12 @@ impl Results {
         for row in &self.rows {
             table += &format!("| {} |", row.name);
             for cell in &row.cells {
-                let note = if row.is_ahead_of_skep(cell) {
-                    " (ahead)"
+                let value = row.unit.format(cell.median());
+                if row.is_best(cell) {
+                    table += &format!(" **{value}** |");
                 } else {
-                    ""
-                };
-                table += &format!(" {}{note} |", row.unit.format(cell.median()));
+                    table += &format!(" {value} |");
+                }
             }
             table += "\n";
         }
