@@ -49,7 +49,7 @@ impl Workload {
         let mount =
             format!("--mount type=bind,src={stamps},dst=/stamps --volume-policy {stamps}=shared");
         for service in [
-            &format!("web --replicas 3 --network back -p {PORT}:80 box:1 late-http 80 1000"),
+            &format!("web --replicas 3 --network back -p {PORT}:80 box:1 late-http 80 3000"),
             "global --mode global --network back --secret page --mount dst=/cache box:1",
             &format!("once --at-most-one {mount} box:1 stamps /stamps 500"),
             "job --mode replicated-job --replicas 2 box:1 exit 0 500",
