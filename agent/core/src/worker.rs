@@ -1,5 +1,9 @@
 //! Reconciles a node's tasks: compares assignments with containers and returns ordered actions. The
 //! containers are the only persistent state: their labels name their tasks.
+//!
+//! Each input takes two steps. First it updates what is cached about the tasks that it concerns.
+//! Then each of these tasks reports its state if that has changed, and begins its next operation
+//! unless one is in progress. [`crate::task_machine`] decides which state and which operation.
 
 mod entry;
 
@@ -10,7 +14,7 @@ use crate::health::{Health, Probe};
 use crate::lease::LeaseStatus;
 use crate::reports::TaskReport;
 use crate::task_machine::{
-    self, OperationKind, TaskGoal, next_operation, observe, stopping_message,
+    self, EndReason, OperationKind, TaskGoal, next_operation, observe, stopping_message,
 };
 use common::TaskId;
 use common::network::ListeningPorts;
@@ -19,6 +23,9 @@ use common::task::{DesiredState, Observation, TaskState};
 use entry::{Entry, PortCheck};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+const NO_LEASE: &str =
+    "waiting for a lease: the managers must confirm that the task runs nowhere else";
 
 /// Whether this is the agent's first start since the machine booted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,14 +41,17 @@ pub enum Input {
     Lease(LeaseStatus),
     /// The event stream is connected, and a listing is in progress.
     ListingBegun,
-    /// All containers of skep tasks.
+    /// The listing is complete. It has all containers of skep tasks.
     Listed(Vec<ListedContainer>),
+    /// The connection to the engine is lost, so events may be missing.
     EngineLost,
     Container(ContainerEvent),
+    /// The pull of the task's image has made progress.
     Progress {
         task: TaskId,
         message: String,
     },
+    /// This is the result of [`Action::Begin`].
     Finished {
         task: TaskId,
         outcome: Outcome,
@@ -51,12 +61,12 @@ pub enum Input {
         task: TaskId,
         remark: Option<String>,
     },
-    /// The result of [`Action::WatchPorts`]. The watch is over if the ports have not changed.
+    /// This is the result of [`Action::WatchPorts`]. The watch is over if the ports are the same.
     PortsWatched {
         task: TaskId,
         ports: Option<ListeningPorts>,
     },
-    /// The result of a probe.
+    /// This is the result of [`Action::Probe`].
     Probed {
         task: TaskId,
         number: u64,
@@ -66,12 +76,13 @@ pub enum Input {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
+    /// Begin an operation. A task has at most one at a time.
     Begin {
         task: TaskId,
         operation: Operation,
     },
     Report(TaskReport),
-    /// At most one per task. It runs in parallel to the task's operations.
+    /// Run a health check. A task has at most one at a time, in parallel to its operations.
     Probe(Probe),
     /// Wait until the container listens: on these published ports, or else on those that
     /// [`crate::readiness::ExpectedPorts`] selects.
@@ -88,7 +99,7 @@ pub enum Action {
     },
     /// List the containers now: the state of a task is uncertain.
     List,
-    /// The engine refused an operation: list the containers later, then retry.
+    /// List the containers later: an operation has failed, and is repeated after that.
     ListLater,
 }
 
@@ -117,76 +128,49 @@ impl Worker {
         }
     }
 
-    /// The only entry point. Repeating an input has no effect.
+    /// This is the only way to change a worker. Repeating an input has no effect.
     pub fn handle(&mut self, input: Input) -> Vec<Action> {
         let mut actions = Vec::new();
-        match input {
-            Input::Assignments(set) => {
-                let changed = self.assign(set);
-                self.reconcile(changed, &mut actions);
-            }
-            Input::Lease(lease) => {
-                if self.lease != lease {
-                    self.lease = lease;
-                    let leased = self.tasks.values().filter(|it| it.is_at_most_one());
-                    let leased = leased.map(|it| it.task).collect();
-                    self.reconcile(leased, &mut actions);
-                }
-            }
+
+        let affected_tasks = match input {
+            Input::Assignments(set) => self.assign(set),
+            Input::Lease(lease) => self.set_lease(lease),
             Input::ListingBegun => {
-                for entry in self.tasks.values_mut() {
-                    entry.has_changed = false;
-                }
+                self.listing_begun();
+                BTreeSet::new()
             }
             Input::Listed(containers) => {
                 self.listed(containers);
-                self.reconcile(self.tasks.keys().copied().collect(), &mut actions);
+                self.tasks.keys().copied().collect()
             }
             Input::EngineLost => {
-                self.is_listed = false;
-                self.interrupted = true;
-                for entry in self.tasks.values_mut() {
-                    entry.is_uncertain = true;
-                }
+                self.engine_lost();
+                BTreeSet::new()
             }
             Input::Container(event) => {
-                let task = event.task;
-                if let Some(entry) = self.tasks.get_mut(&task) {
-                    entry.handle_event(event, self.interrupted);
-                }
-                self.reconcile(BTreeSet::from([task]), &mut actions);
+                let interrupted = self.interrupted;
+                self.update(event.task, |it| it.handle_event(event, interrupted))
             }
             Input::Progress { task, message } => {
-                let entry = self.tasks.get_mut(&task);
-                actions.extend(entry.and_then(|it| progress(it, message)));
+                self.update(task, |it| actions.extend(progress(it, message)));
+                BTreeSet::new()
             }
             Input::Finished { task, outcome } => {
-                let entry = self.tasks.get_mut(&task);
-                actions.extend(entry.and_then(|it| it.finished(outcome)));
-                self.reconcile(BTreeSet::from([task]), &mut actions);
+                self.update(task, |it| actions.extend(it.finished(outcome)))
             }
             Input::PortChecked { task, remark } => {
-                if let Some(entry) = self.tasks.get_mut(&task) {
-                    entry.port = PortCheck::Done { remark };
-                }
-                self.reconcile(BTreeSet::from([task]), &mut actions);
+                self.update(task, |it| it.port = PortCheck::Done { remark })
             }
-            Input::PortsWatched { task, ports } => {
-                if let Some(entry) = self.tasks.get_mut(&task) {
-                    entry.ports_watched(ports);
-                }
-                self.reconcile(BTreeSet::from([task]), &mut actions);
-            }
+            Input::PortsWatched { task, ports } => self.update(task, |it| it.ports_watched(ports)),
             Input::Probed {
                 task,
                 number,
                 found,
-            } => {
-                if let Some(entry) = self.tasks.get_mut(&task) {
-                    entry.probed(number, found);
-                }
-                self.reconcile(BTreeSet::from([task]), &mut actions);
-            }
+            } => self.update(task, |it| it.probed(number, found)),
+        };
+
+        for task in affected_tasks {
+            self.reconcile(task, &mut actions);
         }
         actions
     }
@@ -205,7 +189,7 @@ impl Worker {
             })
     }
 
-    /// The tasks whose containers run.
+    /// Returns the tasks whose containers run.
     pub fn running(&self) -> impl Iterator<Item = (&Arc<Assignment>, &ContainerId)> {
         let running = self.tasks.values().filter(|it| it.is_running());
         running.filter_map(|it| Some((it.assignment.as_ref()?, it.container.id()?)))
@@ -228,11 +212,12 @@ impl Worker {
         !self.is_listed || !self.has_assignments
     }
 
-    /// Whether the task's container runs or may still start. True if unknown.
+    /// Whether the task's container runs or may still start. If that is unknown, it may.
     pub fn may_run(&self, task: TaskId) -> bool {
-        self.tasks
-            .get(&task)
-            .map_or_else(|| self.is_incomplete(), Entry::may_run)
+        match self.tasks.get(&task) {
+            Some(entry) => entry.may_run(),
+            None => self.is_incomplete(),
+        }
     }
 
     /// Whether the managers want the task to be prepared or to run.
@@ -248,7 +233,7 @@ impl Worker {
         self.tasks.values().any(Entry::is_at_most_one)
     }
 
-    /// Whether this container runs or may still start. True if unknown.
+    /// Whether this container runs or may still start. If that is unknown, it may.
     pub fn may_run_in(&self, id: &ContainerId) -> bool {
         self.is_incomplete() || self.tasks.values().any(|it| it.may_run_in(id))
     }
@@ -258,14 +243,25 @@ impl Worker {
         self.is_listed && self.tasks.is_empty()
     }
 
+    /// Changes the task's entry if it has one. Returns the task, which must be reconciled then.
+    fn update(&mut self, task: TaskId, change: impl FnOnce(&mut Entry)) -> BTreeSet<TaskId> {
+        if let Some(entry) = self.tasks.get_mut(&task) {
+            change(entry);
+        }
+        BTreeSet::from([task])
+    }
+
+    /// Returns the tasks whose assignments may have changed.
     fn assign(&mut self, set: AssignmentSet) -> BTreeSet<TaskId> {
         let (put, gone) = match set {
+            // A complete set replaces all earlier assignments.
             AssignmentSet::Complete(put) => {
                 self.has_assignments = true;
                 (put, self.tasks.keys().copied().collect())
             }
             AssignmentSet::Changes { put, remove } => (put, remove),
         };
+
         let mut changed = BTreeSet::new();
         for task in gone {
             changed.insert(task);
@@ -273,17 +269,47 @@ impl Worker {
                 entry.assignment = None;
             }
         }
+
         let is_uncertain = !self.is_listed;
         for assignment in put {
             let task = assignment.task;
             changed.insert(task);
+
             let entry = self
                 .tasks
                 .entry(task)
                 .or_insert_with(|| Entry::new(task, is_uncertain));
             entry.assignment = Some(Arc::new(assignment));
         }
+
         changed
+    }
+
+    /// Returns the tasks that are affected by the new status.
+    fn set_lease(&mut self, lease: LeaseStatus) -> BTreeSet<TaskId> {
+        if self.lease == lease {
+            return BTreeSet::new();
+        }
+        self.lease = lease;
+
+        let leased = self.tasks.values().filter(|it| it.is_at_most_one());
+        leased.map(|it| it.task).collect()
+    }
+
+    fn engine_lost(&mut self) {
+        self.is_listed = false;
+        self.interrupted = true;
+
+        for entry in self.tasks.values_mut() {
+            entry.is_uncertain = true;
+        }
+    }
+
+    /// From now on, each change of a task is newer than the listing.
+    fn listing_begun(&mut self) {
+        for entry in self.tasks.values_mut() {
+            entry.has_changed = false;
+        }
     }
 
     fn listed(&mut self, containers: Vec<ListedContainer>) {
@@ -292,6 +318,8 @@ impl Worker {
 
         let mut containers: BTreeMap<TaskId, ListedContainer> =
             containers.into_iter().map(|it| (it.task, it)).collect();
+
+        // A container without an assignment needs an entry too, so that it can be removed.
         for task in containers.keys().copied() {
             self.tasks
                 .entry(task)
@@ -303,6 +331,7 @@ impl Worker {
         }
     }
 
+    /// A task without an assignment is removed, but only once all assignments have arrived.
     fn goal(&self, entry: &Entry) -> TaskGoal {
         match &entry.assignment {
             Some(assignment) => Some(assignment.desired),
@@ -310,34 +339,34 @@ impl Worker {
         }
     }
 
-    /// Reports the state of these tasks and starts the next operations.
-    fn reconcile(&mut self, tasks: BTreeSet<TaskId>, actions: &mut Vec<Action>) {
-        for task in tasks {
-            let Some(entry) = self.tasks.get(&task) else {
-                continue;
-            };
-            let goal = self.goal(entry);
-            // Other tasks need no lease.
-            let lease = if entry.is_at_most_one() {
-                self.lease
-            } else {
-                LeaseStatus::MayStart
-            };
-            let is_certain = self.is_listed && !entry.is_uncertain;
+    /// Reports the state of the task and begins its next operation, or drops it if nothing is left.
+    fn reconcile(&mut self, task: TaskId, actions: &mut Vec<Action>) {
+        let Some(entry) = self.tasks.get(&task) else {
+            return;
+        };
+        let goal = self.goal(entry);
+        let is_certain = self.is_listed && !entry.is_uncertain;
 
-            let entry = self
-                .tasks
-                .get_mut(&task)
-                .expect("the task was looked up above");
-            if is_certain {
-                reconcile_task(entry, goal, lease, actions);
-            } else if is_desired(goal) && entry.observed.is_none() {
-                actions.extend(entry.advance(Observation::of(TaskState::Accepted)));
-            }
-            // Until the first complete set, any task may still turn out to be assigned.
-            if self.has_assignments && can_be_dropped(entry) {
-                self.tasks.remove(&task);
-            }
+        // Only at-most-one tasks need a lease.
+        let lease = if entry.is_at_most_one() {
+            self.lease
+        } else {
+            LeaseStatus::MayStart
+        };
+
+        let entry = self
+            .tasks
+            .get_mut(&task)
+            .expect("the task was looked up above");
+        if is_certain {
+            reconcile_task(entry, goal, lease, actions);
+        } else if is_desired(goal) && entry.observed.is_none() {
+            actions.extend(entry.advance(Observation::of(TaskState::Accepted)));
+        }
+
+        // Until the first complete set, any task may still turn out to be assigned.
+        if self.has_assignments && can_be_dropped(entry) {
+            self.tasks.remove(&task);
         }
     }
 }
@@ -346,9 +375,7 @@ fn is_desired(goal: TaskGoal) -> bool {
     matches!(goal, Some(DesiredState::Ready | DesiredState::Running))
 }
 
-const NO_LEASE: &str =
-    "waiting for a lease: the managers must confirm that the task runs nowhere else";
-
+/// Reports the state of a task whose container is known, and begins its next operation.
 fn reconcile_task(
     entry: &mut Entry,
     goal: TaskGoal,
@@ -364,22 +391,44 @@ fn reconcile_task(
         own_stop = entry.own_stop_reason(goal);
     }
 
-    if let Some(end) = forced_end.as_ref().or(own_stop.as_ref()) {
-        actions.extend(entry.report_message(stopping_message(end)));
-    } else {
-        let mut observation = observe(goal, &entry.container, entry.busy);
-        actions.extend(entry.check_port(&mut observation));
-        actions.extend(entry.watch_ports(&mut observation));
-        let needs_lease = lease != LeaseStatus::MayStart && entry.waits_for_start();
-        if observation.state == TaskState::Starting && needs_lease {
-            NO_LEASE.clone_into(&mut observation.message);
-        }
-        actions.extend(entry.advance(observation));
+    // While the agent stops a container by its own decision, the task keeps its state. Otherwise
+    // the replacement would start before the container has stopped.
+    match forced_end.as_ref().or(own_stop.as_ref()) {
+        Some(end) => actions.extend(entry.report_message(stopping_message(end))),
+        None => report_state(entry, goal, lease, actions),
     }
 
     if entry.busy.is_some() || entry.awaits_listing {
         return;
     }
+
+    let operation = match forced_end {
+        Some(end) => entry.begin(OperationKind::Stop, end),
+        None => begin_towards_goal(entry, goal, lease),
+    };
+    match operation {
+        Some(operation) => request(entry, operation, actions),
+        None if goal == Some(DesiredState::Running) => {
+            actions.extend(entry.begin_probe().map(Action::Probe));
+        }
+        None => {}
+    }
+}
+
+fn report_state(entry: &mut Entry, goal: TaskGoal, lease: LeaseStatus, actions: &mut Vec<Action>) {
+    let mut observation = observe(goal, &entry.container, entry.busy);
+    actions.extend(entry.check_port(&mut observation));
+    actions.extend(entry.watch_ports(&mut observation));
+
+    let needs_lease = lease != LeaseStatus::MayStart && entry.waits_for_start();
+    if observation.state == TaskState::Starting && needs_lease {
+        NO_LEASE.clone_into(&mut observation.message);
+    }
+
+    actions.extend(entry.advance(observation));
+}
+
+fn begin_towards_goal(entry: &mut Entry, goal: TaskGoal, lease: LeaseStatus) -> Option<Operation> {
     // A task is a single attempt: it never starts again after it has ended.
     let is_over = is_desired(goal) && entry.has_ended();
     let next_goal = if is_over {
@@ -387,23 +436,22 @@ fn reconcile_task(
     } else {
         goal
     };
-    let next = match forced_end {
-        Some(_) => Some(OperationKind::Stop),
-        None => next_operation(next_goal, &entry.container, entry.image(), lease),
-    };
 
-    let operation = next.and_then(|it| entry.begin(it, forced_end.unwrap_or_default()));
-    if let Some(operation) = operation {
-        if let Operation::Pull(request) = &operation {
-            actions.extend(entry.advance(preparing(format!("pulling {}", request.image.name()))));
-        }
-        actions.push(Action::Begin {
-            task: entry.task,
-            operation,
-        });
-    } else if goal == Some(DesiredState::Running) {
-        actions.extend(entry.begin_probe().map(Action::Probe));
+    let kind = next_operation(next_goal, &entry.container, entry.image(), lease)?;
+    entry.begin(kind, EndReason::Stopped)
+}
+
+/// Passes an operation to the runtime. A pull can take long, so it is reported first.
+fn request(entry: &mut Entry, operation: Operation, actions: &mut Vec<Action>) {
+    if let Operation::Pull(pull) = &operation {
+        let message = format!("pulling {}", pull.image.name());
+        actions.extend(entry.advance(preparing(message)));
     }
+
+    actions.push(Action::Begin {
+        task: entry.task,
+        operation,
+    });
 }
 
 fn preparing(message: String) -> Observation {

@@ -1,4 +1,7 @@
-//! The state of one task, updated by events and operation results.
+//! What the worker caches about one task: its assignment, its container and its last report.
+//!
+//! Events, listings and the results of operations all describe the container, and they arrive in
+//! any order. So none of them may undo what a newer one has shown.
 
 use super::Action;
 use crate::container::{
@@ -32,17 +35,20 @@ pub(super) struct Entry {
     pub(super) is_uncertain: bool,
     /// The state changed after the current listing began, so that the listing may be outdated.
     pub(super) has_changed: bool,
-    /// The engine refused an operation; retry after the next listing.
+    /// The engine has refused an operation, which is repeated after the next listing.
     pub(super) awaits_listing: bool,
     image: ImageStatus,
+    /// This operation is in progress.
     pub(super) busy: Option<OperationKind>,
-    /// End reason to report once the current stop has finished.
+    /// This reason is reported once the container has stopped.
     stop_reason: EndReason,
+    /// This is the last report to the managers.
     pub(super) observed: Option<Observation>,
     /// How often the engine has reported that the container's name is in use.
     name_conflicts: u8,
-    /// Number of the probe in progress.
+    /// The probe with this number is in progress.
     probing: Option<u64>,
+    /// So many probes have begun.
     probes: u64,
     pub(super) port: PortCheck,
     watch: PortWatch,
@@ -113,13 +119,13 @@ impl Entry {
         (is_created || self.is_starting()) && self.busy.is_none()
     }
 
-    /// State of the image. With the pull policy `always`, a local image counts as missing.
+    /// With the pull policy `always`, a local image counts as missing until it was pulled again.
     pub(super) fn image(&self) -> ImageStatus {
-        let is_outdated = self.image == ImageStatus::Untried
-            && self
-                .container_spec()
-                .is_some_and(ContainerSpec::always_pulls);
-        if is_outdated {
+        let always_pulls = self
+            .container_spec()
+            .is_some_and(ContainerSpec::always_pulls);
+
+        if always_pulls && self.image == ImageStatus::Untried {
             ImageStatus::Missing
         } else {
             self.image
@@ -133,7 +139,9 @@ impl Entry {
     /// Records a newer state and returns a report if it changed. A task never goes back to an
     /// earlier state.
     pub(super) fn advance(&mut self, observation: Observation) -> Option<Action> {
+        // The managers have no use for reports about tasks that they have not assigned.
         self.assignment.as_ref()?;
+
         if let Some(before) = &self.observed
             && !supersedes(&observation, before)
         {
@@ -147,12 +155,17 @@ impl Entry {
         }))
     }
 
-    /// The reason of a stop that the agent itself decided and that is still in progress.
+    /// Returns the reason of a stop in progress if the agent itself has decided on it.
     pub(super) fn own_stop_reason(&self, goal: TaskGoal) -> Option<EndReason> {
         let is_stopping = self.busy == Some(OperationKind::Stop) && self.is_running();
         let is_own_decision =
             self.stop_reason != EndReason::Stopped && goal == Some(DesiredState::Running);
-        (is_stopping && is_own_decision).then(|| self.stop_reason.clone())
+
+        if is_stopping && is_own_decision {
+            Some(self.stop_reason.clone())
+        } else {
+            None
+        }
     }
 
     /// Reports a message without changing the state.
@@ -161,6 +174,7 @@ impl Entry {
             .observed
             .as_ref()
             .map_or(TaskState::Accepted, |it| it.state);
+
         self.advance(Observation {
             message,
             ..Observation::of(state)
@@ -194,6 +208,7 @@ impl Entry {
         }
         self.busy = Some(kind);
         self.has_changed = true;
+
         Some(operation)
     }
 
@@ -204,6 +219,7 @@ impl Entry {
             return;
         }
         self.is_uncertain = false;
+
         let Some(ListedContainer { id, phase, .. }) = listed_container else {
             if self.container.id().is_some() {
                 self.container = ContainerStatus::Gone;
@@ -211,6 +227,7 @@ impl Entry {
             return;
         };
 
+        // A listing has only the exit code, so it must not replace the reason of an end.
         let has_reason = matches!(&self.container, ContainerStatus::Ended(it, _) if *it == id);
         self.container = match phase {
             // The engine may still carry out a start that has had no answer.
@@ -228,19 +245,17 @@ impl Entry {
     /// which containers stopped with it.
     pub(super) fn handle_event(&mut self, event: ContainerEvent, interrupted: bool) {
         use ContainerEventKind::{Checked, Died, KilledByWatchdog, Removed, Started};
+
         let ContainerEvent { id, kind, .. } = event;
-        if self
-            .container
-            .id()
-            .is_some_and(|container| *container != id)
-        {
+        let is_other_container = self.container.id().is_some_and(|own| *own != id);
+        if is_other_container {
             return;
         }
 
         self.container = match (&self.container, kind) {
             // The create request is still in progress: the next step detects the removal.
             (ContainerStatus::None, Removed) => return,
-            // Late events: a removed container ID is never used again.
+            // These events are late. The ID of a removed container is never used again.
             (ContainerStatus::Gone, _)
             | (ContainerStatus::Ended(..), Died(_) | KilledByWatchdog | Checked(_)) => return,
             (_, Removed) => ContainerStatus::Gone,
@@ -251,6 +266,7 @@ impl Entry {
             }
             (_, Died(exit)) => ContainerStatus::Ended(id, self.end_reason(exit, interrupted)),
         };
+
         self.has_changed = true;
         self.is_uncertain = false;
     }
@@ -268,6 +284,7 @@ impl Entry {
         }
     }
 
+    /// Applies the result of the operation in progress.
     pub(super) fn finished(&mut self, outcome: Outcome) -> Option<Action> {
         let operation = operation_of(&outcome);
         if self.busy != Some(operation) {
@@ -287,6 +304,7 @@ impl Entry {
                 self.image = ImageStatus::Pulled;
                 return None;
             }
+            // An event may already have shown a later status.
             Outcome::Created(Ok(id)) => {
                 if self.container == ContainerStatus::None {
                     self.container = ContainerStatus::Created(id);
@@ -307,6 +325,7 @@ impl Entry {
             }
             Outcome::Removed(Ok(())) => self.container = ContainerStatus::Gone,
         }
+
         self.is_uncertain = false;
         None
     }
@@ -320,6 +339,7 @@ impl Entry {
         {
             startup.output.clone_from(&before.output);
         }
+
         ContainerStatus::Running(id, health)
     }
 
@@ -329,6 +349,7 @@ impl Entry {
         let ContainerStatus::Running(id, Health::Starting(startup)) = &self.container else {
             return None;
         };
+
         let was_running = self
             .observed
             .as_ref()
@@ -342,6 +363,7 @@ impl Entry {
 
         self.probes += 1;
         self.probing = Some(self.probes);
+
         Some(Probe {
             task: self.task,
             id: id.clone(),
@@ -355,13 +377,10 @@ impl Entry {
         let ContainerStatus::Running(id, Health::Unchecked) = &self.container else {
             return None;
         };
-        let Assignment {
-            target_ports,
-            addresses,
-            was_running,
-            ..
-        } = &**self.assignment.as_ref()?;
-        if *was_running || target_ports.is_empty() && addresses.is_empty() {
+
+        let assignment = self.assignment.as_ref()?;
+        let is_reachable = !assignment.target_ports.is_empty() || !assignment.addresses.is_empty();
+        if assignment.was_running || !is_reachable {
             return None;
         }
 
@@ -370,12 +389,17 @@ impl Entry {
             return None;
         }
 
+        // The task counts as starting until it listens.
         observation.state = TaskState::Starting;
-        let is_due = std::mem::replace(&mut self.port, PortCheck::Running) == PortCheck::Due;
-        is_due.then(|| Action::WaitForPort {
+        if self.port == PortCheck::Running {
+            return None;
+        }
+
+        self.port = PortCheck::Running;
+        Some(Action::WaitForPort {
             task: self.task,
             id: id.clone(),
-            ports: target_ports.clone(),
+            ports: assignment.target_ports.clone(),
         })
     }
 
@@ -384,6 +408,7 @@ impl Entry {
         let ContainerStatus::Running(id, Health::Unchecked) = &self.container else {
             return None;
         };
+
         let assignment = self.assignment.as_ref()?;
         let is_serving =
             observation.state == TaskState::Running && assignment.desired == DesiredState::Running;
@@ -406,14 +431,15 @@ impl Entry {
     }
 
     pub(super) fn ports_watched(&mut self, ports: Option<ListeningPorts>) {
-        if ports != self.watch.ports {
-            let changes = self.watch.changes.saturating_add(1);
-            self.watch = PortWatch {
-                ports,
-                changes,
-                has_begun: false,
-            };
+        if ports == self.watch.ports {
+            return;
         }
+
+        self.watch = PortWatch {
+            ports,
+            changes: self.watch.changes.saturating_add(1),
+            has_begun: false,
+        };
     }
 
     /// A task runs only once, even if its container was lost while the agent was not running.
@@ -439,6 +465,7 @@ impl Entry {
         }
     }
 
+    /// Handles the failures after which the task can go on. All others end in [`Entry::refused`].
     fn failed(&mut self, failure: OperationFailure, operation: OperationKind) -> Option<Action> {
         match failure {
             // The engine was not called. A task without a lease starts with the next one.
@@ -447,12 +474,7 @@ impl Entry {
                 self.container = ContainerStatus::Gone;
                 return None;
             }
-            OperationFailure::ImageMissing
-                if self.image == ImageStatus::Untried
-                    && self
-                        .container_spec()
-                        .is_none_or(|it| it.missing_image_source().is_some()) =>
-            {
+            OperationFailure::ImageMissing if self.may_get_image() => {
                 self.image = ImageStatus::Missing;
                 return None;
             }
@@ -460,11 +482,13 @@ impl Entry {
                 return Some(self.await_earlier_creation());
             }
             OperationFailure::AlreadyExited | OperationFailure::EngineUnreachable { .. } => {
+                // The engine may have started the container, or may still do that.
                 if operation == OperationKind::Start
                     && let ContainerStatus::Created(id) = &self.container
                 {
                     self.container = ContainerStatus::Starting(id.clone());
                 }
+
                 self.is_uncertain = true;
                 return Some(Action::List);
             }
@@ -477,7 +501,20 @@ impl Entry {
             | OperationFailure::Refused { .. } => {}
         }
 
-        // A task is a single attempt: a failed pull, create or start ends it.
+        self.refused(failure, operation)
+    }
+
+    /// Whether a pull or a copy of the image is allowed, and was not tried yet.
+    fn may_get_image(&self) -> bool {
+        let has_source = self
+            .container_spec()
+            .is_none_or(|it| it.missing_image_source().is_some());
+        has_source && self.image == ImageStatus::Untried
+    }
+
+    /// A task is a single attempt, so a failed pull, creation or start ends it. A stop or a removal
+    /// is repeated later.
+    fn refused(&mut self, failure: OperationFailure, operation: OperationKind) -> Option<Action> {
         let state = match operation {
             OperationKind::Stop | OperationKind::Remove => {
                 self.awaits_listing = true;
@@ -490,6 +527,8 @@ impl Entry {
                 TaskState::Rejected
             }
         };
+
+        // A task that should stop anyway has not failed.
         let assignment = self.assignment.as_ref()?;
         let is_desired = matches!(
             assignment.desired,
@@ -546,6 +585,7 @@ fn operation_of(outcome: &Outcome) -> OperationKind {
 fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
     let container = &assignment.spec.container;
     let image = container.image.as_given().to_owned();
+
     match failure {
         OperationFailure::ImageMissing => {
             let detail = match container.missing_image_source() {
