@@ -129,7 +129,7 @@ where
 
     let token = scope.token();
     scope.spawn("local socket", OnFailure::StopScope, async move {
-        runtime::net::server()
+        runtime::net::local_server()
             .layer(layer)
             .add_routes(routes)
             .serve_with_incoming_shutdown(incoming, token.cancelled())

@@ -34,6 +34,9 @@ use tonic::transport::{Channel, Endpoint, Server};
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
 /// The interval of HTTP/2 keepalive pings on idle connections, and their timeout.
 const KEEPALIVE: Duration = Duration::from_secs(5);
+/// The timeout of these pings in a tunnel. It is longer than the 30 s after which SSH gives up, so
+/// a call survives every pause that its tunnel survives.
+const TUNNEL_PING_TIMEOUT: Duration = Duration::from_secs(40);
 /// Flow control windows. They limit the memory per stream and per connection if a reader is slow.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
@@ -43,6 +46,13 @@ const TUNNEL_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
 const SECOND_CONNECT_AFTER: Duration = Duration::from_millis(500);
 const REQUESTS_WAITING_MAX: usize = 64;
 const STREAMS_MAX: u32 = 1_024;
+
+/// What carries the bytes of a channel.
+#[derive(Debug, Clone, Copy)]
+enum Carrier {
+    Socket,
+    Tunnel,
+}
 
 /// Connects to `address`, which is `HOST:PORT`.
 ///
@@ -71,7 +81,7 @@ pub async fn connect(
 
 pub async fn connect_local(socket: &Path) -> Result<Channel, ConnectError> {
     let stream = connect_socket(socket).await?;
-    channel("the daemon", stream, CONNECTION_WINDOW_BYTES).await
+    channel("the daemon", stream, Carrier::Socket).await
 }
 
 /// Opens a channel over another program's connection, such as SSH. All calls of a command share it.
@@ -79,7 +89,7 @@ pub async fn connect_tunnel<S>(address: &str, stream: S) -> Result<Channel, Conn
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    channel(address, stream, TUNNEL_WINDOW_BYTES).await
+    channel(address, stream, Carrier::Tunnel).await
 }
 
 pub async fn connect_socket(socket: &Path) -> Result<UnixStream, ConnectError> {
@@ -100,6 +110,11 @@ pub fn server() -> Server {
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
+}
+
+/// The server for the daemon's Unix socket, whose clients may be at the far end of a tunnel.
+pub fn local_server() -> Server {
+    server().http2_keepalive_timeout(Some(TUNNEL_PING_TIMEOUT))
 }
 
 /// Like [`connect`], for a caller that has opened the TCP connection itself.
@@ -124,7 +139,7 @@ pub async fn connect_over(
         return Err(failed(io::ErrorKind::UnexpectedEof.into()));
     }
 
-    channel(address, stream, CONNECTION_WINDOW_BYTES).await
+    channel(address, stream, Carrier::Socket).await
 }
 
 /// Tries all IP addresses of a host name. Each gets a share of the timeout, so that one address
@@ -205,18 +220,27 @@ pub fn may_have_arrived(failure: &(dyn Error + 'static)) -> bool {
 }
 
 /// Starts HTTP/2 on an open connection. When tonic tries to reconnect, it gets [`AlreadyClosed`].
-async fn channel<S>(address: &str, stream: S, window_bytes: u32) -> Result<Channel, ConnectError>
+async fn channel<S>(address: &str, stream: S, carrier: Carrier) -> Result<Channel, ConnectError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let mut stream = Some(TokioIo::new(stream));
     let once = tower::service_fn(move |_| std::future::ready(stream.take().ok_or(AlreadyClosed)));
 
+    let window_bytes = match carrier {
+        Carrier::Socket => CONNECTION_WINDOW_BYTES,
+        Carrier::Tunnel => TUNNEL_WINDOW_BYTES,
+    };
+    let ping_timeout = match carrier {
+        Carrier::Socket => KEEPALIVE,
+        Carrier::Tunnel => TUNNEL_PING_TIMEOUT,
+    };
+
     Endpoint::from_static("http://skep")
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(window_bytes)
         .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE)
+        .keep_alive_timeout(ping_timeout)
         .buffer_size(REQUESTS_WAITING_MAX)
         .connect_with_connector(once)
         .await

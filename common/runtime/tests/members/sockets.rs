@@ -1,12 +1,15 @@
 //! Tests of the daemon's Unix socket.
 
-use crate::world::{CallerService, outcome, variant_name};
+use crate::world::{CallerService, ask, outcome, variant_name};
 use proto::v1::local_server::LocalServer;
-use runtime::net::{connect_local, unix_incoming};
+use runtime::net::{connect_local, connect_tunnel, local_server, unix_incoming};
 use runtime::supervisor::{OnFailure, Scope};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
+use tokio::io::{copy_bidirectional, duplex};
+use tokio::time::{sleep, timeout};
+use tokio_stream::StreamExt as _;
 
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -14,7 +17,7 @@ fn serve(scope: &Scope, socket: &Path) {
     let incoming = unix_incoming(socket).unwrap();
     let token = scope.token();
     scope.spawn("socket", OnFailure::StopScope, async move {
-        let server = runtime::net::server().add_service(LocalServer::new(CallerService));
+        let server = local_server().add_service(LocalServer::new(CallerService));
         server
             .serve_with_incoming_shutdown(incoming, token.cancelled())
             .await
@@ -70,4 +73,35 @@ async fn only_the_socket_of_a_killed_daemon_is_replaced() {
     let _other = std::os::unix::net::UnixListener::bind(&stale).unwrap();
     assert_eq!(scope.stop(GRACE).await, Ok(()));
     assert!(stale.exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_survives_a_pause_of_its_tunnel() {
+    let (client_end, mut near) = duplex(1 << 16);
+    let (server_end, mut far) = duplex(1 << 16);
+
+    let connection = tokio_stream::once(Ok::<_, std::io::Error>(server_end));
+    let server = local_server()
+        .add_service(LocalServer::new(CallerService))
+        .serve_with_incoming(connection.chain(tokio_stream::pending()));
+
+    let tunnel = async {
+        let works_for = Duration::from_secs(1);
+        drop(timeout(works_for, copy_bidirectional(&mut near, &mut far)).await);
+        sleep(Duration::from_secs(29)).await;
+        copy_bidirectional(&mut near, &mut far).await
+    };
+
+    let calls = async {
+        let channel = connect_tunnel("tunnel", client_end).await.unwrap();
+        ask(channel.clone()).await.unwrap();
+        sleep(Duration::from_secs(2)).await;
+        ask(channel).await.unwrap();
+    };
+
+    tokio::select! {
+        ended = server => panic!("the server has ended: {ended:?}"),
+        ended = tunnel => panic!("the tunnel was closed: {ended:?}"),
+        () = calls => {}
+    }
 }
