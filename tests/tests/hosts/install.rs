@@ -133,11 +133,11 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
     nodes[1].shell("test ! -e /usr/local/bin/skep; grep -q ^/usr/bin/skep /proc/$(cat /run/unit.pid)/cmdline").ok();
 
     let broken = format!(
-        "mkdir broken; for it in {packages}/*.deb; do echo >broken/${{it##*/}}; done; skep upgrade -y broken/*"
+        "mkdir broken; for it in {packages}/*.deb; do echo >broken/${{it##*/}}; done; skep upgrade -y --ssh-user root broken/*"
     );
     let refusal = laptop.shell(&broken).refused();
     assert!(
-        refusal.contains("To go back: skep upgrade --node rasp3 PREVIOUS"),
+        refusal.contains("To go back: skep upgrade --ssh-user root --node rasp3 PREVIOUS"),
         "{refusal}"
     );
     nodes[2]

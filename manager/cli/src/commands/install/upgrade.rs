@@ -56,11 +56,15 @@ pub(super) async fn run(client: &Client, given: Upgrade) -> Result<(), CliError>
         out::line(&format!("{name}: installing"))?;
 
         if let Err(error) = upgrade(client, step).await {
+            let command = match &given.ssh_user {
+                Some(user) => format!("skep upgrade --ssh-user {user}"),
+                None => "skep upgrade".to_owned(),
+            };
             let packages = if release.is_some() { "" } else { " PACKAGE..." };
             out::note(&format!(
                 "The upgrade has stopped at {name}.\n\
-                 To go back: skep upgrade{} PREVIOUS-PACKAGE...\n\
-                 To continue: skep upgrade{}{packages}",
+                 To go back: {command}{} PREVIOUS-PACKAGE...\n\
+                 To continue: {command}{}{packages}",
                 flags[..=position].concat(),
                 flags[position..].concat()
             ));
