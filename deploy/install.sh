@@ -6,7 +6,7 @@
 {
 set -eu
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-export PATH DEBIAN_FRONTEND=noninteractive
+export PATH DEBIAN_FRONTEND=noninteractive LC_ALL=C
 
 # `deploy/release` fills in where the release is published, and the public key that has signed it.
 address=''
@@ -14,6 +14,7 @@ public_key=''
 
 glibc_min=2.34
 start_seconds_max=120
+lock_seconds_max=600
 
 usage() {
 	cat <<-END
@@ -40,7 +41,7 @@ main() {
 	trap 'rm -rf "$work"' EXIT
 	trap 'exit 1' HUP INT PIPE TERM
 
-	if [ "$goal" = check ]; then
+	if [ "$only_check" = yes ]; then
 		find_in_release
 		echo "$file"
 		return
@@ -50,8 +51,11 @@ main() {
 	[ "$goal" = client ] || check_systemd
 	if [ -z "$source" ]; then
 		find_in_release
+		check_not_older
 		download
 	fi
+	identify_program
+	check_role
 
 	if [ "$goal" = client ]; then
 		install_program
@@ -72,6 +76,7 @@ main() {
 
 read_arguments() {
 	goal=node
+	only_check=no
 	advice=yes
 	program=skep
 	format=deb
@@ -85,7 +90,7 @@ read_arguments() {
 		--client) goal=client format=tar.gz ;;
 		--archive) format=tar.gz ;;
 		--no-advice) advice=no ;;
-		--check) goal=check ;;
+		--check) only_check=yes ;;
 		--version)
 			wanted_version=${2:?--version needs a value}
 			shift
@@ -105,11 +110,26 @@ die() {
 	exit 1
 }
 
-# Hides the output of a command, unless it fails.
+# Hides the output of a command, unless it fails. Repeats it while apt or dpkg is locked.
 quietly() {
-	"$@" >"$work/log" 2>&1 && return
-	tail -n 20 "$work/log" >&2
-	return 1
+	waited=0
+	until "$@" >"$work/log" 2>&1; do
+		if ! is_locked_out || [ "$waited" -ge "$lock_seconds_max" ]; then
+			tail -n 20 "$work/log" >&2
+			return 1
+		fi
+
+		[ "$waited" -gt 0 ] || echo "Waiting until another program has finished with apt or dpkg"
+		sleep 3
+		waited=$((waited + 3))
+	done
+}
+
+# A machine is often busy with its automatic updates, above all a new one.
+is_locked_out() { grep -qE 'Could not get lock|locked by another process' "$work/log"; }
+
+is_at_least() { # version minimum
+	printf '%s\n' "$2" "$1" | sort -c -V 2>/dev/null
 }
 
 check_machine() {
@@ -130,7 +150,7 @@ check_machine() {
 	esac
 
 	glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null | cut -d ' ' -f 2)
-	printf '%s\n' "$glibc_min" "$glibc" | sort -c -V 2>/dev/null ||
+	is_at_least "$glibc" "$glibc_min" ||
 		die "skep needs glibc $glibc_min, as in Debian 12 or Ubuntu 22.04, but found ${glibc:-none}"
 }
 
@@ -159,6 +179,20 @@ find_in_release() {
 	version=$(echo "$file" | cut -d _ -f 2)
 	[ "$version" = "${wanted_version:-$version}" ] ||
 		die "the release at $address has version $version, not $wanted_version"
+}
+
+# An old release has a valid signature too, so a hostile server could bring back its bugs.
+check_not_older() {
+	for installed in $(installed_versions 2>/dev/null); do
+		is_at_least "$version" "$installed" ||
+			die "$installed is installed, but the release has only $version: to go back, name a package"
+	done
+}
+
+# Only the version of a package has the revision.
+installed_versions() {
+	dpkg-query -W -f '${db:Status-Status} ${Version}\n' skep skep-agent | sed -n 's/^installed //p'
+	"/usr/local/bin/$program" --version | cut -d ' ' -f 2
 }
 
 # Runs apt with the release as its only source, and without a change to the machine's own lists.
@@ -219,6 +253,22 @@ download() {
 	fi
 }
 
+# A package, or a folder with only skep-agent, overrides the options.
+identify_program() {
+	if [ -d "$source" ]; then
+		[ -f "$source/$program" ] || program=skep-agent
+	else
+		program=$(dpkg-deb --field "$source" Package) || die "$source is no package"
+	fi
+}
+
+# The cluster could lose its quorum, or its only manager.
+check_role() {
+	if [ "$program" = skep-agent ] && [ -d /var/lib/skep/store ] && ! command -v skep-agent >/dev/null; then
+		die "skep-agent cannot run this manager: run \`skep node demote\` first, or install skep"
+	fi
+}
+
 install_engine() {
 	if command -v dockerd >/dev/null || [ -S /var/run/docker.sock ]; then return; fi
 	command -v apt-get >/dev/null || die "install Docker Engine first"
@@ -226,24 +276,27 @@ install_engine() {
 	echo "Installing Docker Engine, which can take some minutes"
 	# A broken source of another program must not prevent the installation.
 	quietly apt-get update || true
-	# A new machine is often still busy with its automatic updates.
-	quietly apt-get install --yes -o DPkg::Lock::Timeout=600 docker.io ||
+	# The package only recommends AppArmor's tools, and on Debian 13 also the command `docker`.
+	quietly apt-get install --yes --install-recommends docker.io ||
 		die "cannot install Docker Engine: install it yourself, and run this again"
 }
 
 # The package of a release contains its source for apt, so `apt purge` removes that too.
 install_package() {
-	program=$(dpkg-deb --field "$source" Package)
 	echo "Installing $program $(dpkg-deb --field "$source" Version)"
 	disable_other_program
 	quietly dpkg --force-confold --install "$source" || die "cannot install the package"
 
-	# An earlier installation from a folder would take precedence.
+	# An earlier installation of the plain program would take precedence.
+	if [ -e "/usr/local/bin/$program" ]; then
+		echo "Removing /usr/local/bin/$program, which the package replaces"
+		rm -rf "/usr/local/bin/$program" /usr/local/share/skep
+	fi
 	unit=/etc/systemd/system/$program.service
 	if grep -qs '^ExecStart=/usr/local/bin/' "$unit"; then
-		echo "Removing /usr/local/bin/$program and $unit, which the package replaces"
+		echo "Removing $unit, which the package replaces"
 		systemctl disable --quiet "$program"
-		rm -rf "$unit" "/usr/local/bin/$program" /usr/local/share/skep
+		rm "$unit"
 		systemctl daemon-reload
 		systemctl enable --quiet "$program"
 		systemctl restart "$program"
@@ -252,7 +305,6 @@ install_package() {
 }
 
 install_program() {
-	[ -f "$source/$program" ] || program=skep-agent
 	"$source/$program" --version >/dev/null || die "$source has no skep that runs on this machine"
 
 	# A running program cannot be overwritten.

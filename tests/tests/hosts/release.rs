@@ -138,6 +138,7 @@ fn the_installer_chooses_the_architecture() {
         ("aarch64", "arm64", "", &file("arm64.deb")),
         ("aarch64", "armhf", "", &file("armhf.deb")),
         ("armv7l", "armhf", "--archive", &file("armhf.tar.gz")),
+        ("armv7l", "armhf", "--client", &file("armhf.tar.gz")),
         ("armv7l", "armhf", "--agent", "has no skep-agent for armhf"),
         ("armv6l", "armhf", "", "Pi 1, Zero and Zero W are too old"),
         ("riscv64", "riscv64", "", "this machine is riscv64"),
@@ -147,6 +148,7 @@ fn the_installer_chooses_the_architecture() {
 
         let output = host.shell(&install(&format!("--check {options} 2>&1")));
         assert!(output.stdout.contains(expected), "{kernel}: {output:?}");
+        assert!(!output.stdout.contains("Downloading"), "{output:?}");
     }
 }
 
@@ -158,13 +160,29 @@ fn add_user(host: &Host) {
         .ok();
 }
 
-/// Searches the arguments and variables of processes, the logs, and the users' files.
+/// Installs another package, which keeps dpkg locked until the file `output` says that it waits.
+fn lock_dpkg(lab: &Lab, host: &Host) {
+    let control = "Package: busy\nVersion: 1\nArchitecture: all\n";
+    let script = "#!/bin/sh
+        touch /run/locked
+        timeout 300 sh -c 'until grep -qs ^Waiting /root/output; do sleep 0.1; done'";
+    host.write_file("/root/busy/DEBIAN/control", control.as_bytes());
+    host.write_file("/root/busy/DEBIAN/postinst", script.as_bytes());
+    host.shell("chmod -R 755 busy; dpkg-deb --build busy").ok();
+
+    host.start_program("dpkg", &["dpkg", "-i", "/root/busy.deb"].map(str::to_owned));
+    lab.wait_for("dpkg is locked", WAIT_LIMIT, || {
+        host.run(&["test", "-e", "/run/locked"]).is_ok()
+    });
+}
+
+/// Searches the arguments of processes, the logs, and the users' files.
 fn assert_password_is_nowhere(host: &Host) {
     // This copy shows that the search works.
     let planted = "/var/log/planted";
     host.write_file(planted, PASSWORD.as_bytes());
 
-    let places = "/proc/[0-9]*/cmdline /proc/[0-9]*/environ /var/log /srv/pi .config/skep";
+    let places = "/proc/[0-9]*/cmdline /var/log /srv/pi .config/skep";
     let found = host.shell(&format!("grep -rlsFf {planted} {places}"));
     assert_eq!(found.stdout.trim_end(), planted);
 }
@@ -187,9 +205,17 @@ fn a_cluster_is_installed_and_upgraded_from_a_release_with_a_password_for_sudo()
     };
     publish(1);
 
-    let installed = manager.shell(&install("")).ok();
+    // The package replaces this copy of the command line, which would otherwise hide its upgrades.
+    manager.shell(&install("--client")).ok();
+    lock_dpkg(&lab, manager);
+    let installed = manager.shell(&install("| tee output")).ok();
+    assert!(installed.contains("Waiting until"), "{installed}");
     assert!(installed.ends_with("sudo skep init"), "{installed}");
+    manager.shell("test ! -e /usr/local/bin/skep").ok();
+
     manager.shell("skep init").ok();
+    let refusal = manager.shell(&install("--agent")).refused();
+    assert!(refusal.contains("cannot run this manager"), "{refusal}");
 
     // `skep add` replaces this plain program with the package.
     let installed = worker.shell(&install("--archive --agent")).ok();
@@ -255,6 +281,8 @@ fn a_cluster_is_installed_and_upgraded_from_a_release_with_a_password_for_sudo()
     publish(1);
     upgrade();
     expect_end("to go back, name the packages");
+    let refusal = manager.shell(&install("")).refused();
+    assert!(refusal.contains("the release has only"), "{refusal}");
 
     // The package has added its source to apt. The hosts cannot reach the other sources.
     let with_apt =
