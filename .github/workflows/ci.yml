@@ -52,11 +52,26 @@ jobs:
       - run: cargo install --locked cargo-deny
       - run: cargo deny check advisories
 
-  release:
+  # The build runs code of dependencies, which could read all secrets of its job, also those of
+  # later steps. So it has a machine of its own, without the key and without permission to publish.
+  build:
     if: github.ref_type == 'tag'
-    needs: [tests, arm-tests, advisories]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - run: deploy/release --only build "$GITHUB_REF_NAME"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: programs
+          path: |
+            target/programs
+            target/help
+
+  release:
+    needs: [tests, arm-tests, advisories, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
     concurrency: release
     permissions:
       contents: write
@@ -74,14 +89,17 @@ jobs:
       - id: pages
         uses: actions/configure-pages@v5
 
-      # The build scripts of dependencies run in this step, before the key is on the machine.
-      - run: deploy/cross-build
+      - uses: actions/download-artifact@v5
+        with:
+          name: programs
+          path: target
 
       - name: Make the release
         env:
-          ADDRESS: ${{ steps.pages.outputs.base_url }}
+          # `base_url` begins with http: unless the site enforces HTTPS.
+          ADDRESS: https://${{ steps.pages.outputs.host }}${{ steps.pages.outputs.base_path }}
           KEY: ${{ secrets.RELEASE_KEY }}
-        run: deploy/release --address "$ADDRESS" --key <(printenv KEY) "$GITHUB_REF_NAME"
+        run: deploy/release --only pack --address "$ADDRESS" --key <(printenv KEY) "$GITHUB_REF_NAME"
 
       # The site has only the newest version, so the page of releases keeps the older ones.
       - name: Publish to Releases
