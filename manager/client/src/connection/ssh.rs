@@ -222,7 +222,26 @@ fn with_sudo_if(condition: &str, command: &str) -> String {
     )
 }
 
-/// Makes the text one word for a shell.
+/// Makes the text one word for a shell. It adds no backslash, because the user's login shell may be
+/// fish, which interprets one between single quotes too.
 fn quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
+    format!("'{}'", text.replace('\'', r#"'"'"'"#))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nested_quotes_keep_the_text_without_a_backslash() {
+        let text = "it's \"$HOME\"\n`true`";
+        let inner = format!("printf %s {}", quote(text));
+        let outer = format!("sh -c {}", quote(&inner));
+
+        let shell = std::process::Command::new("sh")
+            .args(["-c", &outer])
+            .output();
+        assert_eq!(shell.unwrap().stdout, text.as_bytes());
+        assert!(!outer.contains('\\'), "{outer}");
+    }
 }
