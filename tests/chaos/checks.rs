@@ -1,7 +1,8 @@
 //! What must be true. The checks use only what a user can see: the command line, Docker Engine, and
 //! the files and answers of containers.
 
-use crate::workload::{JOBS, SERVICES, Setting, Workload};
+use crate::faults::{Fault, Kind};
+use crate::workload::{JOBS, SERVICES, Setting, Workload, try_command};
 use crate::{HOSTS, MANAGERS, PORT};
 use anyhow::{Context as _, anyhow, ensure};
 use serde_json::Value;
@@ -94,6 +95,28 @@ pub(crate) fn wait_failed_over(lab: &Lab, down: usize, client: usize) {
     });
 }
 
+/// A manager without its cable has no quorum. Whether a change is kept proves too little, because
+/// one that was confirmed too early is often committed after the fault.
+pub(crate) fn isolated_managers_confirm_nothing(lab: &Lab, faults: &[Fault]) {
+    // After demotions, one manager may be a quorum by itself.
+    if faults.iter().any(|it| it.kind == Kind::RoleChange) {
+        return;
+    }
+
+    for fault in faults {
+        if fault.kind == Kind::CutCable && fault.host <= MANAGERS {
+            let is_confirmed = try_command(lab.host(fault.host), &harmless_change());
+            assert!(!is_confirmed, "a change was confirmed without a quorum");
+        }
+    }
+}
+
+/// A command that must be committed, because its value is new.
+fn harmless_change() -> String {
+    let value = runtime::clock::seed();
+    format!("node update --label-add check={value} rasp1")
+}
+
 fn has_all_nodes(lab: &Lab) -> anyhow::Result<()> {
     let nodes = rows(lab.host(1), &["node", "ls"]);
     let count = |key, values: &[&str]| {
@@ -109,10 +132,7 @@ fn has_all_nodes(lab: &Lab) -> anyhow::Result<()> {
         "{ready} nodes and {managers} managers are up"
     );
     // After this write, no earlier command is pending in the log.
-    let write = format!(
-        "node update --label-add check={} rasp1",
-        runtime::clock::seed()
-    );
+    let write = harmless_change();
     ensure!(skep(lab, &write).is_ok(), "the cluster accepts no writes");
     Ok(())
 }

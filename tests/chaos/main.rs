@@ -207,6 +207,10 @@ impl Chaos<'_> {
             self.workload.change(lab, random);
             self.data.change(lab, random);
             faults.iter().for_each(|it| self.machines.begin(it));
+            // A refusal takes seconds, which would prolong the shortest faults.
+            if duration.as_secs() > 1 {
+                checks::isolated_managers_confirm_nothing(lab, &faults);
+            }
             self.workload.change(lab, random);
             std::thread::sleep(duration.saturating_sub(started.elapsed()));
             if let [fault] = &faults[..]
