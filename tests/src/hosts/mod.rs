@@ -13,6 +13,7 @@ mod image_cache;
 mod names;
 mod power;
 mod report;
+mod slow_engine;
 mod sweep;
 mod switch;
 
@@ -20,6 +21,7 @@ pub use clock::Clock;
 pub use command::{Output, binary};
 pub use host::{Daemon, Engine, Host};
 pub use nix::sys::signal::Signal;
+pub use slow_engine::{EngineCall, SlowEngine};
 pub use sweep::sweep_orphans;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -43,6 +43,7 @@ mod schedules;
 mod secrets;
 mod services;
 mod shutdown;
+mod slow_engine;
 mod smoke;
 mod stack_files;
 mod stack_versions;
