@@ -12,7 +12,7 @@ use agent_core::container::{
 };
 use agent_core::health::Health;
 use common::task::assignment::Assignment;
-use common::{ClusterId, NetworkId, NodeId};
+use common::{ClusterId, NodeId};
 use common::{image::NodeImage, node::NodeDescription};
 use docker::Docker;
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
@@ -61,15 +61,6 @@ impl EngineError {
             Absent { .. } | NotRunning { .. } | Unresponsive { .. }
         )
     }
-}
-
-/// A network of this cluster that exists in the engine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExistingNetwork {
-    pub network: NetworkId,
-    pub name: String,
-    /// Whether it was created for an older engine and must be created again.
-    pub is_outdated: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

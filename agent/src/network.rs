@@ -16,9 +16,10 @@ pub(crate) use handle::{NetworkDiagnostics, Networks};
 
 use crate::engine::{Owner, docker::Docker, host};
 use crate::waiting::{Schedule, send_if_new, sleep_until};
+use agent_core::network::bridges::BridgeOutcome;
 use agent_core::network::{LocalView, ServiceAvailability};
 use agent_core::peers::PeerObservations;
-use bridges::{AffectedNetworks, Bridges, Done};
+use bridges::{AffectedNetworks, Bridges};
 use common::{TaskId, network::map::NetworkMap};
 use dns_server::DnsServer;
 use handle::Request;
@@ -129,6 +130,8 @@ enum Timer {
     SaveMap,
     /// From this time on, connections to an unavailable service are refused.
     Availability,
+    /// A container has waited for its networks long enough, or a call to the engine is due.
+    Bridges,
     /// The kernel has connections to delete.
     Conntrack,
     Repair,
@@ -142,7 +145,7 @@ enum Event {
     TasksEnded,
     TasksWithdrawn,
     ProcessExited(TaskId),
-    Engine(Done),
+    Engine(BridgeOutcome),
     Request(Request),
     Timer,
 }
@@ -175,7 +178,7 @@ impl NetworkController {
         self.apply_map();
         loop {
             self.reconcile().await;
-            self.bridges.reply(&self.view);
+            self.reconcile_bridges();
 
             let mut event = Some(self.next().await);
             // Handle all pending events first, so that the kernel is programmed only once for them.
@@ -201,7 +204,7 @@ impl NetworkController {
             Ok(()) = self.ended.changed() => Event::TasksEnded,
             () = self.withdrawals.next() => Event::TasksWithdrawn,
             task = self.process_watches.next() => Event::ProcessExited(task),
-            done = self.bridges.done() => Event::Engine(done),
+            outcome = self.bridges.next_outcome() => Event::Engine(outcome),
             Some(request) = self.requests.recv() => Event::Request(request),
             () = sleep_until(time) => Event::Timer,
         }
@@ -227,12 +230,12 @@ impl NetworkController {
             }
             Event::PeersChanged => self.apply_observations(),
             Event::TasksEnded => self.withdraw_ended(),
-            Event::Engine(done) => self.bridges.finished(done, &self.view),
+            Event::Engine(outcome) => self.bridges.finished(outcome, host::boot_time()),
             Event::Request(Request::Attachments { addresses, reply }) => {
-                self.bridges.request(&self.view, addresses, reply);
+                self.bridges.request(addresses, reply, host::boot_time());
             }
             Event::Request(Request::EngineListed) => {
-                self.bridges.refresh();
+                self.bridges.engine_listed();
                 self.reserve_ports();
                 self.kernel.needs_repair = true;
             }
@@ -253,8 +256,8 @@ impl NetworkController {
         while let Some(timer) = self.schedule.take_due(Instant::now()) {
             match timer {
                 Timer::SaveMap => self.map_cache.save(&self.view.map),
-                // These only wake the loop: `reconcile` does their work after every event.
-                Timer::Availability | Timer::Conntrack => {}
+                // These only wake the loop: it does their work after every event.
+                Timer::Availability | Timer::Bridges | Timer::Conntrack => {}
                 Timer::Repair => self.kernel.needs_repair = true,
                 Timer::Inspect => self.kernel.needs_inspection = true,
             }
@@ -266,7 +269,7 @@ impl NetworkController {
         self.peer_map.send_replace(Arc::new(self.view.map.clone()));
 
         self.reserve_ports();
-        self.bridges.update(&self.view);
+        self.bridges.map_changed();
         self.withdraw_ended();
     }
 
@@ -329,6 +332,16 @@ impl NetworkController {
         }
 
         self.dns_server.publish(&self.view);
+    }
+
+    fn reconcile_bridges(&mut self) {
+        let now = host::boot_time();
+        let next = self.bridges.reconcile(&self.view, now);
+
+        self.schedule.0.remove(&Timer::Bridges);
+        if let Some(next) = next {
+            self.schedule_after(Timer::Bridges, now.until(next));
+        }
     }
 
     fn update_availability(&mut self) {

@@ -139,6 +139,9 @@ pub enum OperationFailure {
     /// The operation was not sent to the engine, because the task is no longer desired.
     #[error("the operation was withdrawn")]
     Withdrawn,
+    /// Nothing was done yet, and the operation is repeated. The text says what the task waits for.
+    #[error("{detail}")]
+    NetworksPending { detail: String },
     #[error("a container with this name already exists")]
     NameTaken,
     /// An earlier request has started it.

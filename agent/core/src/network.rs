@@ -3,6 +3,7 @@
 
 mod availability;
 pub mod balancing;
+pub mod bridges;
 pub mod difference;
 pub mod kernel_state;
 pub mod plan;
@@ -60,6 +61,14 @@ impl LocalView {
             .flat_map(|task| task.addresses.keys().copied());
 
         of_own_tasks.chain(self.attachable_networks()).collect()
+    }
+
+    /// Whether a service has the network, even if none of its tasks is on a node now.
+    pub fn has_service_on(&self, network: NetworkId) -> bool {
+        self.map.services.values().any(|service| {
+            let has_port = service.ports.iter().any(|it| it.network == network);
+            has_port || service.endpoints.contains_key(&network)
+        })
     }
 
     /// Attachable networks, which containers started by `docker run` may join.

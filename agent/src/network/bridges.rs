@@ -1,35 +1,24 @@
-//! The engine's bridge network for each cluster network that tasks of this node use. The engine may
-//! be slow, so only containers that need a network wait for it.
+//! The engine's bridge network for each cluster network that tasks of this node use. Makes the
+//! calls that [`BridgePlanner`] decides on, and answers the containers that wait for networks.
+//!
+//! The engine may be slow, so the network controller never waits for a call.
 
-use crate::engine::{
-    EngineError, EngineResult, ExistingNetwork, NetworkAttachment, NetworkAttachments, Owner,
-};
+use crate::engine::{NetworkAttachment, NetworkAttachments, OperationResult, Owner};
 use crate::{engine::docker::Docker, waiting::Running};
+use agent_core::container::OperationFailure;
+use agent_core::lease::BootTime;
 use agent_core::network::LocalView;
+use agent_core::network::bridges::{
+    BridgeCall, BridgeFailure, BridgeOutcome, BridgePlanner, BridgeStatus,
+};
 use common::NetworkId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
-/// An engine that has just started may be busy.
-const LIST_RETRY: Duration = Duration::from_secs(1);
-
-/// Why a container cannot get its networks on this node.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AttachmentError {
-    #[error(transparent)]
-    Engine(EngineError),
-    #[error("cannot configure its networks on this node: {detail}")]
-    Kernel { detail: String },
-}
-
-/// The result of a request to the engine.
-#[derive(Debug)]
-pub(super) enum Done {
-    Listed(EngineResult<Vec<ExistingNetwork>>),
-    Created(NetworkId, EngineResult<ExistingNetwork>),
-    Removed(NetworkId, EngineResult),
-}
+/// After this time, a container's operation ends with [`OperationFailure::NetworksPending`] and is
+/// repeated. So the task shows what it waits for, can be stopped, and lets other tasks start.
+const WAIT_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AffectedNetworks {
@@ -37,28 +26,23 @@ pub(super) enum AffectedNetworks {
     Encrypted,
 }
 
+pub(super) type AttachmentsReply = oneshot::Sender<OperationResult<NetworkAttachments>>;
+
 #[derive(Debug)]
 struct PendingAttachments {
     addresses: BTreeMap<NetworkId, IpAddr>,
-    reply: oneshot::Sender<Result<NetworkAttachments, AttachmentError>>,
+    deadline: BootTime,
+    reply: AttachmentsReply,
 }
 
 pub(super) struct Bridges {
     docker: Docker,
     owner: Owner,
-    existing: BTreeMap<NetworkId, ExistingNetwork>,
-    /// The engine has listed its networks at least once.
-    is_listed: bool,
+    planner: BridgePlanner,
     /// The networks for which the kernel is programmed.
     applied: BTreeSet<NetworkId>,
-    /// The networks that are being created or removed.
-    busy: BTreeSet<NetworkId>,
-    /// The busy networks that are being removed. A new network may need their subnets.
-    removing: BTreeSet<NetworkId>,
-    /// The networks that the engine could not create.
-    failed: BTreeMap<NetworkId, EngineError>,
     waiting: Vec<PendingAttachments>,
-    running: Running<Done>,
+    running: Running<BridgeOutcome>,
 }
 
 impl Bridges {
@@ -66,170 +50,45 @@ impl Bridges {
         Bridges {
             docker,
             owner,
-            existing: BTreeMap::new(),
-            is_listed: false,
+            planner: BridgePlanner::default(),
             applied: BTreeSet::new(),
-            busy: BTreeSet::new(),
-            removing: BTreeSet::new(),
-            failed: BTreeMap::new(),
             waiting: Vec::new(),
             running: Running::default(),
         }
     }
 
-    pub(super) async fn done(&mut self) -> Done {
+    pub(super) async fn next_outcome(&mut self) -> BridgeOutcome {
         self.running.next().await
     }
 
-    pub(super) fn refresh(&mut self) {
-        self.list_after(Duration::ZERO);
+    pub(super) fn finished(&mut self, outcome: BridgeOutcome, now: BootTime) {
+        self.planner.finished(outcome, now);
     }
 
-    fn list_after(&mut self, delay: Duration) {
-        let docker = self.docker.clone();
-        let owner = self.owner;
-        self.running.push(async move {
-            tokio::time::sleep(delay).await;
-            Done::Listed(docker.networks(owner).await)
-        });
+    pub(super) fn engine_listed(&mut self) {
+        self.planner.refresh();
     }
 
-    /// After a change of the map: removes networks that are not needed, and creates missing ones.
-    pub(super) fn update(&mut self, view: &LocalView) {
-        self.remove_unneeded(view);
-        self.create_missing(view);
+    pub(super) fn map_changed(&mut self) {
+        self.planner.retry_removals();
     }
 
     pub(super) fn request(
         &mut self,
-        view: &LocalView,
         addresses: BTreeMap<NetworkId, IpAddr>,
-        reply: oneshot::Sender<Result<NetworkAttachments, AttachmentError>>,
+        reply: AttachmentsReply,
+        now: BootTime,
     ) {
-        // The container is created again, so try to create its networks again, too.
-        for network in addresses.keys() {
-            self.failed.remove(network);
-        }
-
-        self.waiting.push(PendingAttachments { addresses, reply });
-        self.create_missing(view);
-    }
-
-    fn create_missing(&mut self, view: &LocalView) {
-        if !self.is_listed || !self.removing.is_empty() {
-            return;
-        }
-
-        let awaited = self
-            .waiting
-            .iter()
-            .flat_map(|it| it.addresses.keys().copied());
-        let desired: BTreeSet<NetworkId> = awaited.chain(view.attachable_networks()).collect();
-
-        for network in desired {
-            let is_settled = self.existing.contains_key(&network)
-                || self.busy.contains(&network)
-                || self.failed.contains_key(&network);
-            if is_settled {
-                continue;
-            }
-            let Some(segment) = view.map.segments.get(&network) else {
-                continue;
-            };
-
-            self.busy.insert(network);
-            let docker = self.docker.clone();
-            let owner = self.owner;
-            let segment = Arc::clone(segment);
-            self.running.push(async move {
-                let created = docker.create_network(owner, network, &segment).await;
-                Done::Created(network, created)
-            });
-        }
-    }
-
-    pub(super) fn finished(&mut self, done: Done, view: &LocalView) {
-        match done {
-            Done::Listed(Ok(found)) => {
-                self.is_listed = true;
-                // The cause of earlier failures may be gone.
-                self.failed.clear();
-
-                // The list may not contain networks that are being created.
-                self.existing.retain(|id, _| self.busy.contains(id));
-                self.existing
-                    .extend(found.into_iter().map(|it| (it.network, it)));
-
-                // Networks that were still in use at the last attempt may be unused now.
-                self.remove_unneeded(view);
-            }
-            Done::Listed(Err(error)) => {
-                tracing::debug!(%error, "cannot list the engine's networks");
-                // Without the first list no container can be connected. Later lists are requested
-                // anyway.
-                if !self.is_listed {
-                    self.list_after(LIST_RETRY);
-                }
-            }
-            Done::Created(network, created) => {
-                self.busy.remove(&network);
-                match created {
-                    Ok(found) => {
-                        self.existing.insert(network, found);
-                    }
-                    Err(error) => {
-                        self.failed.insert(network, error);
-                    }
-                }
-            }
-            Done::Removed(network, removed) => {
-                self.busy.remove(&network);
-                self.removing.remove(&network);
-                match removed {
-                    Ok(()) => {
-                        self.existing.remove(&network);
-                    }
-                    // A container that does not belong to the cluster may use it.
-                    Err(error) => tracing::debug!(%error, %network, "cannot remove a network yet"),
-                }
-            }
-        }
-
-        self.create_missing(view);
-    }
-
-    /// Removes the networks that no task of this node uses or waits for. Also removes outdated
-    /// ones, which are created again when needed. The engine keeps a network that is in use.
-    fn remove_unneeded(&mut self, view: &LocalView) {
-        if self.existing.is_empty() || view.map.peers.is_empty() {
-            return;
-        }
-
-        let needed = view.needed_networks();
-        let awaited = |id: &NetworkId| self.waiting.iter().any(|it| it.addresses.contains_key(id));
-        let is_unneeded = |it: &&ExistingNetwork| {
-            let is_used = needed.contains(&it.network) || awaited(&it.network);
-            (!is_used || it.is_outdated) && !self.busy.contains(&it.network)
-        };
-        let unneeded: Vec<_> = self
-            .existing
-            .values()
-            .filter(is_unneeded)
-            .cloned()
-            .collect();
-
-        for ExistingNetwork { network, name, .. } in unneeded {
-            self.busy.insert(network);
-            self.removing.insert(network);
-            let docker = self.docker.clone();
-            self.running
-                .push(async move { Done::Removed(network, docker.remove_network(&name).await) });
-        }
+        self.waiting.push(PendingAttachments {
+            addresses,
+            deadline: now + WAIT_LIMIT,
+            reply,
+        });
     }
 
     /// Records that the kernel is programmed for all networks that exist now.
     pub(super) fn mark_applied(&mut self) {
-        self.applied = self.existing.keys().copied().collect();
+        self.applied = self.planner.existing().collect();
     }
 
     /// Fails the waiting containers if the kernel cannot be programmed, so that the managers can
@@ -242,33 +101,129 @@ impl Bridges {
         };
 
         for waiting in self.waiting.extract_if(.., is_affected) {
-            let refused = AttachmentError::Kernel {
-                detail: error.to_owned(),
-            };
-            // The receiver may have timed out.
-            drop(waiting.reply.send(Err(refused)));
+            let detail = format!("cannot configure its networks on this node: {error}");
+            waiting.answer(Err(OperationFailure::Refused { detail }));
         }
     }
 
-    /// Answers the waiting containers whose networks are ready or have failed.
-    pub(super) fn reply(&mut self, view: &LocalView) {
-        for waiting in std::mem::take(&mut self.waiting) {
-            if waiting.reply.is_closed() {
-                continue;
-            }
+    /// Answers waiting containers, and starts the next call. Returns when to call this again.
+    pub(super) fn reconcile(&mut self, view: &LocalView, now: BootTime) -> Option<BootTime> {
+        self.answer_settled(view);
 
-            let failure = waiting.addresses.keys().find_map(|it| self.failed.get(it));
-            let result = if let Some(error) = failure {
-                Err(AttachmentError::Engine(error.clone()))
+        // Containers whose time is up still count, or a busy agent would never ask for a network.
+        let all_addresses = self.waiting.iter().flat_map(|it| it.addresses.keys());
+        let awaited = all_addresses.copied().collect();
+        if let Some(call) = self.planner.next_call(view, &awaited, now) {
+            self.begin(call, view);
+        }
+        self.answer_overdue(view, now);
+
+        let deadlines = self.waiting.iter().map(|it| it.deadline);
+        deadlines.chain(self.planner.next_check(now)).min()
+    }
+
+    fn begin(&mut self, call: BridgeCall, view: &LocalView) {
+        let docker = self.docker.clone();
+        let owner = self.owner;
+
+        match call {
+            BridgeCall::List => self.running.push(async move {
+                let listed = docker.networks(owner).await;
+                if let Err(error) = &listed {
+                    tracing::debug!(%error, "cannot list the engine's networks");
+                }
+                BridgeOutcome::Listed(listed)
+            }),
+            BridgeCall::Create(network) => {
+                let segment = view.map.segments.get(&network).map(Arc::clone);
+                let segment = segment.expect("the planner creates only networks of the map");
+                self.running.push(async move {
+                    let created = docker.create_network(owner, network, &segment).await;
+                    if let Err(error) = &created {
+                        tracing::debug!(%error, network = %segment.name, "cannot create a network");
+                    }
+                    BridgeOutcome::Created(network, created)
+                });
+            }
+            BridgeCall::Remove(existing) => self.running.push(async move {
+                let removed = docker.remove_network(&existing.name).await;
+                if let Err(error) = &removed {
+                    tracing::debug!(%error, network = %existing.name, "cannot remove a network yet");
+                }
+                BridgeOutcome::Removed(existing.network, removed.map_err(BridgeFailure::from))
+            }),
+        }
+    }
+
+    /// Answers the containers whose networks are ready, or of which the engine has refused one.
+    fn answer_settled(&mut self, view: &LocalView) {
+        let mut reported = BTreeSet::new();
+
+        for waiting in std::mem::take(&mut self.waiting) {
+            if let Some((network, refusal)) = self.refusal(&waiting.addresses) {
+                reported.insert(network);
+                let detail = refusal.to_string();
+                waiting.answer(Err(OperationFailure::Refused { detail }));
             } else if let Some(attachments) = self.attachments(view, &waiting.addresses) {
-                Ok(attachments)
+                waiting.answer(Ok(attachments));
             } else {
                 self.waiting.push(waiting);
-                continue;
-            };
+            }
+        }
 
-            // The receiver may have timed out.
-            drop(waiting.reply.send(result));
+        for network in reported {
+            self.planner.forget_refusal(network);
+        }
+    }
+
+    fn answer_overdue(&mut self, view: &LocalView, now: BootTime) {
+        let is_overdue = |it: &mut PendingAttachments| it.deadline <= now;
+        let overdue: Vec<_> = self.waiting.extract_if(.., is_overdue).collect();
+
+        for waiting in overdue {
+            let detail = self.describe_wait(view, &waiting.addresses);
+            waiting.answer(Err(OperationFailure::NetworksPending { detail }));
+        }
+    }
+
+    fn describe_wait(&self, view: &LocalView, addresses: &BTreeMap<NetworkId, IpAddr>) -> String {
+        let mut names = Vec::new();
+        for network in addresses.keys() {
+            let Some(segment) = view.map.segments.get(network) else {
+                return "waiting for the managers to send its networks".to_owned();
+            };
+            if self.ready_name(*network).is_none() {
+                names.push(segment.name.as_str());
+            }
+        }
+
+        let noun = if names.len() == 1 {
+            "network"
+        } else {
+            "networks"
+        };
+        let list = names.join(", ");
+        format!("waiting for Docker Engine to create the {noun} {list}")
+    }
+
+    fn refusal(
+        &self,
+        addresses: &BTreeMap<NetworkId, IpAddr>,
+    ) -> Option<(NetworkId, &BridgeFailure)> {
+        let refusal_of = |network: &NetworkId| match self.planner.status(*network) {
+            BridgeStatus::Refused(refusal) => Some((*network, refusal)),
+            BridgeStatus::Ready(_) | BridgeStatus::Pending => None,
+        };
+        addresses.keys().find_map(refusal_of)
+    }
+
+    /// Returns the network's name in the engine, if containers can use it.
+    fn ready_name(&self, network: NetworkId) -> Option<&str> {
+        match self.planner.status(network) {
+            BridgeStatus::Ready(existing) if self.applied.contains(&network) => {
+                Some(&existing.name)
+            }
+            BridgeStatus::Ready(_) | BridgeStatus::Pending | BridgeStatus::Refused(_) => None,
         }
     }
 
@@ -278,11 +233,6 @@ impl Bridges {
         view: &LocalView,
         addresses: &BTreeMap<NetworkId, IpAddr>,
     ) -> Option<NetworkAttachments> {
-        let is_ready = |it: &NetworkId| self.applied.contains(it) && !self.busy.contains(it);
-        if !addresses.keys().all(is_ready) {
-            return None;
-        }
-
         // The engine sets the default route through the first network that is not internal.
         let segments = &view.map.segments;
         let mut ordered: Vec<_> = addresses.iter().collect();
@@ -291,9 +241,8 @@ impl Bridges {
 
         let mut networks = Vec::new();
         for (id, address) in ordered {
-            let name = self.existing.get(id)?.name.clone();
             networks.push(NetworkAttachment {
-                name,
+                name: self.ready_name(*id)?.to_owned(),
                 address: *address,
             });
         }
@@ -302,5 +251,12 @@ impl Bridges {
             networks,
             name_server: first_segment.map(|it| it.gateway),
         })
+    }
+}
+
+impl PendingAttachments {
+    fn answer(self, result: OperationResult<NetworkAttachments>) {
+        // This fails only if the agent has stopped.
+        drop(self.reply.send(result));
     }
 }

@@ -1,6 +1,6 @@
 //! The handle with which the agent's loop and its operations use the network controller.
 
-use super::bridges::AttachmentError;
+use super::bridges::AttachmentsReply;
 use crate::engine::{NetworkAttachments, OperationResult};
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::network::LocalView;
@@ -15,15 +15,13 @@ const REQUESTS_MAX: usize = 64;
 /// Other nodes have one second to confirm. After this limit the task is stopped in any case.
 const LOAD_BALANCING_LIMIT: Duration = Duration::from_millis(1_200);
 const DIAGNOSE_LIMIT: Duration = Duration::from_secs(2);
-/// Only a hanging engine takes longer. That is reported elsewhere.
-const ATTACHMENTS_LIMIT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) enum Request {
-    /// Returns the networks for a container with these addresses, as soon as they are ready.
+    /// Returns the networks for a container with these addresses, or why they are not ready.
     Attachments {
         addresses: BTreeMap<NetworkId, IpAddr>,
-        reply: oneshot::Sender<Result<NetworkAttachments, AttachmentError>>,
+        reply: AttachmentsReply,
     },
     TasksStarted(Vec<(TaskId, ContainerId)>),
     Diagnose {
@@ -141,6 +139,7 @@ impl Networks {
         }
     }
 
+    /// Fails with [`OperationFailure::NetworksPending`] if the networks need more than a moment.
     pub(crate) async fn attachments_for(
         &self,
         addresses: &BTreeMap<NetworkId, IpAddr>,
@@ -159,16 +158,10 @@ impl Networks {
             answer.await.ok()
         };
 
-        let detail = match tokio::time::timeout(ATTACHMENTS_LIMIT, ask).await {
-            Ok(Some(Ok(attachments))) => return Ok(attachments),
-            Ok(Some(Err(error))) => error.to_string(),
-            Ok(None) => "this node is leaving the cluster".to_owned(),
-            Err(_) => {
-                let seconds = ATTACHMENTS_LIMIT.as_secs();
-                format!("its networks are not ready after {seconds} s")
-            }
-        };
-        Err(OperationFailure::Refused { detail })
+        ask.await.unwrap_or_else(|| {
+            let detail = "this node is leaving the cluster".to_owned();
+            Err(OperationFailure::Refused { detail })
+        })
     }
 
     /// Returns `None` if there is no controller, or if it is busy.

@@ -470,6 +470,7 @@ impl Entry {
         match failure {
             // The engine was not called. A task without a lease starts with the next one.
             OperationFailure::NoLease | OperationFailure::Withdrawn => return None,
+            OperationFailure::NetworksPending { detail } => return self.report_message(detail),
             OperationFailure::NoSuchContainer => {
                 self.container = ContainerStatus::Gone;
                 return None;
@@ -615,6 +616,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
         | OperationFailure::AlreadyExited
         | OperationFailure::NoLease
         | OperationFailure::Withdrawn
+        | OperationFailure::NetworksPending { .. }
         | OperationFailure::NoSuchContainer => Failure::EngineRefused {
             detail: failure.to_string(),
         },

@@ -1,6 +1,7 @@
 //! The agent's decisions without an engine or a kernel: events go in, operations come out.
 
 mod any_order;
+mod bridges;
 mod leases;
 mod network;
 mod peer_simulation;

@@ -20,7 +20,7 @@ const NETWORK: NetworkId = NetworkId(1);
 const SERVICE: ServiceId = ServiceId(1);
 
 /// Two nodes, and a service with a task on each, seen from the first.
-fn view() -> LocalView {
+pub(crate) fn view() -> LocalView {
     let mut view = LocalView {
         own: NodeId(1),
         ..LocalView::default()

@@ -1,17 +1,25 @@
 //! Docker's bridge networks: creates one for each network of the cluster, and connects containers.
 
 use super::convert::{has_labels, owner_filter, owner_labels};
-use crate::engine::{ExistingNetwork, NetworkAttachment, NetworkAttachments, Owner};
+use super::error::is_network_collision;
+use super::{Docker, allow_missing};
+use crate::engine::{
+    EngineError, EngineResult, NetworkAttachment, NetworkAttachments, Owner, within,
+};
+use agent_core::network::bridges::{BridgeFailure, ExistingNetwork};
 use agent_core::network::{bridge_name, plan::TUNNEL_OVERHEAD, tunnel::WIREGUARD_OVERHEAD};
 use bollard::models::{
     ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HostConfig, Ipam, IpamConfig,
     Network, NetworkConnectRequest, NetworkCreateRequest, NetworkingConfig,
 };
 use bollard::query_parameters::{ListNetworksOptions, ListNetworksOptionsBuilder};
-use bollard::{ClientVersion, Docker, errors::Error};
+use bollard::{ClientVersion, errors::Error};
 use common::{NetworkId, network::Subnet, network::map::Segment};
-use std::{collections::HashMap, net::IpAddr};
+use std::{collections::HashMap, net::IpAddr, time::Duration};
 
+/// The engine runs `iptables` dozens of times for a network, which takes minutes on a busy board.
+/// A call that takes even longer is repeated.
+const NETWORK_CALL_LIMIT: Duration = Duration::from_secs(600);
 const MTU_DEFAULT: u16 = 1_500 - TUNNEL_OVERHEAD as u16;
 /// Encrypted packets also have the headers of WireGuard.
 const MTU_ENCRYPTED: u16 = MTU_DEFAULT - WIREGUARD_OVERHEAD as u16;
@@ -28,78 +36,134 @@ const API_VERSION_GATEWAY_MODES: ClientVersion = ClientVersion {
     minor_version: 48,
 };
 
-pub(super) async fn list(client: &Docker, owner: Owner) -> Result<Vec<ExistingNetwork>, Error> {
-    let filters = HashMap::from([("label", owner_filter(owner))]);
-    let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
-    let networks = client.list_networks(Some(options)).await?;
-    let has_gateway_modes = client.client_version() >= API_VERSION_GATEWAY_MODES;
+impl Docker {
+    pub(crate) async fn networks(
+        &self,
+        owner: Owner,
+    ) -> Result<Vec<ExistingNetwork>, BridgeFailure> {
+        let client = self.client().await?;
+        let filters = HashMap::from([("label", owner_filter(owner))]);
+        let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
+        let listed = self
+            .network_call(client.list_networks(Some(options)))
+            .await?;
 
-    let found = networks.into_iter().filter_map(|listed| {
-        let network: NetworkId = listed.labels?.get(NETWORK_LABEL)?.parse().ok()?;
-        let is_open = listed
-            .options
-            .is_some_and(|it| it.contains_key(GATEWAY_MODE));
-        Some(ExistingNetwork {
-            network,
-            name: listed.name?,
-            is_outdated: has_gateway_modes && !is_open,
-        })
-    });
-    Ok(found.collect())
-}
-
-/// If the machine already has a network of this name, the new one gets another name. Some engines
-/// would create a second network of the same name, to which no container can be connected.
-pub(super) async fn create(
-    client: &Docker,
-    owner: Owner,
-    network: NetworkId,
-    segment: &Segment,
-) -> Result<ExistingNetwork, Error> {
-    let mut request = request(client.client_version(), owner, network, segment);
-
-    let existing = client.list_networks(None::<ListNetworksOptions>).await?;
-    let has_same_name = |it: &Network| it.name.as_ref() == Some(&request.name);
-    if existing.iter().any(has_same_name) {
-        request.name = format!("{}.{network}", request.name);
+        let version = client.client_version();
+        let own = listed
+            .iter()
+            .filter_map(|it| own_network(it, owner, version));
+        Ok(own.collect())
     }
-    let name = request.name.clone();
 
-    remove_conflicting(client, owner, segment.subnet, &existing).await;
-    client.create_network(request).await?;
-    Ok(ExistingNetwork {
-        network,
-        name,
-        is_outdated: false,
-    })
+    /// Can be repeated: it adopts the network of an earlier attempt, which it finds by its labels.
+    pub(crate) async fn create_network(
+        &self,
+        owner: Owner,
+        network: NetworkId,
+        segment: &Segment,
+    ) -> Result<ExistingNetwork, BridgeFailure> {
+        let client = self.client().await?;
+        let version = client.client_version();
+        let listing = client.list_networks(None::<ListNetworksOptions>);
+        let listed = self.network_call(listing).await?;
+
+        let mut own = listed
+            .iter()
+            .filter_map(|it| own_network(it, owner, version));
+        if let Some(adopted) = own.find(|it| it.network == network) {
+            return Ok(adopted);
+        }
+
+        // Some engines would create a second network of the same name, to which no container can
+        // be connected.
+        let mut request = request(version, owner, network, segment);
+        let has_same_name = |it: &Network| it.name.as_ref() == Some(&request.name);
+        if listed.iter().any(has_same_name) {
+            request.name = format!("{}.{network}", request.name);
+        }
+        let name = request.name.clone();
+
+        let mut is_subnet_taken = false;
+        for other in listed.iter().filter(|it| overlaps(it, segment.subnet)) {
+            is_subnet_taken |= !self.remove_if_left_over(other, owner).await;
+        }
+
+        match self.network_call(client.create_network(request)).await {
+            Ok(_) => Ok(ExistingNetwork {
+                network,
+                name,
+                is_outdated: false,
+            }),
+            Err(error) if is_network_collision(&error) && !is_subnet_taken => {
+                let detail = error.to_string();
+                Err(BridgeFailure::Collided { detail })
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Succeeds if the network does not exist. Fails if it is in use.
+    pub(crate) async fn remove_network(&self, name: &str) -> EngineResult {
+        let client = self.client().await?;
+        let removal = async { allow_missing(client.remove_network(name).await) };
+        self.network_call(removal).await
+    }
+
+    /// Removes the network if it belongs to a previous membership. Returns whether it is gone: the
+    /// engine keeps one that containers still use.
+    async fn remove_if_left_over(&self, network: &Network, owner: Owner) -> bool {
+        let (Some(name), Some(labels)) = (&network.name, &network.labels) else {
+            return false;
+        };
+        if !labels.contains_key(NETWORK_LABEL) || has_labels(labels, &owner_labels(owner)) {
+            return false;
+        }
+
+        let removed = self.remove_network(name).await;
+        match &removed {
+            Ok(()) => tracing::info!(network = %name, "removed an old network"),
+            Err(error) => tracing::warn!(%error, network = %name, "cannot remove an old network"),
+        }
+        removed.is_ok()
+    }
+
+    async fn network_call<T>(
+        &self,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> EngineResult<T> {
+        let converted = async { call.await.map_err(|error| self.error(error)) };
+        within(NETWORK_CALL_LIMIT, converted).await
+    }
 }
 
-/// Removes the networks of previous memberships that overlap with the new subnet. The engine keeps
-/// the ones that containers still use.
-async fn remove_conflicting(client: &Docker, owner: Owner, subnet: Subnet, existing: &[Network]) {
-    for network in existing.iter().filter(|it| conflicts(it, owner, subnet)) {
-        let Some(name) = &network.name else { continue };
-        match client.remove_network(name).await {
-            Ok(()) => tracing::info!(network = %name, "removed an old network"),
-            Err(error) => {
-                tracing::warn!(%error, network = %name, "cannot remove an old network")
-            }
+impl From<EngineError> for BridgeFailure {
+    fn from(error: EngineError) -> BridgeFailure {
+        let detail = error.to_string();
+        if error.is_transient() {
+            BridgeFailure::Unanswered { detail }
+        } else {
+            BridgeFailure::Refused { detail }
         }
     }
 }
 
-/// Returns whether skep has created the network for another owner, and it overlaps with `subnet`.
-fn conflicts(network: &Network, owner: Owner, subnet: Subnet) -> bool {
-    let Some(labels) = &network.labels else {
-        return false;
-    };
-    if !labels.contains_key(NETWORK_LABEL) {
-        return false;
-    }
-    if has_labels(labels, &owner_labels(owner)) {
-        return false;
+/// Returns `None` unless skep has created the network for this owner.
+fn own_network(listed: &Network, owner: Owner, version: ClientVersion) -> Option<ExistingNetwork> {
+    let labels = listed.labels.as_ref()?;
+    if !has_labels(labels, &owner_labels(owner)) {
+        return None;
     }
 
+    let options = listed.options.as_ref();
+    let is_open = options.is_some_and(|it| it.contains_key(GATEWAY_MODE));
+    Some(ExistingNetwork {
+        network: labels.get(NETWORK_LABEL)?.parse().ok()?,
+        name: listed.name.clone()?,
+        is_outdated: version >= API_VERSION_GATEWAY_MODES && !is_open,
+    })
+}
+
+fn overlaps(network: &Network, subnet: Subnet) -> bool {
     let ranges = network.ipam.iter().flat_map(|it| &it.config).flatten();
     let mut subnets = ranges.filter_map(|it| it.subnet.as_ref()?.parse::<Subnet>().ok());
     subnets.any(|it| it.overlaps(subnet))
@@ -202,7 +266,7 @@ fn endpoint(attachment: &NetworkAttachment) -> EndpointSettings {
 }
 
 pub(super) async fn connect_networks(
-    client: &Docker,
+    client: &bollard::Docker,
     container: &str,
     attachments: &NetworkAttachments,
 ) -> Result<(), Error> {

@@ -118,6 +118,21 @@ fn missing_bind_source(message: &str) -> Option<String> {
     Some(path.trim_end_matches(['\n', '"']).to_owned())
 }
 
+const NETWORK_COLLISIONS: &[&str] = &[
+    "already exists",
+    "Pool overlaps",
+    "Address already in use",
+    "conflicts with network",
+];
+
+/// Whether the engine has refused a new network because another one has its name or its addresses.
+pub(super) fn is_network_collision(error: &EngineError) -> bool {
+    let EngineError::Refused { detail } = error else {
+        return false;
+    };
+    NETWORK_COLLISIONS.iter().any(|it| detail.contains(it))
+}
+
 const LOGIN_ERRORS: &[&str] = &[
     "unauthorized",
     "no basic auth",

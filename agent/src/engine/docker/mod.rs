@@ -26,8 +26,8 @@ mod readiness;
 mod removal;
 
 use crate::engine::{
-    ContainerEngine, EngineError, EngineEvent, EngineResult, ExistingNetwork, LogLine, LogQuery,
-    NetworkAttachments, OperationResult, Owner, PullProgress, within,
+    ContainerEngine, EngineError, EngineEvent, EngineResult, LogLine, LogQuery, NetworkAttachments,
+    OperationResult, Owner, PullProgress, within,
 };
 pub(crate) use access_error::AccessError;
 use agent_core::container::{ContainerId, ImageRequest, ListedContainer, OperationFailure};
@@ -41,9 +41,7 @@ use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
 pub(crate) use build::BuilderError;
 use common::image::registry::RegistryCredentials;
 use common::task::assignment::Assignment;
-use common::{
-    NetworkId, image::NodeImage, network::map::Segment, node::NodeDescription, volume::is_anonymous,
-};
+use common::{image::NodeImage, node::NodeDescription, volume::is_anonymous};
 use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;
 pub(crate) use image_digests::DigestError;
@@ -192,29 +190,6 @@ impl Docker {
     ) -> OperationResult {
         let client = self.client_for_task().await?;
         pull::pull(&client, &self.patience, request, login, progress).await
-    }
-
-    pub(crate) async fn networks(&self, owner: Owner) -> EngineResult<Vec<ExistingNetwork>> {
-        let client = self.client().await?;
-        self.quickly(bridge_networks::list(&client, owner)).await
-    }
-
-    pub(crate) async fn create_network(
-        &self,
-        owner: Owner,
-        network: NetworkId,
-        segment: &Segment,
-    ) -> EngineResult<ExistingNetwork> {
-        let client = self.client().await?;
-        self.quickly(bridge_networks::create(&client, owner, network, segment))
-            .await
-    }
-
-    /// Succeeds if the network does not exist. Fails if it is in use.
-    pub(crate) async fn remove_network(&self, name: &str) -> EngineResult {
-        let client = self.client().await?;
-        self.quickly(async { allow_missing(client.remove_network(name).await) })
-            .await
     }
 
     /// Returns the PID of the container's first process, if it is running.

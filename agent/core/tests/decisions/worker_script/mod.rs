@@ -49,6 +49,11 @@ pub(crate) fn run(script: &str) -> String {
                     let actions: Vec<String> = actions.iter().map(show).collect();
                     lines.push(format!("{step}: {}", actions.join(", ")));
                 }
+
+                // The operation has begun again, so the same result would be a new one.
+                if matches!(words, ["fail", .., "networks"]) {
+                    continue;
+                }
                 let again = worker.handle(input);
                 assert!(again.is_empty(), "`{step}` repeated: {again:?}");
             }
@@ -303,6 +308,7 @@ fn failure(why: &str) -> OperationFailure {
         },
         "name-taken" => OperationFailure::NameTaken,
         "no-lease" => OperationFailure::NoLease,
+        "networks" => OperationFailure::NetworksPending { detail },
         "no-container" => OperationFailure::NoSuchContainer,
         "refused" => OperationFailure::Refused { detail },
         other => panic!("{other}"),
