@@ -117,6 +117,23 @@ fn harmless_change() -> String {
     format!("node update --label-add check={value} rasp1")
 }
 
+/// The latest event that says that a node is down.
+pub(crate) fn last_node_down(lab: &Lab) -> Option<Value> {
+    let mut events = eventually(|| {
+        let events = rows(lab.host(1), &["events"]);
+        ensure!(!events.is_empty(), "the events cannot be read");
+        Ok(events)
+    });
+    events.retain(|it| text(it, "Action") == "down");
+    events.pop()
+}
+
+pub(crate) fn no_node_down_since(lab: &Lab, earlier: Option<&Value>) {
+    if let Some(latest) = last_node_down(lab) {
+        assert_eq!(Some(&latest), earlier, "a node was down without a reason");
+    }
+}
+
 fn has_all_nodes(lab: &Lab) -> anyhow::Result<()> {
     let nodes = rows(lab.host(1), &["node", "ls"]);
     let count = |key, values: &[&str]| {

@@ -4,13 +4,20 @@ use crate::checks::eventually;
 use crate::workload::try_command;
 use crate::{MANAGERS, below};
 use common::IdGen;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::Duration;
 use tests::cluster::{status, token};
 use tests::disk::{DiskFaults, Shim};
-use tests::hosts::{Clock, Daemon, Host, Lab, Signal};
+use tests::hosts::{Clock, Daemon, Host, Lab, Signal, SlowEngine};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The delay of each call to a slow engine.
+const SLOW_CALL_SECONDS: Range<u64> = 5..41;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Kind {
     PowerLoss,
     CutCable,
@@ -20,6 +27,8 @@ pub(crate) enum Kind {
     FrozenDaemon,
     KilledDaemon,
     FrozenEngine,
+    /// Each call but a ping takes 5 to 40 s, and takes effect even if the agent has given up.
+    SlowEngine,
     RestartedEngine,
     ClockJump,
     FullDisk,
@@ -36,7 +45,7 @@ pub(crate) enum Kind {
     NodeRemoval,
 }
 
-pub(crate) const KINDS: [Kind; 18] = [
+pub(crate) const KINDS: [Kind; 19] = [
     Kind::PowerLoss,
     Kind::CutCable,
     Kind::CutToManager,
@@ -45,6 +54,7 @@ pub(crate) const KINDS: [Kind; 18] = [
     Kind::FrozenDaemon,
     Kind::KilledDaemon,
     Kind::FrozenEngine,
+    Kind::SlowEngine,
     Kind::RestartedEngine,
     Kind::ClockJump,
     Kind::FullDisk,
@@ -61,16 +71,16 @@ pub(crate) const KINDS: [Kind; 18] = [
 pub(crate) struct Fault {
     pub(crate) kind: Kind,
     pub(crate) host: usize,
-    /// Selects the clock's offset, the address, or the length of a pause.
+    /// Selects the clock's offset, the address, the length of a pause, or the delays of calls.
     variant: usize,
 }
 
 impl Fault {
     /// One fault for each of the hosts, unless a fault must be alone in its round.
-    pub(crate) fn choose(hosts: &[usize], random: &mut IdGen) -> Vec<Fault> {
+    pub(crate) fn choose(hosts: &[usize], kinds: &[Kind], random: &mut IdGen) -> Vec<Fault> {
         let mut faults = Vec::new();
         for &host in hosts {
-            let kind = KINDS[below(random, KINDS.len())];
+            let kind = kinds[below(random, kinds.len())];
             let variant = below(random, 20);
             match kind {
                 Kind::SwitchReboot => {
@@ -102,7 +112,9 @@ impl Fault {
     /// one that is not the leader looks down.
     pub(crate) fn affected_hosts(&self) -> Vec<usize> {
         match self.kind {
-            Kind::SwitchReboot | Kind::ClockJump | Kind::RoleChange => Vec::new(),
+            Kind::SwitchReboot | Kind::ClockJump | Kind::RoleChange | Kind::SlowEngine => {
+                Vec::new()
+            }
             Kind::CutToManager | Kind::CutOneWay => vec![self.host, self.host % MANAGERS + 1],
             _ => vec![self.host],
         }
@@ -122,6 +134,7 @@ pub(crate) struct Machines<'a> {
     lab: &'a Lab,
     disks: Vec<Shim>,
     clocks: Vec<Clock>,
+    slow_engines: RefCell<BTreeMap<usize, SlowEngine<'a>>>,
 }
 
 impl Machines<'_> {
@@ -136,6 +149,7 @@ impl Machines<'_> {
             lab,
             disks: lab.hosts().map(disk).collect(),
             clocks,
+            slow_engines: RefCell::default(),
         }
     }
 
@@ -201,6 +215,7 @@ impl Machines<'_> {
             Kind::FrozenDaemon => host.kill_daemon(Signal::SIGSTOP),
             Kind::KilledDaemon => host.kill_daemon(Signal::SIGKILL),
             Kind::FrozenEngine => host.freeze_engine(),
+            Kind::SlowEngine => self.slow_down_engine(index, variant as u64),
             Kind::RestartedEngine => host.kill_engine(Signal::SIGTERM),
             Kind::ClockJump => self.clocks[index - 1].set_days_ahead([-30, -1, 1, 30][variant % 4]),
             Kind::RoleChange => {
@@ -235,6 +250,21 @@ impl Machines<'_> {
                 ]);
             }
         }
+    }
+
+    fn slow_down_engine(&self, index: usize, seed: u64) {
+        let random = Mutex::new(IdGen::from_seed(seed));
+        let delay_of = move |_| {
+            let Range { start, end } = SLOW_CALL_SECONDS;
+            let mut random = random.lock().expect("no thread panics");
+            Duration::from_secs(start + random.below(end - start))
+        };
+        let engine = SlowEngine::start(self.lab.host(index), delay_of);
+        self.slow_engines.borrow_mut().insert(index, engine);
+
+        // The engine gets work, whatever the random commands are.
+        let update = "service update -d --force global";
+        try_command(self.lab.host(1), update);
     }
 
     /// At the same moment: one cable after another would be a series of failed nodes.
@@ -290,6 +320,7 @@ impl Machines<'_> {
             Kind::FrozenDaemon => host.kill_daemon(Signal::SIGCONT),
             Kind::KilledDaemon => self.start_daemon(host),
             Kind::FrozenEngine => host.thaw_engine(),
+            Kind::SlowEngine => drop(self.slow_engines.borrow_mut().remove(&index)),
             Kind::RestartedEngine => host.start_engine(),
             Kind::ClockJump => self.clocks[index - 1].set_days_ahead(0),
             Kind::RoleChange => self.restore_role(host),

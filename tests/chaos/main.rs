@@ -12,7 +12,7 @@ mod workload;
 use clap::Parser;
 use common::IdGen;
 use data::Data;
-use faults::{Fault, Machines};
+use faults::{Fault, KINDS, Kind, Machines};
 use migrations::Migrations;
 use replacements::IdleTasks;
 use report::Round;
@@ -32,6 +32,8 @@ const PORT: u16 = 8080;
 /// Shorter than the detection of a failed node, longer than that, longer than a lease, and longer
 /// than the detection of a hanging engine.
 const FAULT_SECONDS: [u64; 4] = [1, 5, 15, 45];
+/// Long enough for several slow calls in a row.
+const SLOW_ENGINE_DURATION: Duration = Duration::from_secs(60);
 /// After each round, no request may fail for this time.
 const CALM_SECONDS: usize = 10;
 const PER_SECOND: usize = 20;
@@ -45,6 +47,9 @@ struct Options {
     /// Duration of the run
     #[arg(long, default_value_t = 10)]
     minutes: u64,
+    /// Use only this kind of fault; can be repeated
+    #[arg(long, value_name = "KIND", value_enum, default_values_t = KINDS, hide_default_value = true)]
+    fault: Vec<Kind>,
     /// Write a timeline to this SVG file
     #[arg(long, value_name = "FILE")]
     timeline: Option<PathBuf>,
@@ -69,7 +74,7 @@ fn main() -> anyhow::Result<ExitCode> {
         .canonicalize()?;
     let result = catch_unwind(AssertUnwindSafe(|| {
         create_cluster(&lab, &first_program);
-        run(&lab, seed, duration, &mut rounds);
+        run(&lab, seed, duration, &options.fault, &mut rounds);
     }));
     if let Some(file) = &options.timeline {
         std::fs::write(file, report::timeline(&rounds))?;
@@ -117,7 +122,7 @@ struct Chaos<'a> {
     history: checks::History,
 }
 
-fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
+fn run(lab: &Lab, seed: u64, duration: Duration, kinds: &[Kind], rounds: &mut Vec<Round>) {
     let machines = Machines::new(lab);
     let workload = Workload::deploy(lab);
     replacements::create_service(lab);
@@ -141,7 +146,7 @@ fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
             rounds.len() + 1,
             started.elapsed().as_secs()
         );
-        rounds.push(chaos.round(&mut IdGen::from_seed(seeds.next_u64())));
+        rounds.push(chaos.round(kinds, &mut IdGen::from_seed(seeds.next_u64())));
     }
     checks::rolling_update(lab, &mut chaos.workload, &mut chaos.history);
     data::schedule_runs(lab);
@@ -186,11 +191,11 @@ impl Chaos<'_> {
         hosts
     }
 
-    fn round(&mut self, random: &mut IdGen) -> Round {
+    fn round(&mut self, kinds: &[Kind], random: &mut IdGen) -> Round {
         let lab = self.lab;
         let hosts = self.hosts(random);
         let count = [1, 1, 2, 2, 3][below(random, 5)];
-        let faults = Fault::choose(&hosts[..count], random);
+        let faults = Fault::choose(&hosts[..count], kinds, random);
         let is_healthy = |host: &usize| faults.iter().all(|it| it.host != *host);
         let client = hosts
             .iter()
@@ -198,10 +203,14 @@ impl Chaos<'_> {
             .rfind(is_healthy)
             .expect("a host has no fault");
         let idle_tasks = IdleTasks::now(lab);
+        let last_node_down = checks::last_node_down(lab);
 
         self.migrations.deploy(lab);
 
-        let duration = Duration::from_secs(FAULT_SECONDS[below(random, FAULT_SECONDS.len())]);
+        let mut duration = Duration::from_secs(FAULT_SECONDS[below(random, FAULT_SECONDS.len())]);
+        if faults.iter().any(|it| it.kind == Kind::SlowEngine) {
+            duration = SLOW_ENGINE_DURATION;
+        }
         let started = Instant::now();
         let (calls, (broken, recovery)) = under_load(lab, &[client], PORT, PER_SECOND, || {
             self.workload.change(lab, random);
@@ -232,6 +241,9 @@ impl Chaos<'_> {
             eprintln!("  first {error}, through rasp{client}");
         }
         let replacements = idle_tasks.check(lab, &faults);
+        if faults.iter().all(|it| it.kind == Kind::SlowEngine) {
+            checks::no_node_down_since(lab, last_node_down.as_ref());
+        }
 
         // Through the host that had the first fault.
         let after = call_host(lab, hosts[0], PORT, CALM_SECONDS * PER_SECOND, PER_SECOND);
