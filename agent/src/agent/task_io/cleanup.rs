@@ -6,7 +6,7 @@ use crate::engine::docker::{AccessError, Docker, Process};
 use agent_core::container::ContainerId;
 use nix::sys::signal::Signal;
 use runtime::supervisor::{OnFailure, Scope};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -14,6 +14,9 @@ use tokio::sync::watch;
 /// The time between SIGHUP and SIGKILL. A shell saves its history in this time.
 const HANG_UP_GRACE: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// A slow engine may create a helper long after its client has gone, and the helper would prevent
+/// the removal of its volume. So the removal of a missing helper is tried this often.
+const MISSING_ATTEMPTS_MAX: u32 = 120;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Resource {
@@ -43,11 +46,15 @@ impl Resource {
         }
     }
 
-    async fn end(&self, docker: &Docker) -> Result<(), AccessError> {
+    async fn end(&self, docker: &Docker) -> Result<Ending, AccessError> {
         match self {
-            Resource::Helper(name) => docker.remove_helper(name).await,
+            Resource::Helper(name) => {
+                if !docker.remove_helper(name).await? {
+                    return Ok(Ending::Missing);
+                }
+            }
             Resource::Process(main @ Process::Main(_)) => {
-                docker.signal(main, Signal::SIGKILL).await
+                docker.signal(main, Signal::SIGKILL).await?;
             }
             Resource::Process(Process::Exec(id)) => {
                 if let Some(session) = docker.session_of(id).await? {
@@ -55,10 +62,16 @@ impl Resource {
                     tokio::time::sleep(HANG_UP_GRACE).await;
                     session.signal(Signal::SIGKILL);
                 }
-                Ok(())
             }
         }
+        Ok(Ending::Done)
     }
+}
+
+enum Ending {
+    Done,
+    /// The resource does not exist, but the engine may still create it.
+    Missing,
 }
 
 #[derive(Clone)]
@@ -126,8 +139,9 @@ impl Cleanup {
     /// Ends each resource that has a file but is not in use, whenever the set in use changes.
     async fn run(self, docker: Docker) {
         let mut changes = self.in_use.subscribe();
+        let mut missing: BTreeMap<Resource, u32> = BTreeMap::new();
         loop {
-            let mut has_failed = false;
+            let mut has_leftovers = false;
             let files = std::fs::read_dir(&self.folder).into_iter().flatten();
             for file in files.flatten() {
                 let Some(resource) = file.file_name().to_str().and_then(Resource::parse) else {
@@ -137,13 +151,26 @@ impl Cleanup {
                     continue;
                 }
 
-                let ended = Box::pin(resource.end(&docker)).await;
-                has_failed |= ended.is_err() || std::fs::remove_file(file.path()).is_err();
+                let is_over = match Box::pin(resource.end(&docker)).await {
+                    Ok(Ending::Done) => true,
+                    Ok(Ending::Missing) => {
+                        let attempts = missing.entry(resource.clone()).or_default();
+                        *attempts += 1;
+                        *attempts >= MISSING_ATTEMPTS_MAX
+                    }
+                    Err(_) => false,
+                };
+
+                if is_over && std::fs::remove_file(file.path()).is_ok() {
+                    missing.remove(&resource);
+                } else {
+                    has_leftovers = true;
+                }
             }
 
             tokio::select! {
                 _ = changes.changed() => {}
-                () = tokio::time::sleep(RETRY_AFTER), if has_failed => {}
+                () = tokio::time::sleep(RETRY_AFTER), if has_leftovers => {}
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::cleanup::Resource;
 use super::{Input, Outcome, Output, TaskIo, TaskIoError};
-use crate::engine::docker::VOLUME_PATH;
+use crate::engine::docker::{AccessError, VOLUME_PATH};
 use agent_core::container::ContainerId;
 use futures_util::StreamExt as _;
 use proto::v1::task_frame::{Of, Started};
@@ -23,8 +23,15 @@ impl TaskIo {
         output: Output<'_>,
     ) -> Outcome {
         let helper = ContainerId(format!("skep-cp-{:016x}", runtime::clock::seed()));
-        let _in_use = self.cleanup.register(Resource::Helper(helper.clone()))?;
-        self.docker.create_helper(&helper, volume).await?;
+        let in_use = self.cleanup.register(Resource::Helper(helper.clone()))?;
+        match self.docker.create_helper(&helper, volume).await {
+            // After a refusal, there is nothing to remove.
+            Err(error @ (AccessError::Refused { .. } | AccessError::NoImage)) => {
+                in_use.keep();
+                return Err(error.into());
+            }
+            created => created?,
+        }
 
         let inside = |path: &str| match path.trim_start_matches('/') {
             // Copy only the contents, because the user has not chosen the directory's name.

@@ -1,6 +1,6 @@
 //! Copies files from and to containers and volumes, as tar archives.
 
-use super::{AccessError, Docker, allow_missing};
+use super::{AccessError, Docker};
 use agent_core::container::ContainerId;
 use bollard::errors::Error;
 use bollard::models::{ContainerCreateBody, HostConfig};
@@ -52,11 +52,18 @@ impl Docker {
         Ok(())
     }
 
-    pub(crate) async fn remove_helper(&self, name: &ContainerId) -> Result<(), AccessError> {
+    /// Returns whether the container existed.
+    pub(crate) async fn remove_helper(&self, name: &ContainerId) -> Result<bool, AccessError> {
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
         let client = self.client().await?;
-        let removed = client.remove_container(&name.0, Some(options)).await;
-        Ok(allow_missing(removed)?)
+
+        match client.remove_container(&name.0, Some(options)).await {
+            Ok(()) => Ok(true),
+            Err(Error::DockerResponseServerError {
+                status_code: 404, ..
+            }) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Follows a symbolic link. Returns false if the path does not exist.
