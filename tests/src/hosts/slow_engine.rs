@@ -7,7 +7,7 @@ use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ pub enum EngineCall {
     CreateContainer,
     StartContainer,
     CreateNetwork,
+    PullImage,
     Other,
 }
 
@@ -38,7 +39,6 @@ struct Proxy {
     engine_socket: PathBuf,
     delay_of: Box<dyn Fn(EngineCall) -> Duration + Send + Sync>,
     received: Mutex<Vec<EngineCall>>,
-    delayed: AtomicUsize,
     is_stopping: AtomicBool,
 }
 
@@ -59,7 +59,6 @@ impl<'a> SlowEngine<'a> {
             engine_socket: host.engine_socket(),
             delay_of: Box::new(delay_of),
             received: Mutex::default(),
-            delayed: AtomicUsize::new(0),
             is_stopping: AtomicBool::new(false),
         });
 
@@ -84,11 +83,6 @@ impl<'a> SlowEngine<'a> {
     pub fn received(&self, call: EngineCall) -> usize {
         let received = self.proxy.received.lock().expect("no thread panics");
         received.iter().filter(|it| **it == call).count()
-    }
-
-    /// Whether a call has arrived that the engine does not have yet.
-    pub fn is_delaying(&self) -> bool {
-        self.proxy.delayed.load(Ordering::SeqCst) > 0
     }
 }
 
@@ -148,10 +142,8 @@ impl Proxy {
             return;
         }
 
-        self.delayed.fetch_add(1, Ordering::SeqCst);
         self.received.lock().expect("no thread panics").push(call);
         std::thread::sleep((self.delay_of)(call));
-        self.delayed.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -177,6 +169,7 @@ impl Head {
             [.., "containers", "create"] => EngineCall::CreateContainer,
             [.., "containers", _, "start"] => EngineCall::StartContainer,
             [.., "networks", "create"] => EngineCall::CreateNetwork,
+            [.., "images", "create"] => EngineCall::PullImage,
             _ => EngineCall::Other,
         }
     }

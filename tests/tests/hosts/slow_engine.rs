@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use tests::cluster::{
     WAIT_LIMIT, boot, containers, form, rows, running, skep, tasks, text, wait_error, wait_running,
 };
-use tests::hosts::{Daemon, EngineCall, Host, Lab, Signal, SlowEngine};
+use tests::hosts::{Daemon, EngineCall, Host, Lab, Signal, SlowEngine, binary};
+use tests::images::testbox;
+use tests::registry::{ADDRESS, Registry};
 
 const START_DELAY: Duration = Duration::from_secs(40);
 const NETWORK_DELAY: Duration = Duration::from_secs(15);
@@ -26,17 +28,13 @@ services:
 networks: {front: {}, back: {}, data: {}}
 "#;
 
-/// Delays the calls of one kind.
-fn only(slow: EngineCall, delay: Duration) -> impl Fn(EngineCall) -> Duration {
-    move |call| if call == slow { delay } else { Duration::ZERO }
-}
-
-fn overloaded(call: EngineCall) -> Duration {
-    match call {
-        EngineCall::StartContainer => START_DELAY,
-        EngineCall::CreateNetwork => NETWORK_DELAY,
-        EngineCall::Ping | EngineCall::CreateContainer | EngineCall::Other => Duration::ZERO,
-    }
+/// Delays the listed calls, and no others.
+fn slow_down<'a>(host: &'a Host, delays: &[(EngineCall, Duration)]) -> SlowEngine<'a> {
+    let delays = delays.to_vec();
+    SlowEngine::start(host, move |call| {
+        let listed = delays.iter().find(|(it, _)| *it == call);
+        listed.map_or(Duration::ZERO, |(_, delay)| *delay)
+    })
 }
 
 fn all_containers(lab: &Lab, service: &str) -> BTreeSet<String> {
@@ -77,8 +75,11 @@ fn a_stack_converges_on_slow_engines_and_running_tasks_stay() {
     wait_running(&lab, manager, "old", 3);
     let before = all_containers(&lab, "old");
 
-    let slow_down = |host| SlowEngine::start(host, overloaded);
-    let engines: Vec<SlowEngine<'_>> = lab.hosts().map(slow_down).collect();
+    let delays = [
+        (EngineCall::StartContainer, START_DELAY),
+        (EngineCall::CreateNetwork, NETWORK_DELAY),
+    ];
+    let engines: Vec<SlowEngine<'_>> = lab.hosts().map(|it| slow_down(it, &delays)).collect();
     let started = Instant::now();
     let deploy = format!("timeout {DEPLOY_SECONDS_MAX} skep stack deploy -c shop.yml shop");
     let deployed = manager.shell(&deploy);
@@ -116,7 +117,7 @@ fn an_agent_adopts_the_network_of_an_earlier_attempt() {
     form(&lab, 1);
     let manager = lab.host(1);
     let worker = lab.host(2);
-    let engine = SlowEngine::start(worker, only(EngineCall::CreateNetwork, NETWORK_DELAY));
+    let engine = slow_down(worker, &[(EngineCall::CreateNetwork, NETWORK_DELAY)]);
 
     skep(&lab, "network create --attachable back").ok();
     lab.wait_for("the first attempt has begun", WAIT_LIMIT, || {
@@ -137,4 +138,64 @@ fn an_agent_adopts_the_network_of_an_earlier_attempt() {
     assert_eq!(tasks(manager, "web").len(), 1);
     assert_eq!(engine.received(EngineCall::CreateNetwork), 2);
     assert_eq!(bridges(worker), ["back"]);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_slow_engine_is_not_taken_for_an_unreachable_registry() {
+    let lab = boot("slow-pull", 2);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    let registry = Registry::new(&lab);
+    let image = format!("{ADDRESS}/app:1");
+    registry.push(&testbox(&image).layer("version", "1"));
+    registry.skep_login(manager).ok();
+
+    // A registry has 20 s for its first answer, unless a slow start has shown who is to blame.
+    let delay = Duration::from_secs(25);
+    let delays = [
+        (EngineCall::StartContainer, delay),
+        (EngineCall::PullImage, delay),
+    ];
+    let engine = slow_down(lab.host(2), &delays);
+
+    let create = "service create -d --constraint node.hostname==rasp2 --name";
+    for (service, image) in [("local", "box:1"), ("pulled", &image)] {
+        skep(&lab, &format!("{create} {service} {image}")).ok();
+        lab.wait_for("the task runs", 4 * WAIT_LIMIT, || {
+            running(manager, service).len() == 1
+        });
+    }
+    assert_no_failures(manager);
+    assert_eq!(engine.received(EngineCall::PullImage), 1);
+}
+
+/// The helper container would prevent the removal of the volume.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_late_helper_of_a_cancelled_copy_is_removed() {
+    let lab = boot("slow-copy", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    skep(&lab, "volume create data").ok();
+    let delay = Duration::from_secs(8);
+    let engine = slow_down(host, &[(EngineCall::CreateContainer, delay)]);
+
+    let copy = [
+        &binary("skep").display().to_string(),
+        "cp",
+        "data:/",
+        "/root/copy",
+    ];
+    host.start_program("copy", &copy.map(str::to_owned));
+    lab.wait_for("the helper is being created", WAIT_LIMIT, || {
+        engine.received(EngineCall::CreateContainer) == 1
+    });
+    host.kill_program("copy");
+
+    let removals = "events --since 1h --until 0s --filter type=container --filter event=destroy";
+    let arguments: Vec<&str> = removals.split(' ').collect();
+    lab.wait_for("the helper is removed", WAIT_LIMIT, || {
+        host.docker(&arguments).ok().contains("skep-cp-")
+    });
 }
