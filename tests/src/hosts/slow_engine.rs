@@ -29,6 +29,7 @@ pub enum EngineCall {
 }
 
 /// The engine of a host is slow until this is dropped. Delayed calls still take effect afterwards.
+#[expect(missing_debug_implementations, reason = "it contains a closure")]
 pub struct SlowEngine<'a> {
     host: &'a Host,
     socket: PathBuf,
