@@ -337,6 +337,7 @@ impl NetworkController {
     fn reconcile_bridges(&mut self) {
         let now = host::boot_time();
         let next = self.bridges.reconcile(&self.view, now);
+        send_if_new(&self.networks.ready, self.bridges.ready());
 
         self.schedule.0.remove(&Timer::Bridges);
         if let Some(next) = next {

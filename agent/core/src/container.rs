@@ -116,6 +116,16 @@ pub enum Outcome {
     Removed(Result<(), OperationFailure>),
 }
 
+impl Outcome {
+    pub fn are_networks_pending(&self) -> bool {
+        matches!(
+            self,
+            Outcome::Created(Err(OperationFailure::NetworksPending { .. }))
+                | Outcome::Started(Err(OperationFailure::NetworksPending { .. }))
+        )
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OperationFailure {
     /// It is unknown whether the engine did it.

@@ -106,6 +106,11 @@ impl Pace {
         }
     }
 
+    /// Ends the task's operation without a measurement, because it has not reached the engine.
+    pub fn discard(&mut self, task: TaskId) {
+        self.running.remove(&task);
+    }
+
     pub fn limits(&self, now: Timestamp) -> Limits {
         let launching = || self.in_progress(now).filter(|it| it.work.is_launch());
         let finished = self.launches.iter().copied();

@@ -462,12 +462,11 @@ fn preparing(message: String) -> Observation {
 }
 
 fn progress(entry: &mut Entry, message: String) -> Option<Action> {
-    let is_pulling = entry.busy == Some(OperationKind::Pull) && !entry.has_ended();
-    if !is_pulling {
-        return None;
+    match entry.busy? {
+        OperationKind::Pull => entry.advance(preparing(message)),
+        OperationKind::Create | OperationKind::Start => entry.report_message(message),
+        OperationKind::Stop | OperationKind::Remove => None,
     }
-
-    entry.advance(preparing(message))
 }
 
 /// Whether the task is not assigned and has no container. A pull in progress may finish on its own.

@@ -79,7 +79,15 @@ struct Finished {
     lane: Lane,
     task: TaskId,
     operation: Operation,
+    addresses: BTreeMap<NetworkId, IpAddr>,
     outcome: Outcome,
+}
+
+/// The tasks that have reported that they wait for networks. They may wait for their turn
+/// long after that, so the report must be corrected.
+struct NetworkWaits {
+    tasks: BTreeMap<TaskId, BTreeSet<NetworkId>>,
+    ready: watch::Receiver<BTreeSet<NetworkId>>,
 }
 
 pub(crate) struct Operations<C> {
@@ -89,6 +97,7 @@ pub(crate) struct Operations<C> {
     queues: [Queue; LANES.len()],
     /// The tasks that wait for an image.
     pulling: BTreeMap<ImageKey, Vec<TaskId>>,
+    network_waits: NetworkWaits,
     running: Running<Finished>,
     clock: Clock,
     pace: Pace,
@@ -107,6 +116,10 @@ impl<C: ContainerEngine> Operations<C> {
     ) -> Operations<C> {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
         let (images, task_io) = extras.unzip();
+        let network_waits = NetworkWaits {
+            tasks: BTreeMap::new(),
+            ready: networks.ready.subscribe(),
+        };
         let executor = Executor {
             containers,
             images,
@@ -122,6 +135,7 @@ impl<C: ContainerEngine> Operations<C> {
             progress,
             queues: Default::default(),
             pulling: BTreeMap::new(),
+            network_waits,
             running: Running::default(),
             clock: Clock::start(),
             pace: Pace::new(cores),
@@ -157,6 +171,8 @@ impl<C: ContainerEngine> Operations<C> {
     /// Withdraws the launches that have not begun and are no longer desired. A slow engine would
     /// otherwise start containers only to stop them, while their replacements wait for that.
     pub(crate) fn withdraw_launches(&mut self, is_desired: impl Fn(TaskId) -> bool) -> Vec<Input> {
+        self.network_waits.tasks.retain(|task, _| is_desired(*task));
+
         let mut results = Vec::new();
         self.queues[Lane::Launch as usize].waiting.retain(|job| {
             if is_desired(job.task) {
@@ -184,6 +200,7 @@ impl<C: ContainerEngine> Operations<C> {
             tokio::select! {
                 Some(progress) = self.progress.recv() => return self.progress(&progress),
                 finished = self.running.next() => return self.finished(finished),
+                Some(ready) = self.network_waits.next() => return vec![ready],
                 () = sleep_until(self.pace_changes_at) => self.advance(),
             }
         }
@@ -207,11 +224,18 @@ impl<C: ContainerEngine> Operations<C> {
             lane,
             task,
             operation,
+            addresses,
             outcome,
         } = finished;
 
         self.queues[lane as usize].running.remove(&task);
-        if matches!(lane, Lane::Launch | Lane::Remove) {
+        self.network_waits.tasks.remove(&task);
+        if outcome.are_networks_pending() {
+            self.network_waits
+                .tasks
+                .insert(task, addresses.into_keys().collect());
+            self.pace.discard(task);
+        } else if matches!(lane, Lane::Launch | Lane::Remove) {
             self.pace.ended(task, self.clock.now());
         }
         self.advance();
@@ -271,6 +295,7 @@ impl<C: ContainerEngine> Operations<C> {
                     lane,
                     task: job.task,
                     operation: job.operation,
+                    addresses: job.addresses,
                     outcome,
                 }
             });
@@ -281,6 +306,27 @@ impl<C: ContainerEngine> Operations<C> {
         let queue = &self.queues[Lane::Launch as usize];
         let waiting = queue.waiting.iter().map(|it| it.task);
         waiting.chain(queue.running.iter().copied()).collect()
+    }
+}
+
+impl NetworkWaits {
+    /// Waits until the networks of a task are ready. Returns `None` if no task waits.
+    async fn next(&mut self) -> Option<Input> {
+        while !self.tasks.is_empty() {
+            if let Some(task) = self.first_ready() {
+                self.tasks.remove(&task);
+                let message = "waiting for Docker Engine: its networks are ready".to_owned();
+                return Some(Input::Progress { task, message });
+            }
+            self.ready.changed().await.ok()?;
+        }
+        None
+    }
+
+    fn first_ready(&mut self) -> Option<TaskId> {
+        let ready = self.ready.borrow_and_update();
+        let (task, _) = self.tasks.iter().find(|(_, it)| it.is_subset(&ready))?;
+        Some(*task)
     }
 }
 

@@ -91,6 +91,13 @@ impl Bridges {
         self.applied = self.planner.existing().collect();
     }
 
+    pub(super) fn ready(&self) -> BTreeSet<NetworkId> {
+        let applied = self.applied.iter().copied();
+        applied
+            .filter(|it| self.ready_name(*it).is_some())
+            .collect()
+    }
+
     /// Fails the waiting containers if the kernel cannot be programmed, so that the managers can
     /// place them on other nodes.
     pub(super) fn reject(&mut self, error: &str, affected: AffectedNetworks, view: &LocalView) {

@@ -51,6 +51,8 @@ pub(crate) struct Networks {
     /// The ended tasks that are no longer in the load balancing of any node.
     pub(super) withdrawn: watch::Sender<BTreeSet<TaskId>>,
     requests: mpsc::Sender<Request>,
+    /// The networks to which containers can be connected now.
+    pub(crate) ready: watch::Sender<BTreeSet<NetworkId>>,
     /// Published ports that other programs on this machine use.
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
 }
@@ -82,6 +84,7 @@ impl Networks {
             ended: watch::Sender::default(),
             withdrawn: watch::Sender::default(),
             requests,
+            ready: watch::Sender::default(),
             foreign_ports: watch::Sender::default(),
         };
         (networks, received_requests)

@@ -117,7 +117,11 @@ fn an_agent_adopts_the_network_of_an_earlier_attempt() {
     form(&lab, 1);
     let manager = lab.host(1);
     let worker = lab.host(2);
-    let engine = slow_down(worker, &[(EngineCall::CreateNetwork, NETWORK_DELAY)]);
+    let delays = [
+        (EngineCall::CreateNetwork, NETWORK_DELAY),
+        (EngineCall::CreateContainer, Duration::from_secs(8)),
+    ];
+    let engine = slow_down(worker, &delays);
 
     skep(&lab, "network create --attachable back").ok();
     lab.wait_for("the first attempt has begun", WAIT_LIMIT, || {
@@ -134,6 +138,7 @@ fn an_agent_adopts_the_network_of_an_earlier_attempt() {
     let why = skep(&lab, "why web").stdout;
     assert!(why.contains(reason), "{why}");
 
+    wait_error(&lab, "web", "its networks are ready");
     wait_running(&lab, manager, "web", 1);
     assert_eq!(tasks(manager, "web").len(), 1);
     assert_eq!(engine.received(EngineCall::CreateNetwork), 2);

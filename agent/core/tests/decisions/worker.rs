@@ -28,12 +28,13 @@ fn task_with_a_local_image_starts_at_once() {
 fn a_task_waits_for_its_networks_until_it_is_stopped() {
     check(
         "restart; listing; listed; all 1=run; fail 1 create networks; fail 1 create networks;
-         all 1=stop; fail 1 create networks",
+         progress 1 ready; all 1=stop; fail 1 create networks",
         expect![[r#"
             all 1=run: report 1 Accepted, create 1
             fail 1 create networks: report 1 Accepted "why", create 1
             fail 1 create networks: create 1
-            fail 1 create networks: report 1 Shutdown"#]],
+            progress 1 ready: report 1 Accepted "ready"
+            fail 1 create networks: report 1 Accepted "why", report 1 Shutdown"#]],
     );
 }
 
