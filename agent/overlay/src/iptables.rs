@@ -31,13 +31,16 @@ impl Iptables {
             }
         }
 
-        if !is_complete && !self.has_warned {
+        // With its nftables backend, Docker has no such chain, and drops none of these packets.
+        let is_blocked = !is_complete && drops_forwarded_packets().await;
+        if is_blocked && !self.has_warned {
             tracing::warn!(
-                "iptables has no chain {DOCKER_USER} (yet): if Docker drops forwarded packets, \
-                 containers cannot reach other nodes"
+                "iptables drops forwarded packets and has no chain {DOCKER_USER} (yet), so \
+                 containers cannot reach other nodes: if Docker Engine uses nftables, run \
+                 `iptables -P FORWARD ACCEPT`"
             );
         }
-        self.has_warned = !is_complete;
+        self.has_warned = is_blocked;
 
         if has_input_rules().await {
             for rule in input_rules() {
@@ -80,6 +83,11 @@ fn input_rules() -> Vec<String> {
         format!("-p udp --dport {WIREGUARD_PORT}"),
         format!("-i {WIREGUARD_DEVICE} -p udp --dport {encrypted_port}"),
     ]
+}
+
+async fn drops_forwarded_packets() -> bool {
+    let rules = output(&["-w", "-S", "FORWARD"]).await;
+    rules.is_some_and(|it| it.starts_with("-P FORWARD DROP"))
 }
 
 /// Whether the INPUT chain filters at all: it has other rules than skep's, or a policy other than
