@@ -23,6 +23,7 @@ mod image_updates;
 mod image_versions;
 mod images;
 mod install;
+mod internal_networks;
 mod metrics;
 mod monitoring;
 mod networks;

@@ -35,6 +35,11 @@ const API_VERSION_GATEWAY_MODES: ClientVersion = ClientVersion {
     major_version: 1,
     minor_version: 48,
 };
+/// Since this version, the engine can use nftables instead of iptables.
+const API_VERSION_NFTABLES: ClientVersion = ClientVersion {
+    major_version: 1,
+    minor_version: 52,
+};
 
 impl Docker {
     pub(crate) async fn networks(
@@ -49,10 +54,17 @@ impl Docker {
             .await?;
 
         let version = client.client_version();
-        let own = listed
-            .iter()
-            .filter_map(|it| own_network(it, owner, version));
-        Ok(own.collect())
+        let mut found = Vec::new();
+        for network in &listed {
+            let Some(mut own) = own_network(network, owner, version) else {
+                continue;
+            };
+            if network.internal == Some(true) && version >= API_VERSION_NFTABLES {
+                own.is_outdated |= !self.firewall_backend().await?.allows_internal_networks();
+            }
+            found.push(own);
+        }
+        Ok(found)
     }
 
     /// Can be repeated: it adopts the network of an earlier attempt, which it finds by its labels.
@@ -74,9 +86,13 @@ impl Docker {
             return Ok(adopted);
         }
 
+        let mut request = request(version, owner, network, segment);
+        if segment.internal && version >= API_VERSION_NFTABLES {
+            request.internal = Some(self.firewall_backend().await?.allows_internal_networks());
+        }
+
         // Some engines would create a second network of the same name, to which no container can
         // be connected.
-        let mut request = request(version, owner, network, segment);
         let has_same_name = |it: &Network| it.name.as_ref() == Some(&request.name);
         if listed.iter().any(has_same_name) {
             request.name = format!("{}.{network}", request.name);
@@ -246,7 +262,13 @@ pub(super) fn attach(body: &mut ContainerCreateBody, attachments: &NetworkAttach
         }
     }
 
-    let endpoints = HashMap::from([(first.name.clone(), endpoint(first))]);
+    // The default route must not use an internal network, which the engine may take for a normal
+    // one. Engines before version 28 ignore the priority.
+    let preferred = EndpointSettings {
+        gw_priority: Some(1),
+        ..endpoint(first)
+    };
+    let endpoints = HashMap::from([(first.name.clone(), preferred)]);
     body.networking_config = Some(NetworkingConfig {
         endpoints_config: Some(endpoints),
     });

@@ -10,6 +10,7 @@ mod describe;
 mod error;
 mod events;
 mod files;
+mod firewall_backend;
 mod health_checks;
 mod image_digests;
 mod image_version;
