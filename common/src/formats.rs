@@ -1,4 +1,5 @@
-//! Formats that other programs have defined: the units of Docker, and the metrics of Prometheus.
+//! Formats of text: the units of Docker, the metrics of Prometheus, and lines for terminals.
 
 pub mod metrics;
+pub mod text;
 pub mod units;

@@ -36,6 +36,8 @@ pub(super) mod why;
 #[cfg(test)]
 pub(super) mod samples;
 
+pub(super) use common::formats::text::one_line;
+use common::formats::text::wrapped;
 use common::formats::units::display_age;
 use common::image::ImageRef;
 use serde_json::Value;
@@ -70,38 +72,6 @@ fn align(text: &str) -> String {
         .into_inner()
         .expect("flushing to a vector cannot fail");
     String::from_utf8(bytes).expect("padding keeps UTF-8 valid")
-}
-
-/// Replaces control characters: messages of other programs may contain line breaks or terminal
-/// sequences.
-pub(super) fn one_line(text: &str) -> String {
-    text.chars()
-        .map(|it| if it.is_control() { ' ' } else { it })
-        .collect()
-}
-
-/// Breaks the text between words, if it is wider than the terminal. Later lines are indented as far
-/// as the text after `prefix`.
-fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
-    let indent = prefix.chars().count();
-    let room = columns.map_or(usize::MAX, |it| it.saturating_sub(indent));
-
-    let mut result = prefix.to_owned();
-    let mut used = 0;
-    for word in one_line(text).split(' ') {
-        let length = word.chars().count();
-        if used > 0 && used + 1 + length > room {
-            result += &format!("\n{:indent$}", "");
-            used = 0;
-        } else if used > 0 {
-            result.push(' ');
-            used += 1;
-        }
-        result += word;
-        used += length;
-    }
-
-    result + "\n"
 }
 
 /// Writes one object per line.

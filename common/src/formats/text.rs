@@ -1,0 +1,33 @@
+//! Text for terminals.
+
+/// Replaces control characters: messages of other programs may contain line breaks or terminal
+/// sequences.
+pub fn one_line(text: &str) -> String {
+    text.chars()
+        .map(|it| if it.is_control() { ' ' } else { it })
+        .collect()
+}
+
+/// Breaks the text between words, if it is wider than the terminal. Later lines are indented as far
+/// as the text after `prefix`.
+pub fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
+    let indent = prefix.chars().count();
+    let room = columns.map_or(usize::MAX, |it| it.saturating_sub(indent));
+
+    let mut result = prefix.to_owned();
+    let mut used = 0;
+    for word in one_line(text).split(' ') {
+        let length = word.chars().count();
+        if used > 0 && used + 1 + length > room {
+            result += &format!("\n{:indent$}", "");
+            used = 0;
+        } else if used > 0 {
+            result.push(' ');
+            used += 1;
+        }
+        result += word;
+        used += length;
+    }
+
+    result + "\n"
+}
