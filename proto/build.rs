@@ -10,7 +10,7 @@ const FILES: [&str; 20] = [
     "skep/v1/volumes.proto",
     "skep/v1/networks.proto",
     "skep/v1/map.proto",
-    "skep/v1/check.proto",
+    "skep/v1/doctor.proto",
     "skep/v1/builds.proto",
     "skep/v1/registries.proto",
     "skep/v1/tasks.proto",

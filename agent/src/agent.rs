@@ -4,7 +4,6 @@
 pub(crate) mod configs;
 mod handle;
 pub(crate) mod logs;
-pub(crate) mod netcheck;
 pub(crate) mod operations;
 mod paths;
 pub(crate) mod session;
@@ -20,6 +19,7 @@ pub use settings::AgentConfig;
 use crate::agent::session::{SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
 use crate::agent::task_io::TaskIo;
+use crate::doctor::{self, Doctor};
 use crate::engine::docker::Docker;
 use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
@@ -30,8 +30,10 @@ use crate::network::{self, Networks};
 use crate::transfer::{Bandwidth, Peers};
 use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
+use agent_core::doctor::facts::Daemon;
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
+use common::doctor::Check;
 use common::task::assignment::AssignmentSet;
 use handle::Done;
 use proto::{v1, v1::open_stream::Request};
@@ -81,15 +83,17 @@ pub fn start<C: ContainerEngine>(
     );
 
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
+    let membership = watch::Sender::new(session::membership(&config, &credentials));
+    let firewall_problems = watch_firewall(scope, containers.docker(), &membership, &networks);
     let session = session::start(
         scope,
         &config,
         &credentials,
         &engine,
         loads,
+        firewall_problems,
         received_disconnects,
     );
-    let membership = watch::Sender::new(session::membership(&config, &credentials));
     let is_removed = watch::Sender::new(false);
 
     let images = containers.docker().map(|docker| {
@@ -128,6 +132,12 @@ pub fn start<C: ContainerEngine>(
             &engine,
             run_dir,
         ),
+        doctor: Doctor {
+            kind: config.kind,
+            daemon: Daemon::Running,
+            docker: containers.docker().cloned(),
+            data_dir: config.data_dir,
+        },
         outbox: Outbox::default(),
         membership,
         is_removed,
@@ -144,6 +154,7 @@ pub fn start<C: ContainerEngine>(
     };
 
     let handle = AgentHandle {
+        networks: agent.networks.clone(),
         membership: agent.membership.subscribe(),
         engine: agent.engine.health.clone(),
         is_removed: agent.is_removed.subscribe(),
@@ -172,6 +183,22 @@ fn start_sampler(
     (targets, for_leader)
 }
 
+/// Returns the receiver of the firewall's problems. A node with a fake engine has no firewall.
+fn watch_firewall(
+    scope: &Scope,
+    docker: Option<&Docker>,
+    membership: &watch::Sender<Membership>,
+    networks: &Networks,
+) -> watch::Receiver<Vec<Check>> {
+    let (problems, for_leader) = watch::channel(Vec::new());
+
+    if docker.is_some() {
+        let watch = doctor::firewall::watch(membership.subscribe(), networks.clone(), problems);
+        scope.spawn_until_cancelled("firewall watch", OnFailure::Log, watch);
+    }
+    for_leader
+}
+
 #[derive(Debug)]
 enum Event {
     Engine(EngineWatchEvent),
@@ -184,6 +211,7 @@ enum Event {
 struct Agent<C> {
     worker: Worker,
     executor: TaskExecutor<C>,
+    doctor: Doctor,
     outbox: Outbox,
     membership: watch::Sender<Membership>,
     /// Becomes true once a manager has removed this node.
@@ -418,6 +446,20 @@ impl<C: ContainerEngine> Agent<C> {
         })
     }
 
+    fn examine(&self, id: u64, request: v1::ExamineRequest) {
+        let doctor = self.doctor.clone();
+        let member = doctor::Member::new(&self.membership.borrow(), &self.networks);
+
+        let answer = async move {
+            let examine =
+                doctor.examine(Some(&member), request.into(), request.clock_offset_millis);
+            let report = Box::pin(examine).await;
+            v1::frame::Of::MachineReport((&report).into())
+        };
+        let answers = self.session.answers.clone();
+        self.streams.answer_in_session(id, answers, answer);
+    }
+
     fn open_stream(&mut self, requested: StreamRequest) {
         let answer = match &requested.request {
             Some(Request::Logs(_) | Request::AccessTask(_)) if !self.worker.is_listed() => {
@@ -427,10 +469,7 @@ impl<C: ContainerEngine> Agent<C> {
                 let container = |task| self.worker.container(task).cloned();
                 Answer::Logs(Logs::new(Arc::clone(&self.containers), request, container))
             }
-            Some(Request::NetworkCheck(v1::Empty {})) => Answer::NetworkCheck {
-                networks: self.networks.clone(),
-                managers: self.membership.borrow().managers.clone(),
-            },
+            Some(Request::Examine(request)) => return self.examine(requested.id, *request),
             Some(Request::AccessTask(request)) => {
                 let request = Box::new(task_io::TaskIoRequest {
                     request: request.clone(),

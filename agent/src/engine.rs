@@ -201,7 +201,7 @@ pub trait ContainerEngine: Send + Sync + 'static {
 }
 
 /// Counts the engine as unresponsive if the call takes longer than `limit`.
-async fn within<T>(
+pub(crate) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = EngineResult<T>>,
 ) -> EngineResult<T> {

@@ -1,13 +1,17 @@
 //! `skep-agent`: a worker without a manager and without Raft, for the smallest boards.
 
+use agent::node::doctor::examine_without_daemon;
 use agent::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
 use agent::node::{NodeOptions, purge};
 use clap::{Parser, Subcommand};
+use common::doctor::{Depth, MachineReport, judge_links};
 use common::{node::NodeKind, secret::Secret};
 use proto::v1;
 use runtime::command_line::{DaemonOptions, PurgeOptions, RejoinOptions};
+use runtime::doctor::{DoctorOptions, Examination};
+use runtime::net::ConnectError;
 use runtime::{autolock::KeyFiles, manager_files::ManagerFiles};
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
 
@@ -52,6 +56,9 @@ enum Command {
         /// Name of the node [default: the host name]
         #[arg(long, default_value = "", hide_default_value = true)]
         name: String,
+        /// Do not check this machine for problems afterwards
+        #[arg(long)]
+        no_doctor: bool,
         /// Address of any manager of the cluster; the default port is 7373
         #[arg(value_name = "HOST:PORT")]
         manager: String,
@@ -59,6 +66,8 @@ enum Command {
     /// Reconnect as the same node, after the managers' addresses have changed or data was lost
     #[command(mut_arg("replace_state", |it| it.hide(true)))]
     Rejoin(RejoinOptions),
+    /// Check this machine for problems, and show how to mend them
+    Doctor(DoctorOptions),
     /// Leave the cluster
     Leave {
         /// Leave even if this machine was a manager before skep-agent was installed; this erases
@@ -111,6 +120,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             token,
             advertise_addr,
             name,
+            no_doctor,
             manager,
         } => {
             let request = v1::LocalJoinRequest {
@@ -127,8 +137,15 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let name = joined.into_inner().name;
             print_line(&format!(
                 "This node joined the cluster as a worker named {name}."
-            ))
+            ))?;
+
+            if !no_doctor {
+                let reports = async { anyhow::Ok(vec![examine(client, Depth::Machine).await?]) };
+                runtime::doctor::warn(reports).await;
+            }
+            Ok(())
         }
+        Command::Doctor(options) => runtime::doctor::run(&options, || examination(&socket)).await,
         Command::Rejoin(given) => {
             let request = v1::LocalJoinRequest {
                 token: given.token.unwrap_or_default(),
@@ -188,6 +205,26 @@ type Local = v1::local_client::LocalClient<tonic::transport::Channel>;
 
 async fn connect(socket: &std::path::Path) -> anyhow::Result<Local> {
     Ok(Local::new(runtime::net::connect_local(socket).await?))
+}
+
+async fn examination(socket: &std::path::Path) -> anyhow::Result<Examination> {
+    let mut reports = match runtime::net::connect_local(socket).await {
+        Ok(channel) => vec![examine(Local::new(channel), Depth::WithLinks).await?],
+        Err(ConnectError::NoDaemon(_)) => vec![examine_without_daemon(NodeKind::AgentOnly).await],
+        Err(error) => return Err(error.into()),
+    };
+    judge_links(&mut reports);
+
+    Ok(Examination {
+        reports,
+        is_local: true,
+        notes: Vec::new(),
+    })
+}
+
+async fn examine(mut client: Local, depth: Depth) -> anyhow::Result<MachineReport> {
+    let response = client.examine(v1::ExamineRequest::from(depth)).await;
+    Ok(response.map_err(request_error)?.into_inner().try_into()?)
 }
 
 fn request_error(status: tonic::Status) -> anyhow::Error {

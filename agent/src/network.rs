@@ -239,6 +239,7 @@ impl NetworkController {
                 self.reserve_ports();
                 self.kernel.needs_repair = true;
             }
+            Event::Request(Request::Repair) => self.kernel.needs_repair = true,
             Event::ProcessExited(task) => self.networks.tasks_ended([task]),
             // `reconcile` then programs the kernel for the new containers.
             Event::Request(Request::TasksStarted(tasks)) => {

@@ -5,6 +5,7 @@ mod autolock;
 mod cleanup;
 mod commands;
 pub mod daemon;
+pub mod doctor;
 pub mod join;
 mod leave;
 pub mod local;
@@ -79,6 +80,7 @@ pub enum Command {
     Leave(v1::LeaveRequest, Reply<v1::LeaveResponse>),
     Unlock(v1::UnlockRequest, Reply<v1::Empty>),
     Status(Reply<v1::StatusResponse>),
+    Examine(v1::ExamineRequest, Reply<v1::MachineReport>),
     CheckLogin(v1::CheckLoginRequest, Reply<v1::Empty>),
 }
 
@@ -159,7 +161,7 @@ where
     fn new(scope: &Scope, options: NodeOptions, engine: E, managers: M) -> Self {
         let identities =
             IdentityFolder::at(identity_folder(&options.data_dir), options.keys.clone());
-        let record = MemberFile::at(options.data_dir.join("member.json"));
+        let record = MemberFile::at(options.data_dir.join(member::FILE_NAME));
 
         LocalNode {
             options,

@@ -2,7 +2,7 @@
 //! cost a hundred times as much.
 
 mod cgroup;
-mod machine;
+pub(crate) mod machine;
 pub mod metrics;
 pub(crate) mod sampler;
 

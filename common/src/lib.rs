@@ -12,6 +12,7 @@ mod macros;
 pub mod cluster;
 pub mod config;
 pub mod container;
+pub mod doctor;
 pub mod formats;
 pub mod id;
 pub mod image;

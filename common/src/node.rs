@@ -144,6 +144,16 @@ pub enum NodeKind {
     AgentOnly,
 }
 
+impl NodeKind {
+    /// Returns the name of the program, which is also that of its systemd unit.
+    pub fn program(self) -> &'static str {
+        match self {
+            NodeKind::Full => "skep",
+            NodeKind::AgentOnly => "skep-agent",
+        }
+    }
+}
+
 /// Properties that a node reports, stored in the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -115,6 +115,27 @@ pub fn reachable_managers(host: &Host) -> usize {
     rows(host, &["node", "ls"]).iter().filter(up).count()
 }
 
+/// Whether `skep doctor` finds that all nodes reach each other. Its exit code also depends on the
+/// disk and the kernel of the machine that runs the tests.
+pub fn links_work(host: &Host) -> bool {
+    let passes = |report: &Value| {
+        let mut checks = report["Checks"].as_array().into_iter().flatten();
+        checks.any(|it| it["Topic"] == "connections" && it["Outcome"] == "ok")
+    };
+
+    let reports = doctor_reports(host, "skep");
+    !reports.is_empty() && reports.iter().all(passes)
+}
+
+/// The reports of `skep doctor` or `skep-agent doctor`, also if it has found problems.
+pub fn doctor_reports(host: &Host, program: &str) -> Vec<Value> {
+    let program = crate::hosts::binary(program).display().to_string();
+    let output = host.run(&[&program, "doctor", "--format", "json"]).stdout;
+
+    let read = |line| serde_json::from_str(line).expect("each line is JSON");
+    output.lines().map(read).collect()
+}
+
 /// The status of a node in `node ls`. Empty if the node is not listed.
 pub fn status(host: &Host, node: &str) -> String {
     let nodes = rows(host, &["node", "ls"]);

@@ -127,7 +127,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["waiting", "membership"],
             &["engine"],
             &["network", "watchdog", "usage"],
-            &["transfer"],
+            &["transfer", "doctor"],
             &["images"],
             &["agent"],
             &["node"],

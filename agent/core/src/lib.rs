@@ -6,6 +6,7 @@
 
 pub mod container;
 pub mod dns;
+pub mod doctor;
 pub mod engine_health;
 pub mod health;
 pub mod lease;

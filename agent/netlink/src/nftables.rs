@@ -5,10 +5,11 @@ use crate::message::{
 };
 use crate::socket::{Result, Socket};
 use netlink_sys::protocols::NETLINK_NETFILTER;
+use nix::errno::Errno;
 use nix::libc::{
     NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END, NFNL_SUBSYS_NFTABLES, NFT_MSG_DELSETELEM,
-    NFT_MSG_DELTABLE, NFT_MSG_GETRULE, NFT_MSG_GETSETELEM, NFT_MSG_GETTABLE, NFT_MSG_NEWCHAIN,
-    NFT_MSG_NEWRULE, NFT_MSG_NEWSET, NFT_MSG_NEWSETELEM, NFT_MSG_NEWTABLE,
+    NFT_MSG_DELTABLE, NFT_MSG_GETGEN, NFT_MSG_GETRULE, NFT_MSG_GETSETELEM, NFT_MSG_GETTABLE,
+    NFT_MSG_NEWCHAIN, NFT_MSG_NEWRULE, NFT_MSG_NEWSET, NFT_MSG_NEWSETELEM, NFT_MSG_NEWTABLE,
     NFT_SET_ELEM_INTERVAL_END, NFT_SET_EVAL, NFT_SET_INTERVAL, NFT_SET_MAP, NFT_SET_TIMEOUT,
 };
 use std::collections::BTreeSet;
@@ -359,6 +360,23 @@ impl Nftables {
             })
         };
         Ok(replies.iter().filter_map(read).collect())
+    }
+
+    /// Returns a number that the kernel increments with each change of any table.
+    pub async fn generation(&self) -> Result<u32> {
+        const NFTA_GEN_ID: u16 = 1;
+
+        let request = Message {
+            kind: kind(NFT_MSG_GETGEN),
+            flags: ACK,
+            content: header(0),
+        };
+        let replies = self.0.send(&[request]).await?;
+
+        let id = replies
+            .first()
+            .and_then(|it| array(it.get(4..)?, NFTA_GEN_ID));
+        Ok(u32::from_be_bytes(id.ok_or(Errno::ENOENT)?))
     }
 
     pub async fn count_rules(&self, table: &Table) -> Result<usize> {

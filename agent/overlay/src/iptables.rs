@@ -76,7 +76,7 @@ fn input_rules() -> Vec<String> {
     vec![
         format!("-i {BRIDGE_PREFIX}+ -p udp --dport {DNS_PORT}"),
         format!("-i {BRIDGE_PREFIX}+ -p tcp --dport {DNS_PORT}"),
-        // `netcheck` pings other nodes through the tunnels.
+        // `skep doctor` pings other nodes through the tunnels.
         format!("-i {}+ -p icmp", plain.device()),
         // The nftables rules have already dropped packets from other hosts than cluster nodes.
         format!("-p udp --dport {}", plain.port()),

@@ -16,3 +16,10 @@ pub use error::KernelError;
 pub use kernel::KernelNetwork;
 pub use keys::WireGuardKeys;
 pub use netlink::AddressChanges;
+
+/// Returns a number that changes whenever any program changes the rules of nftables, or `None` if
+/// the kernel has no nftables.
+pub async fn rules_generation() -> Option<u32> {
+    let nftables = netlink::nftables::Nftables::open().ok()?;
+    nftables.generation().await.ok()
+}

@@ -1,6 +1,7 @@
 //! The handle with which the daemon controls and observes the agent.
 
 use crate::membership::Membership;
+use crate::network::Networks;
 use crate::{agent::session::Disconnect, waiting::send_and_wait};
 pub use proto::v1::disconnect::Reason as DisconnectReason;
 use std::{convert::Infallible, time::Duration};
@@ -11,6 +12,7 @@ pub(super) type Done = oneshot::Sender<Infallible>;
 
 #[derive(Debug)]
 pub struct AgentHandle {
+    pub(crate) networks: Networks,
     pub membership: watch::Receiver<Membership>,
     /// Why the engine is unhealthy. Empty if it is healthy.
     pub engine: watch::Receiver<String>,

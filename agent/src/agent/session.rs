@@ -9,6 +9,7 @@ use crate::membership::Membership;
 use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
+use common::doctor::Check;
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{NodeKind, Role};
@@ -37,6 +38,7 @@ const LOST_LEADER_SKIPPED_FOR: Duration = Duration::from_secs(1);
 const ASSIGNMENTS_BYTES_MAX: usize = 64 << 20;
 const EVENTS_MAX: usize = 64;
 const REPORTS_MAX: usize = 16;
+const ANSWERS_MAX: usize = 2;
 
 #[derive(Debug)]
 pub(crate) enum SessionEvent {
@@ -84,6 +86,8 @@ pub(crate) struct Session {
     /// Nodes that have stopped sending heartbeats to this one.
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
     pub(crate) loads: watch::Receiver<v1::Loads>,
+    firewall_problems: watch::Receiver<Vec<Check>>,
+    answers: mpsc::Receiver<v1::SessionAnswer>,
     /// The paths that the leader asks for, and what this node has there.
     inspected_paths: watch::Sender<BTreeSet<String>>,
     path_states: watch::Receiver<PathStates>,
@@ -112,6 +116,7 @@ enum SessionEnd {
 pub(crate) struct SessionHandle {
     pub(crate) events: mpsc::Receiver<SessionEvent>,
     pub(crate) reports: mpsc::Sender<ReportBatch>,
+    pub(crate) answers: mpsc::Sender<v1::SessionAnswer>,
 }
 
 pub(crate) fn start(
@@ -120,10 +125,12 @@ pub(crate) fn start(
     credentials: &Credentials,
     engine: &EngineWatchHandle,
     loads: watch::Receiver<v1::Loads>,
+    firewall_problems: watch::Receiver<Vec<Check>>,
     disconnects: mpsc::Receiver<Disconnect>,
 ) -> SessionHandle {
     let (events, received_events) = mpsc::channel(EVENTS_MAX);
     let (reports, received_reports) = mpsc::channel(REPORTS_MAX);
+    let (answers, received_answers) = mpsc::channel(ANSWERS_MAX);
     let (inspected_paths, path_requests) = watch::channel(BTreeSet::new());
     let (path_reports, path_states) = watch::channel(PathStates::new());
     scope.spawn_until_cancelled(
@@ -147,6 +154,8 @@ pub(crate) fn start(
         overload: engine.overload.clone(),
         unresponsive_peers: config.unresponsive_peers.subscribe(),
         loads,
+        firewall_problems,
+        answers: received_answers,
         inspected_paths,
         path_states,
         lost_leader: None,
@@ -159,6 +168,7 @@ pub(crate) fn start(
     SessionHandle {
         events: received_events,
         reports,
+        answers,
     }
 }
 

@@ -1,11 +1,10 @@
-//! Streams to managers: logs, network checks, images and access to tasks. Each has its own
+//! Streams to managers: logs, images and access to tasks. Each has its own
 //! connection, so that a slow reader delays nothing else.
 
+use crate::agent::logs::Logs;
 use crate::agent::task_io::{TaskIo, TaskIoRequest};
-use crate::agent::{logs::Logs, netcheck};
 use crate::engine::{ContainerEngine, docker::Docker};
 use crate::images::Images;
-use crate::network::Networks;
 use crate::usage::Usage;
 use proto::v1::{frame, open_stream};
 use proto::{metadata::STREAM, v1, v1::dispatcher_client::DispatcherClient};
@@ -42,10 +41,6 @@ enum AttachError {
 /// What the agent does in a stream, with all that it needs for that.
 pub(crate) enum Answer<C> {
     Logs(Logs<C>),
-    NetworkCheck {
-        networks: Networks,
-        managers: Vec<String>,
-    },
     Images(Box<Images>, Box<open_stream::Request>),
     TaskIo(TaskIo, Box<TaskIoRequest>),
     Usage(Usage, v1::UsageRequest),
@@ -85,6 +80,23 @@ impl Streams {
             }
             Ok::<(), Infallible>(())
         });
+    }
+
+    /// Sends the answer in the session, and not in a stream, whose connection may be blocked.
+    pub(crate) fn answer_in_session(
+        &self,
+        id: u64,
+        answers: mpsc::Sender<v1::SessionAnswer>,
+        answer: impl Future<Output = frame::Of> + Send + 'static,
+    ) {
+        let send = async move {
+            let of = Some(answer.await);
+            let frame = Some(v1::Frame { of });
+            // This fails only if the agent stops.
+            drop(answers.send(v1::SessionAnswer { id, frame }).await);
+        };
+        self.scope
+            .spawn_until_cancelled("answer", OnFailure::Log, send);
     }
 
     pub(crate) fn postpone(&mut self, request: StreamRequest) {
@@ -137,9 +149,6 @@ async fn run<C: ContainerEngine>(
             Ok(()) => frame::Of::Complete(v1::Empty {}),
             Err(error) => frame::Of::Failure(error.to_string()),
         },
-        Answer::NetworkCheck { networks, managers } => {
-            frame::Of::NetworkReport(netcheck::check(&networks, &managers).await)
-        }
         Answer::Images(images, request) => {
             Box::pin(with_images(&images, *request, from_manager, to_manager)).await
         }
@@ -184,7 +193,7 @@ async fn with_images(
             Err(error) => frame::Of::Failure(error.to_string()),
         },
         Request::Logs(_)
-        | Request::NetworkCheck(_)
+        | Request::Examine(_)
         | Request::AccessTask(_)
         | Request::Usage(_)
         | Request::LoadHistory(_)

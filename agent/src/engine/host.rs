@@ -1,5 +1,6 @@
 //! The machine's own properties, which need no container engine: addresses, routes, boot time.
 
+use agent_core::doctor::facts::Route;
 use agent_core::{lease::BootTime, worker::AgentStart};
 use common::image::platform::Platform;
 use common::network::Subnet;
@@ -96,15 +97,19 @@ const NO_INTERFACE: &str = "*";
 /// Returns the IPv4 subnets to which this machine has a route, the engine's other networks
 /// included. The cluster's networks must not overlap with them.
 pub(crate) fn subnets() -> Vec<Subnet> {
-    let table = std::fs::read_to_string(ROUTES).unwrap_or_default();
-    let distinct: BTreeSet<Subnet> = table.lines().skip(1).filter_map(route).collect();
+    let distinct: BTreeSet<Subnet> = routes().iter().map(|it| it.subnet).collect();
     distinct.into_iter().collect()
+}
+
+pub(crate) fn routes() -> Vec<Route> {
+    let table = std::fs::read_to_string(ROUTES).unwrap_or_default();
+    table.lines().skip(1).filter_map(route).collect()
 }
 
 /// Parses `eth0 0001A8C0 00000000 0001 0 0 100 00FFFFFF …`: the interface, the destination and, in
 /// the eighth column, the mask, both as the kernel has them in memory. Ignores the default route,
 /// and the two `/1` routes with which VPNs replace it.
-fn route(line: &str) -> Option<Subnet> {
+fn route(line: &str) -> Option<Route> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let number = |at: usize| u32::from_str_radix(fields.get(at)?, 16).ok();
     let interface = *fields.first()?;
@@ -116,8 +121,13 @@ fn route(line: &str) -> Option<Subnet> {
         return None;
     }
 
-    let subnet = Subnet::new(destination, u8::try_from(prefix_length).ok()?);
-    subnet.filter(|it| !it.first().is_loopback())
+    let subnet = Subnet::new(destination, u8::try_from(prefix_length).ok()?)?;
+    if subnet.first().is_loopback() {
+        return None;
+    }
+
+    let device = interface.to_owned();
+    Some(Route { device, subnet })
 }
 
 /// Returns whether an agent has run since the boot. The mark is a file on a tmpfs, so it is missing
@@ -181,7 +191,7 @@ mod tests {
                 Some("10.244.0.0/16"),
             ),
         ] {
-            let found = route(line).map(|it| it.to_string());
+            let found = route(line).map(|it| it.subnet.to_string());
             assert_eq!(found.as_deref(), expected, "{line}");
         }
     }

@@ -29,9 +29,11 @@ pub(super) enum Request {
     },
     /// The engine has listed its containers. It may have been restarted or upgraded.
     EngineListed,
+    /// Another program has changed the firewall.
+    Repair,
 }
 
-/// The state of the networks on this node, for `skep netcheck`.
+/// The state of the networks on this node, for `skep doctor`.
 #[derive(Debug)]
 pub(crate) struct NetworkDiagnostics {
     pub(crate) view: LocalView,
@@ -68,6 +70,10 @@ impl Networks {
     pub(crate) fn is_member_address(&self, address: IpAddr) -> bool {
         let map = self.map.borrow();
         map.peers.values().any(|it| it.address == address)
+    }
+
+    pub(crate) fn read_map<T>(&self, read: impl FnOnce(&NetworkMap) -> T) -> T {
+        read(&self.map.borrow())
     }
 
     pub(crate) fn listening_ports(&self, service: ServiceId) -> Option<ListeningPorts> {
@@ -179,6 +185,11 @@ impl Networks {
     pub(crate) fn tasks_started(&self, tasks: Vec<(TaskId, ContainerId)>) {
         // If the queue is full, the next container listing repeats this.
         drop(self.requests.try_send(Request::TasksStarted(tasks)));
+    }
+
+    pub(crate) fn repair(&self) {
+        // If the queue is full, the next container listing leads to a repair too.
+        drop(self.requests.try_send(Request::Repair));
     }
 
     pub(crate) fn engine_listed(&self) {

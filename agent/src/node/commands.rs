@@ -1,5 +1,6 @@
 //! Handles the requests of the local socket: init, join, leave and status, one at a time. A
-//! registry may respond slowly, so logins are checked in the background.
+//! registry or an engine may respond slowly, so logins and the machine are checked in the
+//! background.
 
 use super::{Command, LocalNode, NodeError, Reply};
 use crate::node::join::{self, JoinError};
@@ -37,6 +38,7 @@ where
             Command::Leave(request, reply) => drop(reply.send(self.leave(request).await)),
             Command::Unlock(request, reply) => drop(reply.send(self.unlock(request).await)),
             Command::Status(reply) => drop(reply.send(Ok(self.status()))),
+            Command::Examine(request, reply) => self.examine(request.into(), reply),
             Command::CheckLogin(request, reply) => self.check_login(request, reply),
         }
     }

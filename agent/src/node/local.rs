@@ -98,6 +98,11 @@ impl Local for LocalService {
         self.send(Command::Status).await
     }
 
+    async fn examine(&self, request: Request<v1::ExamineRequest>) -> Answer<v1::MachineReport> {
+        self.send(|reply| Command::Examine(request.into_inner(), reply))
+            .await
+    }
+
     async fn check_login(&self, request: Request<v1::CheckLoginRequest>) -> Answer<v1::Empty> {
         self.send(|reply| Command::CheckLogin(request.into_inner(), reply))
             .await

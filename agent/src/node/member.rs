@@ -4,6 +4,8 @@ use runtime::files;
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, path::PathBuf};
 
+pub(super) const FILE_NAME: &str = "member.json";
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRecord {
     /// Where other nodes reach this node.

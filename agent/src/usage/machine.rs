@@ -3,7 +3,7 @@
 use crate::engine::host;
 use std::path::{Path, PathBuf};
 
-pub(super) const DEVICE_CLASSES: &str = "/sys/class";
+pub(crate) const DEVICE_CLASSES: &str = "/sys/class";
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Memory {
@@ -45,7 +45,7 @@ pub(super) fn temperature_celsius(classes: &Path) -> Option<u32> {
 }
 
 /// Finds the file in which a Raspberry Pi reports under-voltage. It is 1 for only two seconds.
-pub(super) fn voltage_alarm(classes: &Path) -> Option<PathBuf> {
+pub(crate) fn voltage_alarm(classes: &Path) -> Option<PathBuf> {
     let monitors = std::fs::read_dir(classes.join("hwmon")).ok()?;
     let mut monitors = monitors.flatten().map(|it| it.path());
 
@@ -54,7 +54,7 @@ pub(super) fn voltage_alarm(classes: &Path) -> Option<PathBuf> {
     Some(monitor.join("in0_lcrit_alarm"))
 }
 
-pub(super) fn number(file: &Path) -> Option<u32> {
+pub(crate) fn number(file: &Path) -> Option<u32> {
     std::fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 

@@ -140,6 +140,8 @@ pub(crate) enum Received {
     Images(Vec<String>),
     Volumes(Vec<String>),
     Disconnect(v1::disconnect::Reason),
+    Answer(Box<v1::SessionAnswer>),
+    FirewallProblems,
     Closed,
     Stream(AgentStream),
 }
@@ -431,6 +433,8 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
             (Received::Images(names.collect()), None)
         }
         agent_message::Of::Loads(_) => (Received::Loads, None),
+        agent_message::Of::Answer(answer) => (Received::Answer(Box::new(answer)), None),
+        agent_message::Of::FirewallProblems(_) => (Received::FirewallProblems, None),
         agent_message::Of::Paths(_) => panic!("this manager asks for no paths"),
         agent_message::Of::Volumes(volumes) => (Received::Volumes(volumes.names), None),
         agent_message::Of::Description(description) => (Received::Description(description), None),

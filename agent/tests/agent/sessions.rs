@@ -538,26 +538,30 @@ async fn logs_are_streamed_to_the_manager() {
 }
 
 #[tokio::test]
-async fn a_network_check_reports_reachable_managers() {
+async fn the_report_for_doctor_is_sent_in_the_session() {
     let cluster = Cluster::new();
     let engine = FakeEngine::with_images(&[]);
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
-    let mut stream = manager
-        .open_stream(7, Some(Request::NetworkCheck(v1::Empty {})))
+
+    let request = Some(Request::Examine(common::doctor::Depth::WithLinks.into()));
+    let open = v1::OpenStream { id: 7, request };
+    manager.send(Of::OpenStream(open)).await;
+    let answer = manager
+        .receive("an answer", |it| match it {
+            Received::Answer(answer) if answer.id == 7 => answer.frame?.of,
+            _ => None,
+        })
         .await;
-    let Some(frame::Of::NetworkReport(report)) = stream.next().await else {
+
+    let frame::Of::MachineReport(report) = answer else {
         panic!("no report")
     };
-    assert_eq!(stream.next().await, None);
-    let address = manager.address.to_string();
-    assert!(
-        report
-            .managers
-            .iter()
-            .any(|it| it.address == address && it.trouble.is_empty())
-    );
+    let [to_manager] = &report.links[..] else {
+        panic!("{:?}", report.links)
+    };
+    assert_eq!(to_manager.blocked, []);
     agent.stop().await;
 }
 

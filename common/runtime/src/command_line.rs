@@ -8,6 +8,9 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+pub const DEFAULT_DATA_DIR: &str = "/var/lib/skep";
+pub const DEFAULT_DOCKER: &str = "unix:///var/run/docker.sock";
+
 /// Commands that are never suggested for a misspelled one: `skep leaf` must not propose `leave`.
 /// All are destructive, except the internal `dial-stdio`.
 const NEVER_SUGGESTED: [&str; 9] = [
@@ -26,7 +29,7 @@ const NEVER_SUGGESTED: [&str; 9] = [
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DaemonOptions {
     /// Directory for the cluster state and this node's certificate
-    #[arg(long, default_value = "/var/lib/skep", value_name = "DIR")]
+    #[arg(long, default_value = DEFAULT_DATA_DIR, value_name = "DIR")]
     pub data_dir: PathBuf,
     /// Directory for sockets and other runtime files, preferably on a tmpfs
     #[arg(long, default_value = "/run/skep", value_name = "DIR")]
@@ -37,7 +40,7 @@ pub struct DaemonOptions {
     /// Docker Engine to connect to
     #[arg(
         long,
-        default_value = "unix:///var/run/docker.sock",
+        default_value = DEFAULT_DOCKER,
         value_name = "SOCKET"
     )]
     pub docker: String,

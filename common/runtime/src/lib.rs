@@ -5,6 +5,7 @@ pub mod backup_file;
 pub mod clock;
 pub mod codec;
 pub mod command_line;
+pub mod doctor;
 pub mod files;
 pub mod identity;
 pub mod manager_files;

@@ -37,6 +37,8 @@ string_enum! {
         /// The tasks of unreachable nodes wait for the end of a network outage.
         FailoverDelayed = "failover-delayed",
         NodeDown = "node-down",
+        /// The firewall of a node drops packets that the cluster needs.
+        Firewall = "firewall",
         CrashLoop = "crash-loop",
         UpdateFailed = "update-failed",
         JobFailed = "job-failed",
@@ -126,9 +128,11 @@ impl ProblemKind {
         match self {
             Kind::Quorum | Kind::FailoverDelayed | Kind::Versions => ProblemOrigin::Cluster,
             Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
-            Kind::DiskFull | Kind::TooHot | Kind::UnderVoltage | Kind::Certificate => {
-                ProblemOrigin::NodeLoad
-            }
+            Kind::Firewall
+            | Kind::DiskFull
+            | Kind::TooHot
+            | Kind::UnderVoltage
+            | Kind::Certificate => ProblemOrigin::NodeLoad,
             Kind::CrashLoop
             | Kind::UpdateFailed
             | Kind::JobFailed

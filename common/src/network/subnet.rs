@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+const ROUTE_PREFIX_BITS_MIN: u8 = 16;
+
 /// A subnet such as `10.1.0.0/16`. Its host bits are zero.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subnet {
@@ -85,6 +87,13 @@ impl Subnet {
 
     pub fn overlaps(self, other: Subnet) -> bool {
         self.contains(other.first) || other.contains(self.first)
+    }
+
+    /// Whether a machine that has this route cannot use the subnet for containers. A short prefix
+    /// leads to a whole office or provider network, and a part of that may well be free. The user
+    /// who chooses the subnet has to decide.
+    pub fn conflicts_with_route(self, route: Subnet) -> bool {
+        route.prefix_bits >= ROUTE_PREFIX_BITS_MIN && self.overlaps(route)
     }
 
     pub fn covers(self, other: Subnet) -> bool {

@@ -6,6 +6,12 @@ use std::time::Duration;
 pub const HISTORY_STEP: Duration = Duration::from_secs(10);
 pub const HISTORY_POINTS: usize = 360;
 
+/// Certificates, schedules and the times of logs depend on the clocks.
+const CLOCK_OFFSET_MILLIS_MAX: u64 = 60_000;
+/// A disk is almost full if both limits are reached.
+const DISK_FREE_PERCENT_MIN: u64 = 10;
+const DISK_FREE_BYTES_MIN: u64 = 10 << 30;
+
 /// The load of a task during one sampling interval, or the sum of several tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
@@ -67,4 +73,13 @@ impl ScalingMetrics {
     pub fn is_empty(self) -> bool {
         self == ScalingMetrics::default()
     }
+}
+
+/// Whether a node's clock differs too much from the leader's.
+pub fn is_clock_wrong(offset_millis: i64) -> bool {
+    offset_millis.unsigned_abs() > CLOCK_OFFSET_MILLIS_MAX
+}
+
+pub fn is_disk_almost_full(free_bytes: u64, total_bytes: u64) -> bool {
+    free_bytes < (total_bytes / 100 * DISK_FREE_PERCENT_MIN).min(DISK_FREE_BYTES_MIN)
 }

@@ -25,6 +25,8 @@ pub(crate) enum CliError {
     #[error("the command exited with {0}")]
     Process(u8),
     #[error(transparent)]
+    Doctor(#[from] runtime::doctor::DoctorError),
+    #[error(transparent)]
     Client(#[from] client::Error),
     /// The reader closed the pipe, as `head` does. This is not a failure.
     #[error("the output was closed")]
@@ -80,7 +82,10 @@ impl CliError {
                 ..
             }) => of_failed_job(*code),
             CliError::Client(error) if error.kind() == ErrorKind::Invalid => USAGE_ERROR,
-            CliError::Client(_) | CliError::Failed(_) | CliError::Daemon(_) => FAILURE,
+            CliError::Client(_)
+            | CliError::Doctor(_)
+            | CliError::Failed(_)
+            | CliError::Daemon(_) => FAILURE,
         };
         ExitCode::from(code)
     }

@@ -17,23 +17,26 @@ mod error;
 mod render;
 mod terminal;
 
+use common::doctor::MachineReport;
 use error::CliError;
 use runtime::command_line::{DaemonOptions, parse_command};
 use std::process::ExitCode;
 use terminal::out;
 
 /// Runs the command that the process was started with. The caller passes the commands that start a
-/// node, `daemon` and `purge`, so that this crate does not depend on the node.
+/// node, `daemon` and `purge`, and the way to examine this machine without a daemon. So this crate
+/// does not depend on the node.
 pub async fn run(
     daemon: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
     purge: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
+    examine: impl AsyncFn() -> MachineReport,
 ) -> ExitCode {
     let arguments = match parse_command(commands::command()) {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
 
-    let Err(error) = commands::run(arguments, daemon, purge).await else {
+    let Err(error) = commands::run(arguments, daemon, purge, examine).await else {
         return ExitCode::SUCCESS;
     };
     if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {

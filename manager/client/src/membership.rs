@@ -52,6 +52,8 @@ pub struct DaemonStatus {
     pub program_version: String,
     /// The daemon is a manager that waits for the unlock key.
     pub is_locked: bool,
+    /// This is `None` outside a cluster, and while the daemon is locked.
+    pub role: Option<Role>,
 }
 
 /// What stays on a machine that has left its cluster.
@@ -147,6 +149,7 @@ impl Client {
 
         let answer = self.read(response);
         Ok(DaemonStatus {
+            role: Role::try_from(answer.role()).ok(),
             program_version: answer.program_version,
             is_locked: answer.locked,
         })

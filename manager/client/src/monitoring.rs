@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::views::convert_all;
 use crate::watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT};
 use common::cluster::event::ClusterEvent;
+use common::doctor::{Depth, MachineReport};
 use common::node::load::Load;
 use common::status::Diagnosis;
 use proto::v1::{self, read_load_history_request::Of};
@@ -43,10 +44,17 @@ impl Client {
         Ok(self.read(response))
     }
 
-    /// Lets every node test its connections to all others.
-    pub async fn check_networks(&self) -> Result<v1::CheckNetworksResponse, Error> {
-        let response = self.control().await?.check_networks(v1::Empty {}).await?;
-        Ok(self.read(response))
+    /// Lets every node check its machine and its links to the others. Only managers can do that.
+    pub async fn examine_nodes(&self) -> Result<Vec<MachineReport>, Error> {
+        let response = self.control().await?.examine_nodes(v1::Empty {}).await?;
+        Ok(convert_all(self.read(response).reports)?)
+    }
+
+    /// Lets the daemon check its own machine, which need not be in a cluster.
+    pub async fn examine_machine(&self, depth: Depth) -> Result<MachineReport, Error> {
+        let request = v1::ExamineRequest::from(depth);
+        let response = self.local().await?.examine(request).await?;
+        Ok(self.read(response).try_into()?)
     }
 
     /// Explains why services are not in their desired state. The target is a service,

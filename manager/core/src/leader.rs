@@ -32,6 +32,7 @@ use crate::planner::{CREATED_PER_PLAN_MAX, Planner, eviction};
 use crate::state::State;
 use crate::state::change::{Atomicity, Batch};
 use crate::state::outcome::Event;
+use common::doctor::Check;
 use common::image::NodeImage;
 use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
@@ -120,6 +121,11 @@ pub enum Input {
     Paths {
         session: SessionId,
         paths: BTreeMap<String, PathState>,
+    },
+    /// All that the node's firewall blocks. A session begins without such problems.
+    FirewallProblems {
+        session: SessionId,
+        problems: Vec<Check>,
     },
     Loads {
         session: SessionId,
@@ -291,6 +297,11 @@ impl Leader {
                     self.plan_due = true;
                 }
             }
+            Input::FirewallProblems { session, problems } => {
+                if let Some(node) = self.sessions.node(session) {
+                    self.reported.set_firewall_problems(node, problems);
+                }
+            }
             Input::Loads {
                 session,
                 node: load,
@@ -423,6 +434,7 @@ impl Leader {
 
         self.reported.set_up_to_date(id, false);
         self.reported.forget_paths(id);
+        self.reported.set_firewall_problems(id, Vec::new());
         match hello.images {
             Some(images) => self.reported.set_images(id, images),
             None => self.reported.forget_node(id),

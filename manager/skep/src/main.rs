@@ -1,5 +1,7 @@
 //! `skep`: the command line and the daemon of a full node.
 
+use agent::node::doctor::examine_without_daemon;
+use common::node::NodeKind;
 use std::io::Write as _;
 use std::process::ExitCode;
 
@@ -8,8 +10,9 @@ fn main() -> ExitCode {
         return code;
     }
 
+    let examine = async || examine_without_daemon(NodeKind::Full).await;
     match runtime::threads::runtime() {
-        Ok(runtime) => runtime.block_on(cli::run(skep::daemon::run, skep::daemon::purge)),
+        Ok(runtime) => runtime.block_on(cli::run(skep::daemon::run, skep::daemon::purge, examine)),
         Err(error) => {
             // If standard error is closed, there is nowhere to report the error.
             drop(writeln!(

@@ -39,8 +39,13 @@ pub enum NodeStreamError {
         STREAMS_MAX
     )]
     TooManyStreams,
-    #[error("the node did not respond within {} s", OPEN_LIMIT.as_secs())]
+    #[error(
+        "the node did not respond within {} s: `skep doctor` checks whether a firewall blocks it",
+        OPEN_LIMIT.as_secs()
+    )]
     NoResponse,
+    #[error("the node did not answer within {} s", .0.as_secs())]
+    NoAnswer(Duration),
     #[error("the connection to the node was lost")]
     Interrupted,
     #[error("the node has sent an unexpected answer: run the same version of skep on all nodes")]
@@ -121,18 +126,7 @@ impl NodeStreams {
     /// Sends a request to a node, and waits until its agent has opened the stream.
     pub(crate) async fn open(&self, node: NodeId, request: Request) -> StreamResult<NodeStream> {
         check_node(&self.states.borrow(), node)?;
-        let (requests, permit) = self.reserve_stream(node)?;
-
-        let id = runtime::clock::seed();
-        let opened = self.expect_stream(node, id);
-        let open = manager_message::Of::OpenStream(v1::OpenStream {
-            id,
-            request: Some(request),
-        });
-
-        // This fails if the agent has just disconnected, or hangs and its queue is full.
-        let sent = requests.try_send(v1::ManagerMessage { of: Some(open) });
-        sent.map_err(|_| NodeStreamError::Unavailable)?;
+        let (opened, permit) = self.request(node, request)?;
 
         let Ok(Ok(exchange)) = tokio::time::timeout(OPEN_LIMIT, opened).await else {
             return Err(NodeStreamError::NoResponse);
@@ -155,6 +149,59 @@ impl NodeStreams {
     ) -> StreamResult<Option<frame::Of>> {
         let mut stream = self.open(node, request).await?;
         stream.next().await
+    }
+
+    /// Like [`NodeStreams::ask`], for a request that the agent answers in its session. That needs
+    /// no new connection, and works for a node whose engine is down.
+    pub(crate) async fn ask_in_session(
+        &self,
+        node: NodeId,
+        request: Request,
+        limit: Duration,
+    ) -> StreamResult<frame::Of> {
+        let (answered, _permit) = self.request(node, request)?;
+
+        let mut agents = self.agents();
+        let exchange = tokio::select! {
+            biased;
+            exchange = answered => exchange.map_err(|_| NodeStreamError::Interrupted),
+            _ = agents.wait_for(|it| !it.contains_key(&node)) => Err(NodeStreamError::Interrupted),
+            () = tokio::time::sleep(limit) => Err(NodeStreamError::NoAnswer(limit)),
+        };
+
+        match exchange?.from_node.next().await.and_then(|it| it.of) {
+            Some(frame::Of::Failure(reason)) => Err(NodeStreamError::Failed(reason)),
+            Some(content) => Ok(content),
+            None => Err(NodeStreamError::Unexpected),
+        }
+    }
+
+    /// Passes an answer to the caller of [`NodeStreams::ask_in_session`], if that still waits.
+    pub(crate) fn deliver(&self, node: NodeId, answer: v1::SessionAnswer) {
+        let frames = futures_util::stream::iter(answer.frame);
+        self.attach(node, answer.id, frames.boxed());
+    }
+
+    /// Sends a request in the node's session. It uses one of the node's streams until the permit is
+    /// dropped.
+    fn request(
+        &self,
+        node: NodeId,
+        request: Request,
+    ) -> StreamResult<(oneshot::Receiver<Exchange>, OwnedSemaphorePermit)> {
+        let (requests, permit) = self.reserve_stream(node)?;
+
+        let id = runtime::clock::seed();
+        let opened = self.expect_stream(node, id);
+        let open = manager_message::Of::OpenStream(v1::OpenStream {
+            id,
+            request: Some(request),
+        });
+
+        // This fails if the agent has just disconnected, or hangs and its queue is full.
+        let sent = requests.try_send(v1::ManagerMessage { of: Some(open) });
+        sent.map_err(|_| NodeStreamError::Unavailable)?;
+        Ok((opened, permit))
     }
 
     /// Returns the queue of requests for the node's agent, and one of its free streams.

@@ -118,6 +118,8 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
             | Of::Images(_)
             | Of::Volumes(_)
             | Of::Paths(_)
+            | Of::Answer(_)
+            | Of::FirewallProblems(_)
             | Of::Loads(_),
         )
         | None => MESSAGE_COST,

@@ -7,6 +7,7 @@ mod alert;
 mod autoscaling;
 mod config;
 mod container;
+mod doctor;
 mod field;
 mod image_updates;
 mod load;

@@ -280,11 +280,11 @@ impl Client {
             .into_inner())
     }
 
-    pub async fn check_networks(&self) -> Answer<v1::CheckNetworksResponse> {
+    pub async fn examine_nodes(&self) -> Answer<v1::ExamineNodesResponse> {
         Ok(self
             .control()
             .await?
-            .check_networks(v1::Empty {})
+            .examine_nodes(v1::Empty {})
             .await?
             .into_inner())
     }

@@ -106,23 +106,22 @@ async fn followed_logs_continue_after_a_daemon_has_restarted() {
 }
 
 #[tokio::test]
-async fn a_network_check_lists_reports_and_unavailable_nodes() {
+async fn doctor_has_a_report_for_each_node_even_if_it_does_not_answer() {
     let mut cluster = Cluster::formed(2, 2).await;
     cluster.node(3).kill();
+
     for position in 0..2 {
-        let response = cluster
-            .client(position)
-            .check_networks()
-            .await
-            .expect("a manager answers");
-        let names: Vec<&str> = response
-            .reports
+        let response = cluster.client(position).examine_nodes().await;
+        let reports = response.expect("a manager answers").reports;
+
+        let has_answered = |it: &v1::MachineReport| !it.checks[0].text.starts_with("no report");
+        let answers: Vec<(&str, bool)> = reports
             .iter()
-            .map(|it| it.node_name.as_str())
+            .map(|it| (it.name.as_str(), has_answered(it)))
             .collect();
         assert_eq!(
-            (names, response.silent),
-            (vec!["n1", "n2", "n3"], vec!["n4".to_owned()])
+            answers,
+            [("n1", true), ("n2", true), ("n3", true), ("n4", false)]
         );
     }
 }

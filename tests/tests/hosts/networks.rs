@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use tests::calls::{Calls, exec_in_service};
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, running, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, links_work, running, wait_running};
 use tests::hosts::{Host, Lab, Signal, binary};
 
 fn create(host: &Host, name: &str, flags: &[&str], command: &[&str]) {
@@ -70,7 +70,7 @@ fn services_are_reachable_by_name_and_by_published_port() {
     check_allowed_sources(&lab);
     check_isolation(&lab);
     check_external_containers(&lab);
-    check_netcheck(&lab);
+    check_doctor(&lab);
     check_encryption(&lab);
     check_restarted_daemons(&lab);
     check_encrypted_tasks(&lab);
@@ -130,7 +130,7 @@ fn check_ports(lab: &Lab) {
     first.skep(&["service", "rm", "own"]).ok();
 }
 
-/// The limit applies on all nodes, and `netcheck` lists the ports without one.
+/// The limit applies on all nodes, and `doctor` lists the ports without one.
 fn check_allowed_sources(lab: &Lab) {
     let first = lab.host(1);
     let port = format!("published=8083,target=80,allow-from={}", first.address());
@@ -150,7 +150,7 @@ fn check_allowed_sources(lab: &Lab) {
         );
     }
 
-    let note = first.skep(&["netcheck"]).stderr;
+    let note = first.skep(&["doctor"]).stdout;
     assert!(
         note.contains("*:8080->80/tcp") && !note.contains("8083"),
         "{note}"
@@ -267,21 +267,21 @@ fn check_external_containers(lab: &Lab) {
     first.skep(&["network", "rm", "open"]).ok();
 }
 
-/// `skep netcheck` finds a new firewall rule, and deleted nftables rules are restored.
-fn check_netcheck(lab: &Lab) {
+/// `skep doctor` finds a new firewall rule, and deleted nftables rules are restored.
+fn check_doctor(lab: &Lab) {
     let first = lab.host(1);
     let second = lab.host(2);
-    let succeeds = || first.skep(&["netcheck"]).is_ok();
+    let succeeds = || links_work(first);
     lab.wait_for("all connections work", WAIT_LIMIT, succeeds);
     let rule = "INPUT -p udp --dport 7375 -j DROP";
     second
         .run(&["sh", "-c", &format!("iptables -I {rule}")])
         .ok();
     lab.wait_for("the blocked port is reported", WAIT_LIMIT, || {
-        let output = first.skep(&["netcheck"]);
+        let output = first.skep(&["doctor"]);
         !output.is_ok()
-            && output.stderr.contains("7375/udp")
-            && output.stderr.contains(second.name())
+            && output.stdout.contains("iptables blocks 7375/udp")
+            && output.stdout.contains(&format!("On {},", second.name()))
     });
     second
         .run(&[

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tests::calls::{under_load, wait_answering};
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form_with, ready, reason, rows, running, skep, status, tasks,
-    text,
+    WAIT_LIMIT, boot, containers, form_with, links_work, ready, reason, rows, running, skep,
+    status, tasks, text,
 };
 use tests::hosts::{Daemon, Lab};
 
@@ -54,7 +54,7 @@ fn assert_switch_reboot_replaces_nothing(lab: &Lab) {
         skep(lab, "node update --label-add switch=rebooted rasp1").is_ok()
     });
     lab.wait_for("all nodes are connected", WAIT_LIMIT, || {
-        ready(lab.host(1)) == lab.hosts().count() && skep(lab, "netcheck").is_ok()
+        ready(lab.host(1)) == lab.hosts().count() && links_work(lab.host(1))
     });
     wait_answering(lab, 1, PORT, tasks_before.len());
 

@@ -160,6 +160,11 @@ impl Session {
         self.inspected_paths.send_replace(BTreeSet::new());
         self.path_states.mark_unchanged();
 
+        // This precedes the load, from which a new leader concludes that the node has reported all.
+        if !self.firewall_problems.borrow_and_update().is_empty() {
+            self.send_firewall_problems(&stream);
+        }
+
         // A new leader needs the load of the node now.
         let node = self.loads.borrow_and_update().node;
         if node.is_some() {
@@ -210,6 +215,12 @@ impl Session {
                     let states = v1::PathStates::from(&*self.path_states.borrow_and_update());
                     stream.send(agent_message::Of::Paths(states));
                 }
+                Ok(()) = self.firewall_problems.changed(), if stream.has_room() => {
+                    self.send_firewall_problems(&stream);
+                }
+                Some(answer) = self.answers.recv(), if stream.has_room() => {
+                    stream.send(agent_message::Of::Answer(answer));
+                }
                 disconnect = disconnects.recv() => {
                     if let Some(Disconnect { reason, sent }) = disconnect {
                         stream.finish(v1::Disconnect { reason: reason.into() }).await;
@@ -249,6 +260,12 @@ impl Session {
         if is_described && has_images && has_volumes {
             self.reported = Some(now.clone());
         }
+    }
+
+    fn send_firewall_problems(&mut self, stream: &Stream) {
+        let problems = self.firewall_problems.borrow_and_update();
+        let checks = limits::problems(problems.iter().map(v1::Check::from).collect());
+        stream.send(agent_message::Of::FirewallProblems(v1::Checks { checks }));
     }
 
     fn send_heartbeat(&mut self, stream: &Stream, heartbeat: &mut Heartbeat) {

@@ -114,6 +114,13 @@ impl Local for CallerService {
         Err(Status::unimplemented("leave"))
     }
 
+    async fn examine(
+        &self,
+        _: Request<v1::ExamineRequest>,
+    ) -> Result<Response<v1::MachineReport>, Status> {
+        Err(Status::unimplemented("examine"))
+    }
+
     async fn check_login(
         &self,
         _: Request<v1::CheckLoginRequest>,

@@ -1,12 +1,12 @@
-//! `skep init`, `join`, `leave`, `join-token`, `status`, `netcheck` and `version`.
+//! `skep init`, `join`, `leave`, `join-token`, `status` and `version`.
 
 use super::membership::MembershipFlags;
-use super::{autolock, recovery};
+use super::{autolock, doctor, recovery};
 use crate::args::address::parse_manager;
 use crate::args::choices::{ROLES, choice};
 use crate::args::format::Format;
 use crate::error::CliError;
-use crate::render::{cluster, netcheck, status};
+use crate::render::{cluster, status};
 use crate::terminal::{out, progress};
 use clap::Subcommand;
 use client::{Address, Autolock, Client, Force, Invitation, Membership, Recovery, RecoverySource};
@@ -27,6 +27,9 @@ Examples:
         /// Turn autolock on: after a restart, managers need a key to start
         #[arg(long, conflicts_with = "force_new_cluster")]
         autolock: bool,
+        /// Do not check this machine for problems afterwards
+        #[arg(long)]
+        no_doctor: bool,
         /// Recover from a lost quorum: keep the cluster's state and make this node the only manager
         #[arg(long)]
         force_new_cluster: bool,
@@ -50,6 +53,9 @@ Examples:
         token: String,
         #[command(flatten)]
         membership: MembershipFlags,
+        /// Do not check this machine for problems afterwards
+        #[arg(long)]
+        no_doctor: bool,
         /// Address of any manager of the cluster; the default port is 7373
         #[arg(value_name = "HOST:PORT", value_parser = parse_manager)]
         manager: String,
@@ -98,6 +104,7 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<(), 
         ClusterCommand::Init {
             membership,
             autolock,
+            no_doctor,
             ..
         } => {
             init(client, &membership.into()).await?;
@@ -105,16 +112,26 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<(), 
                 out::line("")?;
                 autolock::set(client, Autolock::On).await?;
             }
+
+            if !no_doctor {
+                doctor::warn_about_machine(client).await;
+            }
             Ok(())
         }
         ClusterCommand::Join {
             token,
             membership,
+            no_doctor,
             manager,
         } => {
             let invitation = Invitation { token, manager };
             let joined = client.join(&invitation, &membership.into()).await?;
-            out::write(cluster::joined(joined.role, &joined.name))
+            out::write(cluster::joined(joined.role, &joined.name))?;
+
+            if !no_doctor {
+                doctor::warn_about_machine(client).await;
+            }
+            Ok(())
         }
         ClusterCommand::Leave { force } => leave(client, Force::from(force)).await,
         ClusterCommand::JoinToken {
@@ -158,26 +175,6 @@ async fn leave(client: &Client, force: Force) -> Result<(), CliError> {
     out::lines(&report.notes)?;
     out::warnings(&report.warnings);
     Ok(())
-}
-
-/// Tests the connections between nodes.
-pub(super) async fn netcheck(client: &Client, added: bool, format: Format) -> Result<(), CliError> {
-    let answer = client.check_networks().await?;
-    out::write(netcheck::connectivity(&answer, format, added))?;
-
-    let services = client.services().await?.value;
-    if let Some(note) = netcheck::open_ports(services.iter().map(|it| &it.service)) {
-        out::note(&note);
-    }
-
-    let problems = netcheck::problems(&answer);
-    if problems.is_empty() {
-        return Ok(());
-    }
-    out::warnings(&problems);
-    Err(CliError::failed(
-        "some connections between nodes are blocked",
-    ))
 }
 
 pub(super) async fn status(client: &Client, format: Format) -> Result<(), CliError> {

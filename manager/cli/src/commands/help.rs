@@ -33,7 +33,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
         "Monitoring",
         &["status", "dashboard", "alert", "events", "top", "stats"],
     ),
-    ("Diagnostics", &["why", "netcheck", "version"]),
+    ("Diagnostics", &["why", "doctor", "version"]),
 ];
 
 /// Lists the subcommands of `skep` in groups: clap can only print them as one list.

@@ -13,6 +13,7 @@ mod context;
 mod cron;
 mod dashboard;
 mod dial_stdio;
+mod doctor;
 mod events;
 mod help;
 mod image;
@@ -43,8 +44,10 @@ use crate::terminal::password;
 use clap::{CommandFactory, Parser, Subcommand};
 use client::{Address, Client};
 use common::config::ConfigKind;
+use common::doctor::MachineReport;
 use common::image::registry::Registry;
 use runtime::command_line::{DaemonOptions, PurgeOptions};
+use runtime::doctor::DoctorOptions;
 
 /// Run containers on a cluster of small machines
 #[derive(Debug, Parser)]
@@ -163,16 +166,17 @@ Examples:
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
     },
-    /// Test the connections between all nodes, and show how to open blocked ports
-    Netcheck {
-        /// Also list the network interfaces, routes and firewall rules that skep created on each
-        /// node
-        #[arg(long)]
-        added: bool,
-        /// Output format: table or json
-        #[arg(long, default_value = "table")]
-        format: Format,
-    },
+    /// Check the machines and the network between them, and show how to mend what is wrong
+    ///
+    /// On a manager, this checks all nodes. Anywhere else it checks this machine, even if that is
+    /// in no cluster or its daemon is not running. The exit code is 1 if there is a problem, but
+    /// not for a warning.
+    #[command(after_help = "\
+Examples:
+  sudo skep doctor
+  sudo skep doctor --fix
+  skep doctor --format json")]
+    Doctor(DoctorOptions),
     /// Manage configs: files for containers
     #[command(subcommand)]
     Config(configs::ConfigCommand),
@@ -248,6 +252,7 @@ pub(crate) async fn run(
     arguments: Arguments,
     daemon: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
     purge: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
+    examine: impl AsyncFn() -> MachineReport,
 ) -> Result<(), CliError> {
     let Arguments {
         host,
@@ -267,12 +272,16 @@ pub(crate) async fn run(
             let client = Client::new(address)
                 .on_event(print_event)
                 .on_password(password::ask);
-            call(&client, command).await
+            call(&client, command, examine).await
         }
     }
 }
 
-async fn call(client: &Client, command: Command) -> Result<(), CliError> {
+async fn call(
+    client: &Client,
+    command: Command,
+    examine: impl AsyncFn() -> MachineReport,
+) -> Result<(), CliError> {
     match command {
         Command::Cluster(given) => cluster::run(client, given).await,
         Command::Swarm(given) => swarm::run(client, given).await,
@@ -297,7 +306,7 @@ async fn call(client: &Client, command: Command) -> Result<(), CliError> {
         Command::Cron(given) => Box::pin(cron::run(client, given)).await,
         Command::Rebalance(given) => Box::pin(rebalance::run(client, given)).await,
         Command::Outdated { format } => service::outdated(client, &format).await,
-        Command::Netcheck { added, format } => cluster::netcheck(client, added, format).await,
+        Command::Doctor(given) => Box::pin(doctor::run(client, &given, examine)).await,
         Command::Config(given) => configs::run(client, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(client, ConfigKind::Secret, given).await,
         Command::Stack(given) => Box::pin(stack::run(client, given)).await,

@@ -85,6 +85,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         ProblemKind::CrashLoop => (0, 60),
         ProblemKind::ReplicasMissing => (120, 30),
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),
+        ProblemKind::Firewall => (30, 30),
         ProblemKind::UnderVoltage => (0, 300),
         ProblemKind::Overloaded => (600, 120),
         ProblemKind::Progressing

@@ -1,6 +1,7 @@
 //! State reported by the nodes. Only the leader has it, in memory: after an election, the nodes
 //! send it to the new leader.
 
+use common::doctor::Check;
 use common::image::{ImageRef, NodeImage};
 use common::node::Node;
 use common::node::load::{Load, NodeLoad};
@@ -31,6 +32,8 @@ pub struct ReportedState {
     /// When this leader last granted a node a lease.
     leases: BTreeMap<NodeId, Timestamp>,
     node_loads: BTreeMap<NodeId, NodeLoad>,
+    /// Only nodes whose firewall has problems are listed.
+    firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     task_loads: BTreeMap<TaskId, Samples>,
     overloads: BTreeMap<NodeId, Overload>,
 }
@@ -304,6 +307,18 @@ impl ReportedState {
             .then_some(overload)
     }
 
+    pub fn set_firewall_problems(&mut self, node: NodeId, problems: Vec<Check>) {
+        if problems.is_empty() {
+            self.firewall_problems.remove(&node);
+        } else {
+            self.firewall_problems.insert(node, problems);
+        }
+    }
+
+    pub(crate) fn firewall_problems(&self, node: NodeId) -> &[Check] {
+        self.firewall_problems.get(&node).map_or(&[], Vec::as_slice)
+    }
+
     pub fn set_clock_offset(&mut self, node: NodeId, millis: i64) {
         self.clock_offset_millis.insert(node, millis);
     }
@@ -346,5 +361,6 @@ impl ReportedState {
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);
         self.overloads.remove(&node);
+        self.firewall_problems.remove(&node);
     }
 }

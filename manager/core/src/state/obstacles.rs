@@ -5,10 +5,6 @@ use common::NetworkId;
 use common::network::{Protocol, Subnet};
 use common::node::Node;
 
-/// Shorter prefixes are ignored. Such a route leads to a whole office or provider network, and a
-/// part of it may well be free. The user who chooses the subnet has to decide.
-const PREFIX_BITS_MIN: u8 = 16;
-
 /// Why a cluster network cannot have this subnet: the node would lose its route to other machines,
 /// or to other containers on its engine.
 pub(crate) fn of_subnet(node: &Node, subnet: Subnet) -> Option<String> {
@@ -27,11 +23,8 @@ pub(crate) fn of_subnet(node: &Node, subnet: Subnet) -> Option<String> {
         ));
     }
 
-    let mut routed = description
-        .subnets
-        .iter()
-        .filter(|it| it.prefix_bits() >= PREFIX_BITS_MIN);
-    let other = routed.find(|it| it.overlaps(subnet))?;
+    let mut routed = description.subnets.iter();
+    let other = routed.find(|it| subnet.conflicts_with_route(**it))?;
     Some(format!(
         "{subnet} overlaps with {other}, to which node {name} already has a route (see `ip route` \
          and `docker network ls` there): choose another subnet"

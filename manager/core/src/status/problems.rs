@@ -5,8 +5,9 @@ use crate::planner::crash_loop;
 use common::Version;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::cluster::event::ObjectKind;
+use common::doctor::Check;
 use common::formats::units::{display_age, display_bytes};
-use common::node::load::NodeLoad;
+use common::node::load::{NodeLoad, is_clock_wrong, is_disk_almost_full};
 use common::node::{Availability, Node, NodeState};
 use common::service::Service;
 use common::service::schedule::RunState;
@@ -15,13 +16,8 @@ use common::task::{Slot, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Certificates, schedules and the times of logs depend on the clocks.
-const CLOCK_OFFSET_MILLIS_MAX: u64 = 60_000;
 /// Nodes renew their certificates at least 18 days before they expire.
 const CERTIFICATE_DAYS_MIN: i64 = 14;
-/// A disk is almost full if both limits are reached.
-const DISK_FREE_PERCENT_MIN: u64 = 10;
-const DISK_FREE_BYTES_MIN: u64 = 10 << 30;
 /// A Raspberry Pi slows down from here on.
 const TEMPERATURE_CELSIUS_MAX: u32 = 80;
 /// An automatic rollback is news for so long.
@@ -128,17 +124,37 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         });
     }
 
-    let offset = status.clock_offset_millis.map(i64::unsigned_abs);
-    let clock = offset.filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX).map(|it| {
+    let offset = status.clock_offset_millis;
+    let clock = offset.filter(|it| is_clock_wrong(*it)).map(|it| {
         format!(
             "the clock of node {name} differs from the leader's by {} s",
-            it / 1000
+            it.unsigned_abs() / 1000
         )
     });
     let warnings = status.obstacles.into_iter().chain(clock);
     problems.extend(warnings.map(|it| about(ProblemKind::NodeWarning, it)));
     problems.extend(of_availability(view, node));
+
+    if view.state.is_up(node.id) {
+        let blocks = view.reported.firewall_problems(node.id).iter();
+        problems.extend(blocks.map(|it| of_firewall(node, it)));
+    }
     problems
+}
+
+fn of_firewall(node: &Node, check: &Check) -> Problem {
+    let name = node.name.as_str();
+
+    // The user pastes the command into a shell on another machine than the one that has sent it.
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || " ./:=-".contains(it);
+    let remedy = match &check.fix.commands[..] {
+        [only] if only.starts_with("sudo ") && only.chars().all(is_plain) => only.clone(),
+        _ => format!("sudo {} doctor --fix", node.kind.program()),
+    };
+
+    let text = format!("on node {name}, {}", check.text);
+    let command = format!("ssh -t {name} {remedy}");
+    problem(ProblemKind::Firewall, name, text, command)
 }
 
 fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
@@ -170,7 +186,7 @@ fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
     let mut add = |kind, text, command: &str| problems.push(problem(kind, name, text, command));
     let free = load.disk_free_bytes;
     let total = load.disk_bytes;
-    if free < (total / 100 * DISK_FREE_PERCENT_MIN).min(DISK_FREE_BYTES_MIN) {
+    if is_disk_almost_full(free, total) {
         let free = display_bytes(free);
         let total = display_bytes(total);
         let text = format!("the disk of node {name} is almost full: {free} of {total} are free");

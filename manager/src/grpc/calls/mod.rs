@@ -105,8 +105,8 @@ table::calls! {
             = networks::prune, Users, Leader, Privileged;
         list_networks(ListNetworksRequest) -> ListNetworksResponse
             = networks::list, Users, LeaderOrStale, OnlyReads;
-        check_networks(Empty) -> CheckNetworksResponse
-            = networks::check, Users, Leader, OnlyReads;
+        examine_nodes(Empty) -> ExamineNodesResponse
+            = doctor::examine_nodes, Users, Leader, OnlyReads;
 
         build_image(Streaming<BuildImageRequest>) -> Replies<BuildImageResponse> as BuildImageStream
             = images::build, Users, LeaderStream, Privileged;
@@ -222,6 +222,7 @@ table::calls! {
         unlock = Socket, Local, Privileged;
         check_login = Socket, Local, Privileged;
         status = Socket, Local, OnlyReads;
+        examine = Socket, Local, OnlyReads;
     }
 }
 

@@ -14,6 +14,7 @@ use crate::raft::Leadership;
 use common::NodeId;
 use manager_core::leader::{AgentCommand, Input, SessionId};
 use manager_core::requests::joining::check_address;
+use messages::Message;
 use proto::metadata::{LEADER, STREAM};
 use proto::v1;
 use runtime::supervisor::OnFailure;
@@ -141,7 +142,11 @@ impl Session {
             self.running.throttle(cost).await;
 
             let input = match input {
-                Ok(Some(input)) => input,
+                Ok(Some(Message::ForLeader(input))) => input,
+                Ok(Some(Message::Answer(answer))) => {
+                    self.cluster.streams().deliver(self.node, answer);
+                    continue;
+                }
                 Ok(None) => continue,
                 Err(status) => {
                     let reason = status.message();

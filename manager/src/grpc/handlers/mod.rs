@@ -10,6 +10,7 @@ pub(super) mod configs;
 mod convert;
 pub(super) mod dashboard;
 pub(super) mod dispatcher;
+pub(super) mod doctor;
 pub(super) mod events;
 pub(super) mod image_updates;
 pub(super) mod images;

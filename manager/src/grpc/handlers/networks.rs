@@ -1,7 +1,7 @@
 //! The calls of `skep network`.
 
 use super::convert::read_spec;
-use crate::features::{network_checks, networks};
+use crate::features::networks;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
 use common::NetworkId;
@@ -31,14 +31,6 @@ pub(crate) async fn prune(
 
     Ok(v1::PruneNetworksResponse {
         networks: removed.iter().map(ToString::to_string).collect(),
-    })
-}
-
-pub(crate) async fn check(call: &Context, _: v1::Empty) -> Reply<v1::CheckNetworksResponse> {
-    let checked = network_checks::check(call.cluster()).await;
-    Ok(v1::CheckNetworksResponse {
-        reports: checked.reports,
-        silent: checked.silent,
     })
 }
 

@@ -9,6 +9,7 @@ use super::package::{
 use super::release::Release;
 use super::remote::Remote;
 use crate::args::choices::{ROLES, choice};
+use crate::commands::doctor;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
@@ -56,10 +57,17 @@ pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
     let steps = plan(client, &given).await?;
     out::confirm(given.yes)?;
 
+    let mut added = Ok(());
     for step in steps {
-        add(client, step, &invitation).await?;
+        added = add(client, step, &invitation).await;
+        if added.is_err() {
+            break;
+        }
     }
-    Ok(())
+
+    // This also explains a join that a manager's firewall has blocked.
+    doctor::warn_about_cluster(client).await;
+    added
 }
 
 /// Looks at all machines, and prints what would change on each.
@@ -72,7 +80,7 @@ async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
         let mut remote = Remote::log_in(client, destination).await?;
         let machine = remote.probe().await?;
         let name = machine.fact("name").to_owned();
-        for warning in machine.warnings() {
+        if let Some(warning) = machine.clock_warning() {
             out::warning(&format!("{name}: {warning}"));
         }
 
@@ -144,7 +152,7 @@ async fn add(client: &Client, mut step: Step, invitation: &Invitation) -> Result
     let before = client.nodes(&[]).await?.value;
 
     let command = format!(
-        "SKEP_TOKEN='{}' {} join '{}'",
+        "SKEP_TOKEN='{}' {} join --no-doctor '{}'",
         invitation.token, step.source.program, invitation.manager
     );
     install(&mut step.remote, &step.name, &step.source, &command).await?;

@@ -3,8 +3,6 @@
 use common::WallTime;
 use std::collections::BTreeMap;
 
-/// The kernel of Debian 11, the oldest release with Docker Engine 20.10.
-const KERNEL_MIN: (u32, u32) = (5, 10);
 const CLOCK_OFFSET_SECONDS_MAX: u64 = 300;
 
 /// The output of `probe.sh`.
@@ -79,35 +77,13 @@ impl Machine {
         obstacles
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let kernel = self.fact("kernel");
+    /// A wrong clock can make the join fail. `skep doctor` checks all else afterwards.
+    pub(super) fn clock_warning(&self) -> Option<String> {
         let offset = self.clock_offset_seconds;
-
-        let mut warnings = Vec::new();
-        if major_and_minor(kernel) < KERNEL_MIN {
-            warnings.push(format!(
-                "networks may not work with Linux {kernel}: upgrade it"
-            ));
-        }
-        if !self.has("memory-cgroup") {
-            warnings.push(common::node::UnsupportedLimit::MemoryLimit.to_string());
-        }
-        if offset > CLOCK_OFFSET_SECONDS_MAX {
-            warnings.push(format!(
-                "its clock differs by {offset} s: run `sudo timedatectl set-ntp on` there"
-            ));
-        }
-        warnings
+        (offset > CLOCK_OFFSET_SECONDS_MAX).then(|| {
+            format!("its clock differs by {offset} s: run `sudo timedatectl set-ntp on` there")
+        })
     }
-}
-
-fn major_and_minor(kernel: &str) -> (u32, u32) {
-    let mut numbers = kernel
-        .split(['.', '-', '+'])
-        .map(|it| it.parse().unwrap_or(0));
-    let major = numbers.next().unwrap_or(0);
-    let minor = numbers.next().unwrap_or(0);
-    (major, minor)
 }
 
 /// Converts the names of `uname -m` and of Rust.
@@ -125,26 +101,20 @@ mod tests {
     use super::*;
 
     const GOOD: &str = "Welcome\nfact architecture aarch64\nfact kernel 6.6.31+rpt\n\
-        fact systemd yes\nfact dpkg yes\nfact memory-cgroup yes\nfact seconds 1000\n";
+        fact systemd yes\nfact dpkg yes\nfact seconds 1000\n";
 
     #[test]
     fn each_fault_is_reported_alone() {
         for (removed, added, expected) in [
             ("fact systemd yes", "", "systemd"),
             ("fact dpkg yes", "", "install Docker Engine"),
-            ("fact memory-cgroup yes", "", "cmdline.txt"),
             ("Welcome", "fact machine armv6l", "ARMv7"),
             ("Welcome", "fact member yes", "skep leave"),
             ("Welcome", "fact ports-in-use yes", "7373"),
-            (
-                "fact kernel 6.6.31+rpt",
-                "fact kernel 4.19.0",
-                "Linux 4.19.0",
-            ),
             ("fact seconds 1000", "fact seconds 5", "995 s"),
         ] {
             let machine = Machine::read(&GOOD.replace(removed, added), WallTime(1_000_000));
-            let mut found = machine.warnings();
+            let mut found = Vec::from_iter(machine.clock_warning());
             found.extend(
                 machine
                     .obstacles_to_joining()

@@ -14,7 +14,6 @@ echo "fact packages $(dpkg-query -W -f '${db:Status-Status}:${Version} ' skep sk
 fact systemd '[ -d /run/systemd/system ]'
 fact dpkg 'command -v dpkg'
 fact engine 'command -v dockerd || [ -S /var/run/docker.sock ]'
-fact memory-cgroup 'grep -qw memory /sys/fs/cgroup/cgroup.controllers || [ -d /sys/fs/cgroup/memory ]'
 fact member 'test -e /var/lib/skep/member.json'
 fact skep 'command -v skep'
 fact skep-agent 'command -v skep-agent && ! systemctl is-enabled skep'

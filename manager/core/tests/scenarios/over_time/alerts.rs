@@ -2,6 +2,7 @@
 
 use super::{Cluster, spec};
 use common::cluster::alert::{Problem, ProblemKind, Receiver, ReceiverKind};
+use common::doctor::{Check, Fix, Outcome, Topic};
 use common::node::load::NodeLoad;
 use common::service::Mode;
 use common::{IdGen, NodeId, Stamp};
@@ -24,6 +25,15 @@ fn load(second: u64) -> NodeLoad {
         is_under_voltage: is_sick && second % 200 < 10,
         certificate_seconds_left: 86_400 * if is_sick { 3 } else { 80 },
         ..NodeLoad::default()
+    }
+}
+
+fn blocked_port(commands: &[&str]) -> Check {
+    Check {
+        topic: Topic::Firewall,
+        outcome: Outcome::Problem,
+        text: "ufw blocks 7373/tcp".to_owned(),
+        fix: Fix::automatic(commands.iter().copied()),
     }
 }
 
@@ -62,6 +72,11 @@ fn play(seed: u64) -> String {
         }
         if second % 10 == 0 {
             cluster.reported.set_node_load(NodeId(1), load(second));
+            let is_blocked = (1_000..1_600).contains(&second);
+            let blocks = is_blocked.then(|| blocked_port(&["sudo ufw allow skep"]));
+            cluster
+                .reported
+                .set_firewall_problems(NodeId(1), Vec::from_iter(blocks));
         }
         cluster.settle();
         let Cluster {
@@ -99,6 +114,8 @@ fn each_cause_fires_once_and_is_resolved_once() {
         [resolved] crash-loop web
         [firing] disk-full rasp1
         [resolved] disk-full rasp1
+        [firing] firewall rasp1
+        [resolved] firewall rasp1
         [firing] node-down rasp3
         [resolved] node-down rasp3
         [firing] quorum
@@ -125,7 +142,7 @@ fn kinds_of_problems_are_classified_by_their_origin() {
 
     assert_eq!(
         names(ProblemKind::is_measured),
-        "certificate disk-full too-hot under-voltage"
+        "certificate disk-full firewall too-hot under-voltage"
     );
     assert_eq!(
         names(ProblemKind::is_of_service),
@@ -158,5 +175,36 @@ fn an_alert_has_the_whole_summary_and_never_the_reason() {
             panic!("{kind} fires no alert");
         };
         assert_eq!(text, "web: broken");
+    }
+}
+
+#[test]
+fn the_command_for_a_firewall_never_runs_anything_on_the_user_s_machine() {
+    let general = "ssh -t rasp1 sudo skep doctor --fix";
+    for (commands, expected) in [
+        (
+            &["sudo ufw allow skep"][..],
+            "ssh -t rasp1 sudo ufw allow skep",
+        ),
+        (&["sudo ufw allow 1", "sudo ufw allow 2"], general),
+        (&["sudo true; rm -r ~"], general),
+        (&["sudo true\nrm file"], general),
+        (&["-oProxyCommand=reboot"], general),
+    ] {
+        let mut cluster = Cluster::new(spec(Mode::Replicated { replicas: 1 }), Stamp::default());
+        let blocks = vec![blocked_port(commands)];
+        cluster.reported.set_firewall_problems(NodeId(1), blocks);
+        let view = ClusterView {
+            state: &cluster.state,
+            reported: &cluster.reported,
+            waiting: &BTreeMap::new(),
+            now: cluster.now,
+        };
+
+        let found = problems(view, Quorum::default());
+        let problem = found.iter().find(|it| it.kind == ProblemKind::Firewall);
+        let problem = problem.expect("the node has reported it");
+        assert_eq!(problem.summary, "on node rasp1, ufw blocks 7373/tcp");
+        assert_eq!(problem.command, expected);
     }
 }

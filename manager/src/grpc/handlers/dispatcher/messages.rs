@@ -14,6 +14,11 @@ use proto::limits;
 use proto::v1::{self, agent_message, disconnect, manager_message};
 use tonic::Status;
 
+pub(super) enum Message {
+    ForLeader(Input),
+    Answer(v1::SessionAnswer),
+}
+
 pub(super) fn no_hello() -> Status {
     invalid("a session must begin with a hello")
 }
@@ -46,7 +51,7 @@ pub(super) fn read(
     session: SessionId,
     message: v1::AgentMessage,
     quorum_at: impl FnOnce() -> Timestamp,
-) -> Reply<Option<Input>> {
+) -> Reply<Option<Message>> {
     use agent_message::Of;
     let Some(of) = message.of else {
         return Ok(None);
@@ -83,6 +88,13 @@ pub(super) fn read(
             session,
             paths: paths.try_into()?,
         },
+        Of::FirewallProblems(v1::Checks { checks }) => {
+            // A newer agent may have checks that this manager does not support.
+            let checks = limits::problems(checks).into_iter();
+            let problems = checks.filter_map(|it| it.try_into().ok()).collect();
+            Input::FirewallProblems { session, problems }
+        }
+        Of::Answer(answer) => return Ok(Some(Message::Answer(answer))),
         Of::Loads(v1::Loads { node, tasks }) => {
             let read_task = |(id, load): (u64, v1::Load)| Ok((TaskId(id), load.try_into()?));
             Input::Loads {
@@ -101,7 +113,7 @@ pub(super) fn read(
         },
         Of::Hello(_) => return Err(invalid("a session can have only one hello")),
     };
-    Ok(Some(input))
+    Ok(Some(Message::ForLeader(input)))
 }
 
 fn read_disconnect(reason: disconnect::Reason) -> Disconnect {

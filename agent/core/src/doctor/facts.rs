@@ -1,0 +1,152 @@
+//! What `skep doctor` has found out about a machine. `None` means that a fact is not available.
+
+use super::firewall::Firewall;
+use common::Name;
+use common::doctor::Link;
+use common::network::Subnet;
+use common::node::NodeKind;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+#[derive(Debug, Clone)]
+pub struct Facts {
+    pub kind: NodeKind,
+    pub daemon: Daemon,
+    pub engine: Option<Engine>,
+    pub kernel: Kernel,
+    pub clock: Clock,
+    pub uplink: Option<Uplink>,
+    pub cluster: Cluster,
+    pub firewall: Option<Firewall>,
+    pub links: Vec<Link>,
+    /// The routes of the machine, without default routes and skep's own.
+    pub routes: Vec<Route>,
+    /// This is `None` if the uplink is no Wi-Fi device.
+    pub wifi: Option<WiFi>,
+    pub voltage: Option<Voltage>,
+    /// The disks with the data of Docker Engine and of skep, each once.
+    pub disks: Vec<Disk>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Daemon {
+    Running,
+    /// The daemon waits for the unlock key.
+    Locked,
+    Stopped,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Engine {
+    Running { version: String },
+    NotInstalled,
+    Stopped,
+    Failing { reason: String },
+}
+
+#[derive(Debug, Clone)]
+pub struct Kernel {
+    /// The output of `uname -r`.
+    pub release: String,
+    pub modules: Modules,
+    pub has_memory_cgroup: bool,
+    /// The file with the kernel's command line, on a Raspberry Pi.
+    pub cmdline: Option<File>,
+}
+
+/// Each set has those of [`super::MODULES`] that are neither loaded, built in, nor installed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Modules {
+    Installed {
+        missing: BTreeSet<&'static str>,
+    },
+    /// An upgrade has replaced the modules of the running kernel with those of a newer one.
+    Replaced {
+        missing: BTreeSet<&'static str>,
+    },
+    /// The machine has no modules at all, as in a container.
+    Unknown,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct File {
+    pub path: String,
+    pub content: String,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Clock {
+    pub time_service: Option<TimeService>,
+    /// The difference from the leader's clock.
+    pub offset_millis: Option<i64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TimeService {
+    Synchronized,
+    /// It runs, but has not reached a time server.
+    Waiting,
+    Disabled,
+    NotInstalled,
+}
+
+/// The network device with the address at which other nodes reach this one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Uplink {
+    pub device: String,
+    pub address: IpAddr,
+    pub subnet: Subnet,
+    pub mtu: u32,
+}
+
+/// What the cluster needs from this machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Cluster {
+    pub is_member: bool,
+    /// This is `None` on a worker.
+    pub manager_port: Option<u16>,
+    /// The addresses of the other nodes.
+    pub peers: BTreeSet<IpAddr>,
+    pub networks: Vec<Network>,
+    /// Why the agent cannot configure the networks in the kernel.
+    pub network_error: Option<String>,
+}
+
+impl Cluster {
+    pub(super) fn has_encrypted_network(&self) -> bool {
+        self.networks.iter().any(|it| it.is_encrypted)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Network {
+    pub name: Name,
+    pub subnet: Subnet,
+    pub is_encrypted: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Route {
+    pub device: String,
+    pub subnet: Subnet,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct WiFi {
+    pub saves_power: Option<bool>,
+    pub has_network_manager: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Voltage {
+    Normal,
+    WasLow,
+    Low,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Disk {
+    pub folder: String,
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+}

@@ -1,0 +1,292 @@
+//! Finds the packets of skep that the machine's own firewall drops.
+//!
+//! It reads the rules instead of sending packets, for three reasons. This works before there is a
+//! second node. It shows which program must be changed. And open connections, which a new firewall
+//! keeps, do not hide the fault.
+
+mod commands;
+mod iptables;
+mod nftables;
+mod rules;
+
+pub use commands::Program;
+pub use iptables::parse_iptables;
+pub use nftables::{filtering_tables, parse_nftables};
+pub use rules::{Hook, Table};
+
+use super::facts::{Cluster, Uplink};
+use super::finding::{Finding, Urgency};
+use crate::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
+use common::doctor::NodePort;
+use common::network::{Protocol, Subnet, ports};
+use rules::{BaseChain, Device, Packet};
+use std::collections::{BTreeMap, BTreeSet};
+
+const FIREWALLD_TABLE: &str = "inet firewalld";
+/// ufw has rules in this chain while it is enabled.
+const UFW_CHAIN: &str = "ufw-before-input";
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Firewall {
+    pub tables: Vec<Table>,
+    /// Whether skep's application profile for ufw is installed.
+    pub has_ufw_profile: bool,
+    /// The content of the file from which nftables is loaded at boot.
+    pub nftables_conf: String,
+}
+
+/// Ports that a firewall has closed for other nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClosedPorts {
+    pub program: Program,
+    pub ports: Vec<NodePort>,
+    /// The networks and addresses for which the ports must be opened.
+    pub sources: BTreeSet<Subnet>,
+    pub manager_port: u16,
+    pub urgency: Urgency,
+}
+
+impl Firewall {
+    /// Returns the names of the programs whose rules can drop incoming packets.
+    pub fn active_programs(&self) -> BTreeSet<&'static str> {
+        let mut names = BTreeSet::new();
+        for table in &self.tables {
+            for chain in table.base_chains.iter().filter(|it| it.hook == Hook::Input) {
+                if chain.drops_by_default || table.chains.contains_key(&chain.name) {
+                    names.insert(self.program(table, chain, None).name());
+                }
+            }
+        }
+        names
+    }
+
+    pub fn findings(&self, uplink: &Uplink, cluster: &Cluster) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        // All chains of firewalld have the same program, and so they share one finding.
+        let mut blocking_containers: BTreeMap<Program, Urgency> = BTreeMap::new();
+
+        for table in &self.tables {
+            for chain in &table.base_chains {
+                let closed = self.closed_ports(table, chain, uplink, cluster);
+                findings.extend(closed.map(Finding::PortsClosed));
+
+                let program = self.program(table, chain, None);
+                if let Some(urgency) = blocks_containers(table, chain, &program, cluster) {
+                    let highest = blocking_containers.entry(program).or_insert(urgency);
+                    *highest = urgency.max(*highest);
+                }
+            }
+        }
+
+        for (program, urgency) in blocking_containers {
+            findings.push(Finding::ContainersBlocked { program, urgency });
+        }
+        findings
+    }
+
+    fn closed_ports(
+        &self,
+        table: &Table,
+        chain: &BaseChain,
+        uplink: &Uplink,
+        cluster: &Cluster,
+    ) -> Option<ClosedPorts> {
+        if chain.hook != Hook::Input {
+            return None;
+        }
+
+        // Without other nodes, the next one is expected on the local network.
+        let mut senders: Vec<Subnet> = cluster.peers.iter().copied().map(Subnet::single).collect();
+        if senders.is_empty() {
+            senders.push(uplink.subnet);
+        }
+
+        let mut closed = BTreeSet::new();
+        let mut sources = BTreeSet::new();
+        let mut first_blocked = None;
+        for port in own_ports(cluster) {
+            for sender in &senders {
+                let packet = from_node(*sender, port, uplink);
+                if table.blocks(chain, &packet) {
+                    closed.insert(port);
+                    sources.insert(widened(*sender, uplink));
+                    first_blocked.get_or_insert(packet);
+                }
+            }
+        }
+
+        let packet = first_blocked?;
+        Some(ClosedPorts {
+            program: self.program(table, chain, Some(&packet)),
+            urgency: Urgency::now_if(closed.iter().any(|it| is_used(*it, cluster))),
+            ports: closed.into_iter().collect(),
+            sources,
+            manager_port: cluster.manager_port.unwrap_or(ports::MANAGER),
+        })
+    }
+
+    /// Returns the program that has made the chain. firewalld has a zone for each `packet`.
+    fn program(&self, table: &Table, chain: &BaseChain, packet: Option<&Packet<'_>>) -> Program {
+        match table.name.as_deref() {
+            None if table.chains.contains_key(UFW_CHAIN) => Program::Ufw {
+                has_profile: self.has_ufw_profile,
+            },
+            None => Program::Iptables,
+            Some(FIREWALLD_TABLE) => {
+                let target = packet.and_then(|it| table.goto_target("filter_INPUT_ZONES", it));
+                let zone = target.and_then(|it| it.strip_prefix("filter_IN_"));
+                Program::Firewalld {
+                    zone: zone.map(str::to_owned),
+                }
+            }
+            Some(name) => Program::Nftables {
+                table: name.to_owned(),
+                chain: chain.name.clone(),
+                hook: chain.hook,
+                is_in_conf: self.is_in_conf(name, &chain.name),
+            },
+        }
+    }
+
+    /// Whether rules can be appended to the file. One for a chain that it does not define, or after
+    /// an unfinished line, would keep the whole firewall from loading.
+    fn is_in_conf(&self, table: &str, chain: &str) -> bool {
+        let defines = |heading: String| {
+            let mut lines = self.nftables_conf.lines();
+            lines.any(|it| it.trim_start().starts_with(&heading))
+        };
+        let has_chain =
+            defines(format!("table {table} {{")) && defines(format!("chain {chain} {{"));
+        has_chain && self.nftables_conf.ends_with('\n')
+    }
+}
+
+/// Returns `None` if the chain lets all packets of containers pass.
+fn blocks_containers(
+    table: &Table,
+    chain: &BaseChain,
+    program: &Program,
+    cluster: &Cluster,
+) -> Option<Urgency> {
+    let mut packets = match program {
+        // skep adds its own rules for these packets to iptables.
+        Program::Ufw { .. } | Program::Iptables => return None,
+        // Docker Engine puts its bridges into a zone that accepts everything.
+        Program::Firewalld { .. } => from_tunnels(chain.hook),
+        Program::Nftables { .. } => [from_tunnels(chain.hook), from_bridges(chain.hook)].concat(),
+    };
+    packets.retain(|it| table.blocks(chain, it));
+
+    if packets.is_empty() {
+        return None;
+    }
+
+    let is_only_encryption = packets
+        .iter()
+        .all(|it| it.input == Device::Named(WIREGUARD_DEVICE));
+    let is_used = if is_only_encryption {
+        cluster.has_encrypted_network()
+    } else {
+        !cluster.networks.is_empty()
+    };
+    Some(Urgency::now_if(is_used || !cluster.is_member))
+}
+
+/// Returns the ports on which this node listens.
+fn own_ports(cluster: &Cluster) -> Vec<NodePort> {
+    let mut ports = vec![
+        NodePort::TRANSFERS,
+        NodePort::HEARTBEATS,
+        NodePort::TUNNEL,
+        NodePort::WIREGUARD,
+    ];
+    if let Some(number) = cluster.manager_port {
+        ports.extend([NodePort::tcp(number), NodePort::udp(number)]);
+    }
+    ports
+}
+
+/// Whether the cluster needs the port today. A machine that is about to join needs all.
+fn is_used(port: NodePort, cluster: &Cluster) -> bool {
+    if !cluster.is_member {
+        return true;
+    }
+
+    let is_used_with_peers = match port {
+        NodePort::TUNNEL => !cluster.networks.is_empty(),
+        NodePort::WIREGUARD => cluster.has_encrypted_network(),
+        NodePort::HEARTBEATS => true,
+        // The search for managers, on UDP, is only needed after their addresses have changed.
+        NodePort { protocol, .. } => protocol == Protocol::Tcp,
+    };
+    is_used_with_peers && !cluster.peers.is_empty()
+}
+
+/// Returns the whole local network for a node in it, so that the next node needs no new rule.
+fn widened(sender: Subnet, uplink: &Uplink) -> Subnet {
+    if uplink.subnet.covers(sender) {
+        uplink.subnet
+    } else {
+        sender
+    }
+}
+
+fn from_node(sender: Subnet, port: NodePort, uplink: &Uplink) -> Packet<'_> {
+    Packet {
+        protocol: Some(port.protocol.as_str()),
+        port: Some(port.number),
+        source: Some(sender),
+        destination: Some(uplink.address),
+        ..on_device(Device::Named(&uplink.device))
+    }
+}
+
+fn from_tunnels(hook: Hook) -> Vec<Packet<'static>> {
+    let from_tunnel = on_device(Device::Named(Tunnel::Plain.device()));
+    match hook {
+        Hook::Input => vec![
+            Packet {
+                protocol: Some("icmp"),
+                ..from_tunnel
+            },
+            Packet {
+                protocol: Some("udp"),
+                port: Some(ports::ENCRYPTED_TUNNEL),
+                ..on_device(Device::Named(WIREGUARD_DEVICE))
+            },
+        ],
+        Hook::Forward => vec![Packet {
+            output: Some(Device::Bridge),
+            ..from_tunnel
+        }],
+    }
+}
+
+fn from_bridges(hook: Hook) -> Vec<Packet<'static>> {
+    let packet = match hook {
+        Hook::Input => Packet {
+            protocol: Some("udp"),
+            port: Some(ports::DNS),
+            ..on_device(Device::Bridge)
+        },
+        Hook::Forward => Packet {
+            output: Some(Device::Named(Tunnel::Plain.device())),
+            ..on_device(Device::Bridge)
+        },
+    };
+    vec![packet]
+}
+
+fn on_device(input: Device<'_>) -> Packet<'_> {
+    Packet {
+        protocol: None,
+        port: None,
+        source: None,
+        destination: None,
+        input,
+        output: None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,199 @@
+//! The command `doctor` of `skep` and `skep-agent`: prints the reports, and runs the remedies for
+//! this machine if the user agrees. Each program has its own way to get the reports.
+
+mod json;
+mod page;
+
+use clap::{Args, ValueEnum};
+use common::doctor::{MachineReport, Outcome};
+use console::Term;
+use page::{Detail, Style};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::net::UdpSocket;
+use std::time::Duration;
+use tokio::process::Command;
+
+/// A daemon that a remedy has started needs a moment to listen, and heartbeats one to arrive.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// Root needs no sudo, which may not be installed.
+const WITHOUT_SUDO: &str = r#"sudo() { "$@"; }; "#;
+
+// Options of `skep doctor` and `skep-agent doctor`.
+#[derive(Debug, Args)]
+pub struct DoctorOptions {
+    /// Run the commands that mend this machine, without asking; never reboots, restarts containers
+    /// or deletes anything
+    #[arg(long, conflicts_with = "format")]
+    fix: bool,
+    /// Also show all checks that passed, the link between each pair of nodes, and the devices,
+    /// routes and rules that skep has added
+    #[arg(long, short)]
+    verbose: bool,
+    /// Output format
+    #[arg(long, default_value = "table")]
+    format: Format,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Format {
+    Table,
+    Json,
+}
+
+#[derive(Debug)]
+pub struct Examination {
+    pub reports: Vec<MachineReport>,
+    /// Whether the reports were obtained on this machine, and not through SSH or TLS.
+    pub is_local: bool,
+    /// Paragraphs that follow the reports.
+    pub notes: Vec<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum DoctorError {
+    #[error("found {}", page::count(*.0, "problem"))]
+    Problems(usize),
+    #[error("this command has failed: {0}")]
+    Remedy(String),
+    #[error("cannot use the terminal or run a shell: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// Runs the command. It fails if a problem remains, but not for a warning.
+pub async fn run<E, F>(options: &DoctorOptions, examine: impl Fn() -> F) -> Result<(), E>
+where
+    E: From<DoctorError>,
+    F: Future<Output = Result<Examination, E>>,
+{
+    let mut examination = with_progress(examine()).await?;
+    print(options, &examination)?;
+
+    let commands = examination.automatic_commands();
+    if !commands.is_empty() && is_fix_wanted(options, &commands)? {
+        run_commands(&commands).await?;
+
+        tokio::time::sleep(SETTLE_TIME).await;
+        examination = with_progress(examine()).await?;
+        print(options, &examination)?;
+    }
+
+    match page::total(&examination.reports, Outcome::Problem) {
+        0 => Ok(()),
+        count => Err(DoctorError::Problems(count).into()),
+    }
+}
+
+/// Prints only the faults, on standard error. This is for commands whose own work is done, so an
+/// error of the check is a warning.
+pub async fn warn<E: std::fmt::Display>(
+    examine: impl Future<Output = Result<Vec<MachineReport>, E>>,
+) {
+    let terminal = Term::stderr();
+    let text = match with_progress(examine).await {
+        Ok(reports) => page::faults(&reports, style(&terminal)),
+        Err(error) => format!("warning: cannot check for problems: {error}\n"),
+    };
+
+    // If standard error is closed, there is nowhere to report the error.
+    drop(terminal.write_str(&text));
+}
+
+impl Examination {
+    /// Returns the commands that `--fix` runs. Those for other machines never run here.
+    fn automatic_commands(&self) -> Vec<String> {
+        if !self.is_local {
+            return Vec::new();
+        }
+
+        let own = self.reports.iter().find(|it| is_about_this_machine(it));
+        let fixes = own.iter().flat_map(|it| it.faults()).map(|it| &it.fix);
+        let automatic = fixes.filter(|it| it.is_automatic);
+        automatic.flat_map(|it| it.commands.clone()).collect()
+    }
+}
+
+fn is_about_this_machine(report: &MachineReport) -> bool {
+    let is_own_address = |address| UdpSocket::bind((address, 0)).is_ok();
+    report.address.is_none_or(is_own_address)
+}
+
+async fn with_progress<T>(work: impl Future<Output = T>) -> T {
+    let terminal = Term::stderr();
+    if !terminal.is_term() {
+        return work.await;
+    }
+
+    // The result matters, even if the progress cannot be shown.
+    drop(terminal.write_str("Checking for problems..."));
+    let result = work.await;
+    drop(terminal.clear_line());
+    result
+}
+
+fn style(terminal: &Term) -> Style {
+    let size = terminal.size_checked();
+    Style {
+        columns: size.map(|(_rows, columns)| columns.into()),
+        has_colors: terminal.features().colors_supported(),
+    }
+}
+
+fn print(options: &DoctorOptions, examination: &Examination) -> Result<(), DoctorError> {
+    let detail = if options.verbose {
+        Detail::Everything
+    } else if examination.reports.len() == 1 {
+        Detail::AllChecks
+    } else {
+        Detail::Faults
+    };
+    let text = match options.format {
+        Format::Table => page::page(examination, detail, style(&Term::stdout())),
+        Format::Json => json::lines(&examination.reports),
+    };
+
+    match io::stdout().write_all(text.as_bytes()) {
+        // The reader has closed the pipe, as `head` does.
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    }
+}
+
+fn is_fix_wanted(options: &DoctorOptions, commands: &[String]) -> Result<bool, DoctorError> {
+    if options.fix {
+        return Ok(true);
+    }
+
+    let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
+    if !is_interactive || matches!(options.format, Format::Json) {
+        return Ok(false);
+    }
+
+    let terminal = Term::stdout();
+    terminal.write_line("\nskep can run these commands on this machine:")?;
+    for command in commands {
+        terminal.write_line(&format!("  {command}"))?;
+    }
+    terminal.write_str("Run them? [y/N] ")?;
+
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+async fn run_commands(commands: &[String]) -> Result<(), DoctorError> {
+    let is_root = nix::unistd::geteuid().is_root();
+    let prelude = if is_root { WITHOUT_SUDO } else { "" };
+
+    let terminal = Term::stdout();
+    terminal.write_line("")?;
+    for command in commands {
+        terminal.write_line(&format!("$ {command}"))?;
+
+        let script = format!("{prelude}{command}");
+        let status = Command::new("sh").args(["-c", &script]).status().await?;
+        if !status.success() {
+            return Err(DoctorError::Remedy(command.clone()));
+        }
+    }
+    Ok(terminal.write_line("")?)
+}

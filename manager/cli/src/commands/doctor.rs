@@ -1,0 +1,90 @@
+//! `skep doctor`: gets the reports from the best source that answers. That is the leader for all
+//! nodes, the daemon for its machine, or else this process. `runtime::doctor` does the rest.
+
+use crate::error::CliError;
+use crate::render::open_ports::open_ports;
+use client::{Address, Client};
+use common::doctor::{Depth, MachineReport, judge_links};
+use common::node::Role;
+use runtime::doctor::{DoctorOptions, Examination};
+use runtime::net::ConnectError;
+
+const ON_WORKER: &str = "This node is a worker. On a manager, `skep doctor` checks all nodes.";
+
+pub(super) async fn run(
+    client: &Client,
+    options: &DoctorOptions,
+    without_daemon: impl AsyncFn() -> MachineReport,
+) -> Result<(), CliError> {
+    runtime::doctor::run(options, || Box::pin(examine(client, &without_daemon))).await
+}
+
+/// Prints the faults of the daemon's machine, if it has any.
+pub(super) async fn warn_about_machine(client: &Client) {
+    let reports = async {
+        let report = client.examine_machine(Depth::Machine).await;
+        report.map(|it| vec![it])
+    };
+    runtime::doctor::warn(reports).await;
+}
+
+/// Prints the faults of all nodes, if they have any.
+pub(super) async fn warn_about_cluster(client: &Client) {
+    runtime::doctor::warn(client.examine_nodes()).await;
+}
+
+async fn examine(
+    client: &Client,
+    without_daemon: impl AsyncFn() -> MachineReport,
+) -> Result<Examination, CliError> {
+    // Operators can only make the calls of managers.
+    if let Address::Operator(_) = client.address() {
+        return Ok(of_cluster(client).await?);
+    }
+
+    let role = match client.daemon_status().await {
+        Ok(status) => status.role,
+        Err(client::Error::NoConnection(ConnectError::NoDaemon(_))) => {
+            return Ok(of_machine(client, without_daemon().await, None));
+        }
+        Err(error) => return Err(error.into()),
+    };
+
+    let note = match role {
+        Some(Role::Manager) => match of_cluster(client).await {
+            Ok(examination) => return Ok(examination),
+            Err(error) => Some(format!("The other nodes were not checked: {error}")),
+        },
+        Some(Role::Worker) => Some(ON_WORKER.to_owned()),
+        None => None,
+    };
+
+    let report = client.examine_machine(Depth::WithLinks).await?;
+    Ok(of_machine(client, report, note))
+}
+
+async fn of_cluster(client: &Client) -> Result<Examination, client::Error> {
+    let reports = client.examine_nodes().await?;
+    let services = client.services().await?.value;
+
+    Ok(Examination {
+        reports,
+        is_local: is_local(client),
+        notes: Vec::from_iter(open_ports(services.iter().map(|it| &it.service))),
+    })
+}
+
+fn of_machine(client: &Client, report: MachineReport, note: Option<String>) -> Examination {
+    let mut reports = vec![report];
+    judge_links(&mut reports);
+
+    Examination {
+        reports,
+        is_local: is_local(client),
+        notes: Vec::from_iter(note),
+    }
+}
+
+fn is_local(client: &Client) -> bool {
+    matches!(client.address(), Address::Socket(_))
+}
