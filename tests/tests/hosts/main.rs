@@ -11,6 +11,7 @@ mod clocks;
 mod dashboard;
 mod deployments;
 mod disk;
+mod doctor;
 mod engine;
 mod failures;
 mod homes;
