@@ -1,6 +1,6 @@
 //! The address of a manager, with an optional port.
 
-use super::{Invalid, invalid};
+use super::Invalid;
 use common::network::ports::MANAGER as PORT_DEFAULT;
 use std::net::Ipv6Addr;
 
@@ -21,8 +21,9 @@ pub(crate) fn parse_manager(text: &str) -> Result<String, Invalid> {
         None => is_host(host),
     };
     if port == 0 || !is_host_valid {
-        return invalid(format!(
-            "`{text}` is not the address of a manager: expected HOST or HOST:PORT"
+        return Err(Invalid::malformed(
+            text,
+            "the address of a manager: expected HOST or HOST:PORT",
         ));
     }
 
@@ -48,7 +49,7 @@ mod tests {
             ("[fe80::1]:9", "[fe80::1]:9"),
         ];
         for (text, full) in cases {
-            assert_eq!(parse_manager(text), Ok(full.to_owned()));
+            assert_eq!(parse_manager(text).unwrap(), full);
         }
         for text in [
             "",

@@ -1,7 +1,7 @@
 //! `--network` of services: `back`, or `name=back,alias=db,driver-opt=a=b`.
 
 use super::options::{Options, any};
-use super::{Invalid, headings, invalid, pairs::parse_label};
+use super::{Invalid, headings, pairs::parse_label};
 use clap::Args;
 use common::{container::ContainerNetwork, network::Attachment, service::TaskSpec};
 
@@ -73,9 +73,8 @@ fn attach(task: &mut TaskSpec, networks: &[NetworkArg]) -> Result<(), Invalid> {
     }
 
     if task.container.network != ContainerNetwork::Engine && !task.networks.is_empty() {
-        return invalid(format!(
-            "the network `{0}` cannot be combined with other networks (--network-rm {0} removes it)",
-            task.container.network.as_str()
+        return Err(Invalid::ExclusiveNetwork(
+            task.container.network.as_str().to_owned(),
         ));
     }
     Ok(())
@@ -86,10 +85,13 @@ fn parse_network(text: &str) -> Result<NetworkArg, Invalid> {
     let name = options.take("name", any)?.filter(|it| !it.is_empty());
     let aliases = options.take_all("alias", any)?;
     let driver_options = options.take_all("driver-opt", parse_label)?;
-    options.finish(": expected name, alias or driver-opt")?;
+    options.finish("name, alias or driver-opt")?;
 
     let Some(name) = name else {
-        return invalid("the name is missing: expected NETWORK or name=NETWORK,alias=…");
+        return Err(Invalid::MissingPart {
+            part: "name",
+            expected: "NETWORK or name=NETWORK,alias=…",
+        });
     };
     let attachment = Attachment {
         aliases,
@@ -97,7 +99,7 @@ fn parse_network(text: &str) -> Result<NetworkArg, Invalid> {
         ..Attachment::default()
     };
     if builtin_network(&name).is_some() && attachment != Attachment::default() {
-        return invalid(format!("the network `{name}` takes no options"));
+        return Err(Invalid::NetworkTakesNoOptions(name));
     }
 
     Ok(NetworkArg { name, attachment })
@@ -127,7 +129,7 @@ mod tests {
             ),
             ("host", network("host", Attachment::default())),
         ] {
-            assert_eq!(parse_network(text), Ok(expected), "{text}");
+            assert_eq!(parse_network(text).unwrap(), expected, "{text}");
         }
         for (text, words) in [
             ("", "the name is missing"),

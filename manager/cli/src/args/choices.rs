@@ -1,6 +1,6 @@
 //! Flags with a fixed set of values.
 
-use super::{Invalid, invalid};
+use super::Invalid;
 use common::node::{Availability, Role};
 use common::service::placeholder::has_placeholders;
 use common::{container::is_volume_name, volume::VolumePolicy};
@@ -44,17 +44,10 @@ pub(crate) fn choice<T: Copy + Send + Sync + 'static>(
 ) -> impl Fn(&str) -> Result<T, Invalid> + Clone + Send + Sync + 'static {
     move |text: &str| match words.iter().find(|(word, _)| *word == text) {
         Some((_, value)) => Ok(*value),
-        None => invalid(expected_one_of(words)),
-    }
-}
-
-fn expected_one_of<T>(words: Words<T>) -> String {
-    let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-    match &words[..] {
-        [others @ .., last] if !others.is_empty() => {
-            format!("expected {} or {last}", others.join(", "))
+        None => {
+            let accepted = words.iter().map(|(word, _)| *word).collect();
+            Err(Invalid::UnknownChoice(accepted))
         }
-        only => format!("expected {}, the only supported value", only.concat()),
     }
 }
 
@@ -63,7 +56,7 @@ pub(crate) fn parse_switch(text: &str) -> Result<bool, Invalid> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => invalid("expected true or false"),
+        _ => Err(Invalid::Expected("true or false")),
     }
 }
 
@@ -77,7 +70,9 @@ pub(super) fn parse_volume_policy(text: &str) -> Result<(String, VolumePolicy), 
     {
         return Ok((source.to_owned(), policy));
     }
-    invalid("expected a volume or a path, and =strict, =preferred, =none or =shared")
+    Err(Invalid::Expected(
+        "a volume or a path, and =strict, =preferred, =none or =shared",
+    ))
 }
 
 #[cfg(test)]
@@ -87,20 +82,23 @@ mod tests {
 
     #[test]
     fn valid_and_invalid_values() {
-        assert_eq!(choice(MODES)("global"), Ok(ModeKind::Global));
-        assert_eq!(choice(MODES)("global-job"), Ok(ModeKind::GlobalJob));
-        assert_eq!(parse_switch("true"), Ok(true));
-        assert_eq!(parse_switch("0"), Ok(false));
+        assert_eq!(choice(MODES)("global").unwrap(), ModeKind::Global);
+        assert_eq!(choice(MODES)("global-job").unwrap(), ModeKind::GlobalJob);
+        assert!(parse_switch("true").unwrap());
+        assert!(!parse_switch("0").unwrap());
         assert!(parse_switch("yes").is_err());
-        assert_eq!(choice(AVAILABILITIES)("drain"), Ok(Availability::Drain));
-        assert_eq!(choice(ROLES)("manager"), Ok(Role::Manager));
         assert_eq!(
-            choice(RestartCondition::VALUES)("none"),
-            Ok(RestartCondition::Never)
+            choice(AVAILABILITIES)("drain").unwrap(),
+            Availability::Drain
+        );
+        assert_eq!(choice(ROLES)("manager").unwrap(), Role::Manager);
+        assert_eq!(
+            choice(RestartCondition::VALUES)("none").unwrap(),
+            RestartCondition::Never
         );
         assert_eq!(
-            parse_volume_policy("data=preferred"),
-            Ok(("data".to_owned(), VolumePolicy::Preferred))
+            parse_volume_policy("data=preferred").unwrap(),
+            ("data".to_owned(), VolumePolicy::Preferred)
         );
         assert!(parse_volume_policy("data").is_err());
         assert!(parse_volume_policy("data=maybe").is_err());
@@ -108,7 +106,8 @@ mod tests {
         assert!(choice(AVAILABILITIES)("Drain").is_err());
         assert!(choice(ROLES)("boss").is_err());
         assert!(choice(RestartCondition::VALUES)("always").is_err());
-        let expected = "expected active, pause or drain".to_owned();
-        assert_eq!(choice(AVAILABILITIES)("busy"), Err(Invalid(expected)));
+
+        let error = choice(AVAILABILITIES)("busy").unwrap_err();
+        assert_eq!(error.to_string(), "expected active, pause or drain");
     }
 }

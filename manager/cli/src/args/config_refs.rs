@@ -2,7 +2,7 @@
 //! `source=db-password,target=password,uid=1000,gid=1000,mode=0400`.
 
 use super::options::{Options, any, parse_file_mode};
-use super::{Invalid, headings, invalid};
+use super::{Invalid, headings};
 use clap::Args;
 use common::config::{CONFIG_MODE_DEFAULT, ConfigKind, ConfigRef};
 use common::{ConfigId, Name};
@@ -75,10 +75,13 @@ fn parse_config_ref(kind: ConfigKind, text: &str) -> Result<ConfigRef, Invalid> 
     let gid = options.take("gid", parse_owner)?.unwrap_or(0);
     let mode = options.take("mode", |it| parse_file_mode(it, 0o777))?;
     let mode = mode.unwrap_or(CONFIG_MODE_DEFAULT);
-    options.finish(": expected source, target, uid, gid or mode")?;
+    options.finish("source, target, uid, gid or mode")?;
 
     let Some(name) = name else {
-        return invalid("the source is missing: expected NAME or source=NAME,target=…");
+        return Err(Invalid::MissingPart {
+            part: "source",
+            expected: "NAME or source=NAME,target=…",
+        });
     };
     Ok(ConfigRef {
         file: ConfigId::default(),
@@ -95,7 +98,7 @@ fn parse_config_ref(kind: ConfigKind, text: &str) -> Result<ConfigRef, Invalid> 
 fn parse_owner(value: &str) -> Result<u32, Invalid> {
     value
         .parse()
-        .or_else(|_| invalid(format!("`{value}` is not a number such as 1000")))
+        .map_err(|_| Invalid::malformed(value, "a number such as 1000"))
 }
 
 #[cfg(test)]
@@ -147,8 +150,8 @@ mod tests {
         ];
         for (text, expected) in cases {
             assert_eq!(
-                parse_config_ref(ConfigKind::Secret, text),
-                Ok(expected),
+                parse_config_ref(ConfigKind::Secret, text).unwrap(),
+                expected,
                 "{text}"
             );
         }

@@ -1,7 +1,7 @@
 //! `--filter KEY=VALUE`.
 
 use super::choices::{MODES, ModeKind, ROLES, Words, choice, parse_switch};
-use super::{Invalid, invalid, options::any, pairs::split_name};
+use super::{Invalid, options::any, pairs::split_name};
 use common::cluster::event::ObjectKind;
 use common::{node::Role, status::DockerDesiredState};
 use std::collections::BTreeMap;
@@ -63,11 +63,16 @@ macro_rules! filters {
                 match text.split_once('=') {
                     $(Some(($key, value)) if !value.is_empty() => $parse(value)
                         .map(Self::$variant)
-                        .map_err(|it| Invalid(format!("invalid value `{value}` for {}: {it}", $key))),)*
+                        .map_err(|it| Invalid::ValueOfKey {
+                            key: $key.to_owned(),
+                            value: value.to_owned(),
+                            source: it.into(),
+                        }),)*
                     Some((key, value)) if !value.is_empty() => {
-                        invalid(format!("unknown key `{key}`: expected one of {keys}"))
+                        let key = key.to_owned();
+                        Err(Invalid::UnknownFilter { key, keys })
                     }
-                    _ => invalid(format!("expected KEY=VALUE, where KEY is one of {keys}")),
+                    _ => Err(Invalid::FilterWithoutValue { keys }),
                 }
             }
         }
@@ -175,17 +180,23 @@ mod tests {
     #[test]
     fn valid_and_invalid_filters() {
         assert_eq!(
-            "mode=global".parse(),
-            Ok(ServiceFilter::Mode(ModeKind::Global))
+            "mode=global".parse().ok(),
+            Some(ServiceFilter::Mode(ModeKind::Global))
         );
         let label = LabelFilter {
             name: "a".to_owned(),
             value: Some("b=c".to_owned()),
         };
-        assert_eq!("label=a=b=c".parse(), Ok(ServiceFilter::Label(label)));
+        assert_eq!(
+            "label=a=b=c".parse().ok(),
+            Some(ServiceFilter::Label(label))
+        );
         let running = TaskFilter::Desired(DockerDesiredState::Running);
-        assert_eq!("desired-state=running".parse(), Ok(running));
-        assert_eq!("role=worker".parse(), Ok(NodeFilter::Role(Role::Worker)));
+        assert_eq!("desired-state=running".parse().ok(), Some(running));
+        assert_eq!(
+            "role=worker".parse().ok(),
+            Some(NodeFilter::Role(Role::Worker))
+        );
         for text in ["", "name", "name=", "nonsense=1", "desired-state=happy"] {
             assert!(text.parse::<TaskFilter>().is_err(), "{text}");
         }

@@ -1,6 +1,6 @@
 //! The values of `--format`. Lists and `inspect` also accept Go templates, as in Docker.
 
-use super::{Invalid, invalid};
+use super::Invalid;
 use crate::args::template::Template;
 use std::str::FromStr;
 
@@ -18,7 +18,7 @@ impl FromStr for Format {
         match text {
             "table" => Ok(Format::Table),
             "json" => Ok(Format::Json),
-            _ => invalid("expected table or json"),
+            _ => Err(Invalid::Expected("table or json")),
         }
     }
 }
@@ -42,7 +42,9 @@ impl FromStr for ListFormat {
         if !text.contains("{{") {
             return match text.parse() {
                 Ok(format) => Ok(ListFormat::Plain(format)),
-                Err(_) => invalid("expected table, json or a template such as {{.Name}}"),
+                Err(_) => Err(Invalid::Expected(
+                    "table, json or a template such as {{.Name}}",
+                )),
             };
         }
 
@@ -59,7 +61,7 @@ fn parse_row_template(text: &str) -> Result<Template, Invalid> {
         .trim_matches(' ')
         .replace("\\t", "\t")
         .replace("\\n", "\n");
-    Template::parse(&text).map_err(Invalid::because)
+    Ok(Template::parse(&text)?)
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -75,8 +77,10 @@ impl FromStr for InspectFormat {
             "json" => Ok(InspectFormat::Json),
             _ if text.contains("{{") => Template::parse(text)
                 .map(InspectFormat::Lines)
-                .map_err(Invalid::because),
-            _ => invalid("expected json or a template such as {{.Spec.Name}}"),
+                .map_err(Invalid::Template),
+            _ => Err(Invalid::Expected(
+                "json or a template such as {{.Spec.Name}}",
+            )),
         }
     }
 }

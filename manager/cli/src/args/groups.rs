@@ -8,7 +8,7 @@ mod schedule;
 
 use super::choices::{choice, parse_volume_policy};
 use super::{
-    Invalid, headings, invalid, pairs::parse_label, scale::parse_replicas,
+    Invalid, headings, pairs::parse_label, scale::parse_replicas,
     unsupported_flags::UnsupportedFlags,
 };
 use autoscaling::AutoscaleFlags;
@@ -26,8 +26,6 @@ use common::volume::VolumePolicy;
 use policies::{RestartFlags, RollbackPolicyFlags, UpdatePolicyFlags};
 use schedule::ScheduleFlags;
 use std::{sync::Arc, time::Duration};
-
-const NOT_GLOBAL: &str = "requires --mode replicated: a global service has one task per node";
 
 /// Completes the flags of `service create` and `service update` by the kind of their values.
 pub(super) fn complete(flag: Arg) -> Arg {
@@ -68,7 +66,10 @@ impl ReplicaFlags {
     ) -> Result<(), Invalid> {
         let is_replicated_job = matches!(spec.mode, Mode::ReplicatedJob { .. });
         if self.max_concurrent.is_some() && !is_replicated_job {
-            return invalid("--max-concurrent requires --mode replicated-job");
+            return Err(Invalid::Requires {
+                given: "--max-concurrent",
+                required: "--mode replicated-job",
+            });
         }
 
         match &mut spec.mode {
@@ -81,7 +82,7 @@ impl ReplicaFlags {
                 set(concurrent_max, &self.max_concurrent);
             }
             Mode::Global | Mode::GlobalJob if self.replicas.is_some() => {
-                return invalid(format!("--replicas {NOT_GLOBAL}"));
+                return Err(Invalid::NotForGlobalService { flag: "--replicas" });
             }
             Mode::Global | Mode::GlobalJob => {}
         }
@@ -90,7 +91,9 @@ impl ReplicaFlags {
         let task = Arc::make_mut(&mut spec.task);
         set_option(&mut task.replicas_max_per_node, per_node_max);
         if spec.mode.is_per_node() && task.replicas_max_per_node.is_some() {
-            return invalid(format!("--replicas-max-per-node {NOT_GLOBAL}"));
+            return Err(Invalid::NotForGlobalService {
+                flag: "--replicas-max-per-node",
+            });
         }
         Ok(())
     }
@@ -166,7 +169,7 @@ impl RunFlags {
             && !path.is_empty()
             && !path.starts_with('/')
         {
-            return invalid(format!("--workdir: `{path}` is not an absolute path"));
+            return Err(Invalid::RelativeWorkdir(path.clone()));
         }
 
         set_option(&mut container.workdir, &self.workdir);
@@ -186,9 +189,12 @@ impl RunFlags {
 }
 
 /// Splits a command line. An empty one restores the image's value.
-pub(super) fn words(flag: &str, line: &str) -> Result<Option<Vec<String>>, Invalid> {
-    let words = compose::shell_words::split(line)
-        .map_err(|problem| Invalid(format!("--{flag}: {problem} in `{line}`")))?;
+pub(super) fn words(flag: &'static str, line: &str) -> Result<Option<Vec<String>>, Invalid> {
+    let words = compose::shell_words::split(line).map_err(|source| Invalid::CommandLine {
+        flag,
+        line: line.to_owned(),
+        source,
+    })?;
     if words.is_empty() {
         return Ok(None);
     }
@@ -308,7 +314,7 @@ impl HealthFlags {
             || durations.iter().any(Option::is_some);
 
         if self.no_healthcheck && configures_probe {
-            return invalid("--no-healthcheck cannot be used with --health-… flags");
+            return Err(Invalid::DisabledHealthCheck);
         }
         if self.no_healthcheck {
             *health = Some(HealthCheck::Disabled);

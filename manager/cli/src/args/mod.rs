@@ -11,6 +11,7 @@ mod flat;
 pub(super) mod format;
 mod groups;
 pub(super) mod headings;
+mod invalid;
 pub(super) mod moment;
 mod mount;
 pub(super) mod network;
@@ -28,26 +29,4 @@ pub(super) mod template;
 pub(super) mod unsupported_flags;
 mod values;
 
-use crate::error::CliError;
-
-/// Why a flag is invalid. For a single value, clap adds the value and its flag.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct Invalid(String);
-
-impl Invalid {
-    /// Uses the message of another error as the reason.
-    fn because(error: impl std::error::Error) -> Invalid {
-        Invalid(error.to_string())
-    }
-}
-
-impl From<Invalid> for CliError {
-    fn from(error: Invalid) -> CliError {
-        CliError::Usage(error.to_string())
-    }
-}
-
-fn invalid<T>(reason: impl Into<String>) -> Result<T, Invalid> {
-    Err(Invalid(reason.into()))
-}
+use invalid::Invalid;

@@ -1,6 +1,6 @@
 //! `--since` and `--until`.
 
-use super::{Invalid, invalid};
+use super::Invalid;
 use common::WallTime;
 use common::formats::units::parse_duration;
 use common::time::calendar;
@@ -31,9 +31,9 @@ impl FromStr for Moment {
             return Ok(Moment::Ago(age));
         }
 
-        invalid(format!(
-            "`{text}` is not a time: expected 10m (10 minutes ago), 2026-03-01T12:00:00Z or a Unix \
-             timestamp"
+        Err(Invalid::malformed(
+            text,
+            "a time: expected 10m (10 minutes ago), 2026-03-01T12:00:00Z or a Unix timestamp",
         ))
     }
 }
@@ -68,8 +68,8 @@ mod tests {
         ];
         for (text, seconds) in cases {
             assert_eq!(
-                text.parse::<Moment>().map(|it| it.seconds(now)),
-                Ok(seconds),
+                text.parse::<Moment>().unwrap().seconds(now),
+                seconds,
                 "{text}"
             );
         }

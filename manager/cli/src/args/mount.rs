@@ -1,14 +1,12 @@
 //! `--mount type=bind,source=/srv,target=/data,readonly`.
 
 use super::options::{Options, any, parse_file_mode};
-use super::{Invalid, choices::choice, invalid, pairs::parse_label};
+use super::{Invalid, choices::choice, pairs::parse_label};
 use common::container::{
     Access, BindMount, MissingPath, Mount, MountSource, Propagation, Recursion, TmpfsMount,
     VolumeMount,
 };
 use common::formats::units::parse_bytes;
-
-const NO_IMAGES: &str = "image mounts are not supported: copy the files into a volume";
 
 pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
     let mut options = Options::parse(text)?;
@@ -24,27 +22,27 @@ pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
         ("bind", source) => MountSource::Bind(bind(&mut options, source)?),
         ("volume", name) => MountSource::Volume(volume(&mut options, name)?),
         ("tmpfs", None) => MountSource::Tmpfs(tmpfs(&mut options)?),
-        ("tmpfs", Some(_)) => return invalid("type=tmpfs takes no source"),
-        ("image", _) => return invalid(NO_IMAGES),
+        ("tmpfs", Some(_)) => return Err(Invalid::TmpfsWithSource),
+        ("image", _) => return Err(Invalid::ImageMount),
         (_, _) => {
-            return invalid(format!(
-                "unknown type `{kind}`: expected bind, volume or tmpfs"
-            ));
+            return Err(Invalid::UnknownMountType(kind));
         }
     };
 
     for other in ["bind", "volume", "tmpfs"] {
         if other != kind && options.has_prefix(&format!("{other}-")) {
-            return invalid(format!("{other}-… options require type={other}"));
+            return Err(Invalid::OptionOfMountType(other));
         }
     }
-    options.finish("")?;
+    if let Some(key) = options.unknown_key()? {
+        return Err(Invalid::UnknownMountOption(key));
+    }
 
     let Some(target) = target else {
-        return invalid("the target is missing");
+        return Err(Invalid::NoMountTarget);
     };
     if !target.starts_with('/') {
-        return invalid(format!("the target `{target}` is not an absolute path"));
+        return Err(Invalid::RelativeMountTarget(target));
     }
 
     let access = if is_read_only {
@@ -71,12 +69,14 @@ fn bind(options: &mut Options, source: Option<String>) -> Result<BindMount, Inva
     let path = match source {
         Some(path) if path.starts_with('/') => path,
         Some(path) => {
-            return invalid(format!(
-                "the source `{path}` is not an absolute path (use type=volume for a volume of this \
-                 name)"
-            ));
+            return Err(Invalid::RelativeBindSource(path));
         }
-        None => return invalid("type=bind requires a source"),
+        None => {
+            return Err(Invalid::Requires {
+                given: "type=bind",
+                required: "a source",
+            });
+        }
     };
 
     let is_created = options.take_flag("bind-create-src")?;
@@ -107,9 +107,7 @@ fn volume(options: &mut Options, name: Option<String>) -> Result<VolumeMount, In
     if let Some(path) = &name
         && path.contains('/')
     {
-        return invalid(format!(
-            "`{path}` is not a volume name (use type=bind for a path)"
-        ));
+        return Err(Invalid::PathAsVolumeName(path.clone()));
     }
 
     let driver = options.take("volume-driver", any)?;
@@ -217,11 +215,11 @@ mod tests {
             ),
         ];
         for (text, expected) in cases {
-            assert_eq!(parse_mount(text), Ok(expected), "{text}");
+            assert_eq!(parse_mount(text).unwrap(), expected, "{text}");
         }
         for text in ["readonly", "ro", "readonly=true", "ro=1"] {
             let mount = parse_mount(&format!("type=bind,src=/srv,dst=/d,{text}"));
-            assert_eq!(mount.map(|it| it.access), Ok(Access::ReadOnly), "{text}");
+            assert_eq!(mount.unwrap().access, Access::ReadOnly, "{text}");
         }
     }
 
@@ -264,7 +262,10 @@ mod tests {
                 "type=bind,source=/s,target=/d,bind-recursive=maybe",
                 "bind-recursive: expected enabled, disabled, writable or readonly",
             ),
-            ("type=image,source=s,target=/d", NO_IMAGES),
+            (
+                "type=image,source=s,target=/d",
+                "image mounts are not supported: copy the files into a volume",
+            ),
             (
                 "target=/d,volume-label==x",
                 "volume-label: expected NAME=VALUE",
@@ -277,7 +278,8 @@ mod tests {
             ("target=/d,\"x", "missing closing quotation mark"),
         ];
         for (text, reason) in cases {
-            assert_eq!(parse_mount(text), Err(Invalid(reason.to_owned())), "{text}");
+            let error = parse_mount(text).unwrap_err();
+            assert_eq!(error.to_string(), reason, "{text}");
         }
     }
 }

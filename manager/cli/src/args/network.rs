@@ -1,6 +1,6 @@
 //! The flags of `network create`, and the network spec that they describe.
 
-use super::{Invalid, choices::choice, invalid, pairs::parse_label, values::parse_pair};
+use super::{Invalid, choices::choice, pairs::parse_label, values::parse_pair};
 use clap::Args;
 use common::Name;
 use common::network::{AddressPool, NetworkDriver, NetworkSpec, Subnet};
@@ -48,8 +48,7 @@ pub(crate) struct CreateNetwork {
 }
 
 fn parse_reserved(text: &str) -> Result<(String, IpAddr), Invalid> {
-    parse_pair(text, |it| it.parse().ok())
-        .ok_or_else(|| Invalid("expected NAME=ADDRESS".to_owned()))
+    parse_pair(text, |it| it.parse().ok()).ok_or(Invalid::Expected("NAME=ADDRESS"))
 }
 
 impl CreateNetwork {
@@ -66,7 +65,7 @@ impl CreateNetwork {
         };
 
         let options = self.options.into_iter().collect();
-        spec.set_options(options).map_err(Invalid::because)?;
+        spec.set_options(options)?;
         Ok(spec)
     }
 
@@ -100,21 +99,27 @@ impl CreateNetwork {
 /// Returns the pool whose subnet contains `address`. `flag` and `value` are for the error message.
 fn pool_of<'a>(
     pools: &'a mut [AddressPool],
-    flag: &str,
+    flag: &'static str,
     address: IpAddr,
     value: &dyn Display,
 ) -> Result<&'a mut AddressPool, Invalid> {
     match pools.iter_mut().find(|it| it.subnet.contains(address)) {
         Some(pool) => Ok(pool),
-        None => invalid(format!(
-            "--{flag} {value} is outside all subnets: add a --subnet that contains it"
-        )),
+        None => Err(Invalid::OutsideSubnets {
+            flag,
+            value: value.to_string(),
+        }),
     }
 }
 
-fn set_once<T>(flag: &str, subnet: Subnet, field: &mut Option<T>, value: T) -> Result<(), Invalid> {
+fn set_once<T>(
+    flag: &'static str,
+    subnet: Subnet,
+    field: &mut Option<T>,
+    value: T,
+) -> Result<(), Invalid> {
     match field.replace(value) {
-        Some(_) => invalid(format!("--{flag} is given twice for the subnet {subnet}")),
+        Some(_) => Err(Invalid::RepeatedForSubnet { flag, subnet }),
         None => Ok(()),
     }
 }

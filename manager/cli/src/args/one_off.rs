@@ -54,7 +54,7 @@ impl OneOffFlags {
         let (mut task, command) = match (like, &self.words[..]) {
             (Some(like), command) => (like.for_one_off(), command),
             (None, [image, command @ ..]) => {
-                let image: ImageRef = image.parse().map_err(Invalid::because)?;
+                let image: ImageRef = image.parse()?;
                 let task = TaskSpec::of_container(ContainerSpec::of_image(image));
                 (task.for_one_off(), command)
             }

@@ -1,7 +1,7 @@
 //! Flags with several options, such as `--mount source=data,target=/data,readonly`.
 
-use super::{Invalid, invalid, pairs::split_name};
-use std::fmt::Display;
+use super::invalid::Cause;
+use super::{Invalid, pairs::split_name};
 
 /// Options that have not been read yet, as key and value.
 pub(super) struct Options(Vec<(String, Option<String>)>);
@@ -32,7 +32,7 @@ impl Options {
             }
         }
         if is_quoted {
-            return invalid("missing closing quotation mark");
+            return Err(Invalid::UnclosedQuote);
         }
 
         let pair = |option: &String| {
@@ -51,7 +51,7 @@ impl Options {
     }
 
     /// Reads an option that may be given once.
-    pub(super) fn take<T, E: Display>(
+    pub(super) fn take<T, E: Into<Cause>>(
         &mut self,
         names: &str,
         parse: impl Fn(&str) -> Result<T, E>,
@@ -59,21 +59,24 @@ impl Options {
         let mut values = self.take_all(names, parse)?;
         if values.len() > 1 {
             let name = names.split('|').next().unwrap_or_default();
-            return invalid(format!("`{name}` is given twice"));
+            return Err(Invalid::RepeatedOption(name.to_owned()));
         }
         Ok(values.pop())
     }
 
     /// Reads an option that may be given several times.
-    pub(super) fn take_all<T, E: Display>(
+    pub(super) fn take_all<T, E: Into<Cause>>(
         &mut self,
         names: &str,
         parse: impl Fn(&str) -> Result<T, E>,
     ) -> Result<Vec<T>, Invalid> {
         let found = self.0.extract_if(.., |(key, _)| is_named(names, key));
         let parsed = found.map(|(key, value)| match value {
-            Some(value) => parse(&value).map_err(|it| Invalid(format!("{key}: {it}"))),
-            None => without_value(&key),
+            Some(value) => parse(&value).map_err(|it| Invalid::OptionValue {
+                key,
+                source: it.into(),
+            }),
+            None => Err(Invalid::OptionWithoutValue(key)),
         });
         parsed.collect()
     }
@@ -88,9 +91,11 @@ impl Options {
         match value.as_deref() {
             None | Some("true" | "1") => Ok(true),
             Some("false" | "0") => Ok(false),
-            Some(other) => invalid(format!(
-                "invalid value `{other}` for {key}: expected true or false"
-            )),
+            Some(other) => Err(Invalid::ValueOfKey {
+                key,
+                value: other.to_owned(),
+                source: Invalid::Expected("true or false").into(),
+            }),
         }
     }
 
@@ -98,18 +103,22 @@ impl Options {
         self.0.iter().any(|(key, _)| key.starts_with(prefix))
     }
 
-    /// Rejects options that have not been read. `expected` is appended to the error message.
-    pub(super) fn finish(self, expected: &str) -> Result<(), Invalid> {
-        match self.0.first() {
+    /// Rejects options that have not been read. `expected` lists the valid ones.
+    pub(super) fn finish(self, expected: &'static str) -> Result<(), Invalid> {
+        match self.unknown_key()? {
+            Some(key) => Err(Invalid::UnknownOption { key, expected }),
             None => Ok(()),
-            Some((key, None)) => without_value(key),
-            Some((key, Some(_))) => invalid(format!("unknown option `{key}`{expected}")),
         }
     }
-}
 
-fn without_value<T>(key: &str) -> Result<T, Invalid> {
-    invalid(format!("invalid option `{key}`: expected KEY=VALUE"))
+    /// Returns the key of the first option that has not been read.
+    pub(super) fn unknown_key(self) -> Result<Option<String>, Invalid> {
+        match self.0.into_iter().next() {
+            None => Ok(None),
+            Some((key, None)) => Err(Invalid::OptionWithoutValue(key)),
+            Some((key, Some(_))) => Ok(Some(key)),
+        }
+    }
 }
 
 /// The parser of options that accept any text.
@@ -122,6 +131,6 @@ pub(super) fn parse_file_mode(text: &str, mode_max: u32) -> Result<u32, Invalid>
     let digits = text.strip_prefix("0o").unwrap_or(text);
     match u32::from_str_radix(digits, 8) {
         Ok(mode) if mode <= mode_max => Ok(mode),
-        Ok(_) | Err(_) => invalid(format!("`{text}` is not a file mode such as 0440")),
+        Ok(_) | Err(_) => Err(Invalid::malformed(text, "a file mode such as 0440")),
     }
 }

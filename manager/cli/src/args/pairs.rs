@@ -1,6 +1,6 @@
 //! `NAME=VALUE` pairs: labels, environment variables and `--env-file`.
 
-use super::{Invalid, invalid};
+use super::Invalid;
 
 /// An argument of `--env`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,10 +27,10 @@ pub(super) fn split_name(text: &str) -> (&str, Option<&str>) {
 fn split(text: &str) -> Result<(String, Option<String>), Invalid> {
     let (name, value) = split_name(text);
     if name.is_empty() {
-        return invalid("expected NAME=VALUE");
+        return Err(Invalid::Expected("NAME=VALUE"));
     }
     if name.contains(char::is_whitespace) {
-        return invalid(format!("the name `{name}` contains a space"));
+        return Err(Invalid::SpaceInName(name.to_owned()));
     }
     Ok((name.to_owned(), value.map(str::to_owned)))
 }
@@ -58,7 +58,12 @@ pub(crate) fn parse_env_file(text: &str) -> Result<Vec<EnvVar>, Invalid> {
         }
         match parse_env(line) {
             Ok(variable) => variables.push(variable),
-            Err(error) => return invalid(format!("line {}: {error}", index + 1)),
+            Err(error) => {
+                return Err(Invalid::EnvFileLine {
+                    number: index + 1,
+                    source: Box::new(error),
+                });
+            }
         }
     }
     Ok(variables)
@@ -101,11 +106,12 @@ mod tests {
             ("a=b", pair("a", "b")),
             ("a", pair("a", "")),
             ("a=b=c", pair("a", "b=c")),
-            ("=b", invalid("expected NAME=VALUE")),
-            ("", invalid("expected NAME=VALUE")),
-            ("a b=c", invalid("the name `a b` contains a space")),
+            ("=b", Err("expected NAME=VALUE")),
+            ("", Err("expected NAME=VALUE")),
+            ("a b=c", Err("the name `a b` contains a space")),
         ] {
-            assert_eq!(parse_label(text), expected, "{text}");
+            let parsed = parse_label(text).map_err(|it| it.to_string());
+            assert_eq!(parsed, expected.map_err(str::to_owned), "{text}");
         }
     }
 

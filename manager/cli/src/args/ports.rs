@@ -1,7 +1,7 @@
 //! `--publish` of services: `8080:80/tcp`, or `published=8080,target=80,protocol=tcp,mode=host`.
 
 use super::options::{Options, any};
-use super::{Invalid, choices::choice, headings, invalid};
+use super::{Invalid, choices::choice, headings};
 use clap::Args;
 use common::network::{EndpointMode, Port, PortMode, Protocol, Subnet};
 use common::service::ServiceSpec;
@@ -9,7 +9,6 @@ use std::fmt;
 
 /// Maximum number of ports in the range of one flag.
 const RANGE_MAX: u16 = 1024;
-const EXPECTED: &str = "expected [PUBLISHED:]TARGET[/PROTOCOL] or published=PORT,target=PORT,…";
 
 /// The ports of one `--publish` flag; a port range is several ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,23 +112,22 @@ fn parse_publish(text: &str) -> Result<Published, Invalid> {
 fn parse_single(text: &str) -> Result<Port, Invalid> {
     match &parse_publish(text)?.0[..] {
         [port] => Ok(port.clone()),
-        _ => invalid("expected a single port"),
+        _ => Err(Invalid::Expected("a single port")),
     }
 }
 
 fn parse_short_form(text: &str) -> Result<Vec<Port>, Invalid> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol =
-        parse_protocol(protocol).map_err(|problem| Invalid(format!("protocol: {problem}")))?;
+    let protocol = parse_protocol(protocol).map_err(|problem| Invalid::OptionValue {
+        key: "protocol".to_owned(),
+        source: problem.into(),
+    })?;
 
     let (published, target) = match ports.split(':').collect::<Vec<_>>()[..] {
         [target] | ["", target] => (None, target),
         [published, target] => (Some(published), target),
         _ => {
-            return invalid(format!(
-                "`{text}` contains an address, but ports are published on all addresses of a node: \
-                 expected [PUBLISHED:]TARGET[/PROTOCOL]"
-            ));
+            return Err(Invalid::PortWithAddress(text.to_owned()));
         }
     };
     pair_up(published, target, protocol)
@@ -145,10 +143,10 @@ fn parse_long_form(text: &str) -> Result<Vec<Port>, Invalid> {
     let modes = choice(&[("host", PortMode::Host), ("ingress", PortMode::Ingress)]);
     let mode = options.take("mode", modes)?.unwrap_or(PortMode::Ingress);
     let allowed_sources = options.take_all("allow-from", Subnet::parse_subnet_or_address)?;
-    options.finish(": expected published, target, protocol, mode or allow-from")?;
+    options.finish("published, target, protocol, mode or allow-from")?;
 
     let Some(target) = target else {
-        return invalid("target=PORT is missing");
+        return Err(Invalid::NoTargetPort);
     };
     let ports = pair_up(published.as_deref(), &target, protocol)?;
     let complete = |port| Port {
@@ -175,14 +173,16 @@ fn pair_up(
     if let Some(published) = published
         && published.count() != target.count()
     {
-        return invalid(format!(
-            "port ranges {published} and {target} differ in length"
-        ));
+        return Err(Invalid::UnequalPortRanges {
+            published: published.to_string(),
+            target: target.to_string(),
+        });
     }
     if target.count() > RANGE_MAX {
-        return invalid(format!(
-            "port range {target} exceeds the maximum of {RANGE_MAX} ports"
-        ));
+        return Err(Invalid::LongPortRange {
+            range: target.to_string(),
+            ports_max: RANGE_MAX,
+        });
     }
 
     let port = |offset: u16| Port {
@@ -209,8 +209,10 @@ impl PortRange {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         match (first.parse::<u16>(), last.parse::<u16>()) {
             (Ok(first), Ok(last)) if 0 < first && first <= last => Ok(PortRange { first, last }),
-            (_, _) => invalid(format!(
-                "`{text}` is not a port from 1 to 65535: {EXPECTED}"
+            (_, _) => Err(Invalid::malformed(
+                text,
+                "a port from 1 to 65535: expected [PUBLISHED:]TARGET[/PROTOCOL] or \
+                 published=PORT,target=PORT,…",
             )),
         }
     }
@@ -273,7 +275,7 @@ mod tests {
             ("target=80,published=", vec![port(0, 80)]),
             ("65535:65535", vec![port(65535, 65535)]),
         ] {
-            assert_eq!(parse_publish(text), Ok(Published(expected)), "{text}");
+            assert_eq!(parse_publish(text).unwrap(), Published(expected), "{text}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! `SERVICE=REPLICAS`, and numbers of replicas.
 
-use super::{Invalid, invalid};
+use super::Invalid;
 use std::str::FromStr;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,7 +15,7 @@ impl FromStr for Scale {
     fn from_str(text: &str) -> Result<Scale, Invalid> {
         let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
         let Some((service, replicas)) = pair else {
-            return invalid("expected SERVICE=REPLICAS, such as web=3");
+            return Err(Invalid::Expected("SERVICE=REPLICAS, such as web=3"));
         };
 
         let replicas = match replicas {
@@ -32,12 +32,10 @@ impl FromStr for Scale {
 /// Rejects `+1`, which Rust would parse as 1.
 pub(super) fn parse_replicas(text: &str) -> Result<u32, Invalid> {
     if text.starts_with(['+', '-']) {
-        return invalid(format!(
-            "`{text}` is a relative change: expected the new number of replicas, such as 3"
-        ));
+        return Err(Invalid::RelativeReplicas(text.to_owned()));
     }
     text.parse()
-        .or_else(|_| invalid(format!("`{text}` is not a number of replicas")))
+        .map_err(|_| Invalid::malformed(text, "a number of replicas"))
 }
 
 #[cfg(test)]
@@ -50,13 +48,13 @@ mod tests {
             service: "web".to_owned(),
             replicas: Some(0),
         };
-        assert_eq!("web=0".parse(), Ok(web));
+        assert_eq!("web=0".parse().ok(), Some(web));
         for text in ["web", "=3", "web=", "web=3x", "web=4294967296"] {
             assert!(text.parse::<Scale>().is_err(), "{text}");
         }
         for change in ["+1", "-1"] {
             let error = format!("web={change}").parse::<Scale>().expect_err(change);
-            assert!(error.0.contains("is a relative change"), "{error}");
+            assert!(matches!(error, Invalid::RelativeReplicas(_)), "{error}");
         }
     }
 }

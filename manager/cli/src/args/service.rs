@@ -136,7 +136,7 @@ impl CreateFlags {
             .image_and_command
             .split_first()
             .expect("clap requires at least one value");
-        let image: ImageRef = image.parse().map_err(Invalid::because)?;
+        let image: ImageRef = image.parse()?;
         let task = TaskSpec::of_container(ContainerSpec::of_image(image));
 
         let mode = match self.mode {

@@ -8,9 +8,10 @@ mod functions;
 mod parser;
 mod value;
 
+pub(crate) use error::TemplateError;
+
 pub(crate) use value::Value;
 
-use error::TemplateError;
 use parser::{Block, Command, Element, Operand, Pipeline};
 
 type Outcome<T> = Result<T, TemplateError>;

@@ -1,6 +1,6 @@
 //! Flags of Docker that skep does not implement. They are rejected with an explanation.
 
-use super::invalid;
+use super::Invalid;
 use clap::Args;
 
 /// Marks these flags. They are hidden, so the heading is never printed.
@@ -24,7 +24,7 @@ macro_rules! rejected_flags {
                     help_heading = REJECTED,
                     num_args = 0..=1,
                     default_missing_value = "",
-                    value_parser = |_: &str| invalid::<Never>($reason)
+                    value_parser = |_: &str| Err::<Never, _>(Invalid::Unsupported($reason))
                 )]
                 $flag: Option<Never>,
             )*)*

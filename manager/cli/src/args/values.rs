@@ -4,10 +4,6 @@ use super::Invalid;
 use common::container::{Device, HostAddress, Ulimit};
 use common::service::update::Ratio;
 
-fn bad(given: &str, expected: &str) -> Invalid {
-    Invalid(format!("`{given}` is not {expected}"))
-}
-
 /// Parses `NAME=VALUE`.
 pub(super) fn parse_pair<T>(
     text: &str,
@@ -30,7 +26,10 @@ pub(super) fn parse_host(text: &str) -> Result<Host, Invalid> {
     {
         return Ok((name.to_owned(), address));
     }
-    Err(bad(text, "NAME:ADDRESS or NAME:host-gateway"))
+    Err(Invalid::malformed(
+        text,
+        "NAME:ADDRESS or NAME:host-gateway",
+    ))
 }
 
 fn parse_host_address(text: &str) -> Option<HostAddress> {
@@ -65,21 +64,23 @@ pub(super) fn parse_ulimit(text: &str) -> Result<NamedUlimit, Invalid> {
             hard: hard.parse().ok()?,
         })
     };
-    parse_pair(text, limits).ok_or_else(|| bad(text, "NAME=SOFT[:HARD] such as nofile=1024:2048"))
+    parse_pair(text, limits)
+        .ok_or_else(|| Invalid::malformed(text, "NAME=SOFT[:HARD] such as nofile=1024:2048"))
 }
 
 pub(super) fn parse_sysctl(text: &str) -> Result<(String, String), Invalid> {
     parse_pair(text, |it| Some(it.to_owned()))
-        .ok_or_else(|| bad(text, "NAME=VALUE such as net.core.somaxconn=1024"))
+        .ok_or_else(|| Invalid::malformed(text, "NAME=VALUE such as net.core.somaxconn=1024"))
 }
 
 pub(super) fn parse_generic(text: &str) -> Result<(String, u64), Invalid> {
-    parse_pair(text, |it| it.parse().ok()).ok_or_else(|| bad(text, "KIND=NUMBER such as gpu=2"))
+    parse_pair(text, |it| it.parse().ok())
+        .ok_or_else(|| Invalid::malformed(text, "KIND=NUMBER such as gpu=2"))
 }
 
 /// Parses `/dev/a`, `/dev/a:/dev/b`, `/dev/a:rw` or `/dev/a:/dev/b:rw`.
 pub(super) fn parse_device(text: &str) -> Result<Device, Invalid> {
-    let malformed = || bad(text, "/dev/ON_NODE[:/dev/IN_CONTAINER][:rwm]");
+    let malformed = || Invalid::malformed(text, "/dev/ON_NODE[:/dev/IN_CONTAINER][:rwm]");
     let is_permissions = |part: &str| !part.is_empty() && part.chars().all(|it| "rwm".contains(it));
     let device = |source: &str, target: &str, permissions: &str| Device {
         source: source.to_owned(),
@@ -111,7 +112,7 @@ pub(super) fn parse_preference(text: &str) -> Result<String, Invalid> {
         .strip_prefix("node.labels.")
         .or(label.strip_prefix("engine.labels."));
     if name.is_none_or(str::is_empty) {
-        return Err(bad(
+        return Err(Invalid::malformed(
             text,
             "spread=node.labels.NAME or spread=engine.labels.NAME",
         ));
@@ -121,7 +122,7 @@ pub(super) fn parse_preference(text: &str) -> Result<String, Invalid> {
 
 pub(super) fn parse_ratio(text: &str) -> Result<Ratio, Invalid> {
     let share = text.parse().ok().and_then(Ratio::from_share);
-    share.ok_or_else(|| bad(text, "a ratio from 0 to 1 such as 0.25"))
+    share.ok_or_else(|| Invalid::malformed(text, "a ratio from 0 to 1 such as 0.25"))
 }
 
 #[cfg(test)]

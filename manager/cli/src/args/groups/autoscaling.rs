@@ -1,7 +1,7 @@
 //! The flags of autoscaling.
 
 use super::{set, set_option};
-use crate::args::{Invalid, headings, invalid};
+use crate::args::{Invalid, headings};
 use clap::Args;
 use common::formats::units::parse_duration;
 use common::service::ServiceSpec;
@@ -42,7 +42,10 @@ impl AutoscaleFlags {
             return Ok(());
         }
         if self.scale_max.is_none() && spec.autoscale.is_none() {
-            return invalid("autoscaling requires --scale-max");
+            return Err(Invalid::Requires {
+                given: "autoscaling",
+                required: "--scale-max",
+            });
         }
 
         let policy: &mut Autoscale = spec.autoscale.get_or_insert_default();

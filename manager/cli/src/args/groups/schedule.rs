@@ -1,7 +1,7 @@
 //! The flags of schedules and automatic updates. They share a heading and `--timezone`.
 
 use super::set;
-use crate::args::{Invalid, choices::choice, headings, invalid};
+use crate::args::{Invalid, choices::choice, headings};
 use clap::Args;
 use common::service::ServiceSpec;
 use common::service::image_updates::{AutoUpdate, Follow};
@@ -52,7 +52,10 @@ impl ScheduleFlags {
 
         let mut zones = spec.time_zones_mut().peekable();
         if zones.peek().is_none() {
-            return invalid("--timezone requires --schedule or --auto-update");
+            return Err(Invalid::Requires {
+                given: "--timezone",
+                required: "--schedule or --auto-update",
+            });
         }
         for zone in zones {
             *zone = TimeZone::named(name);
@@ -73,7 +76,7 @@ impl ScheduleFlags {
             return Ok(());
         }
         let Some(schedule) = schedule else {
-            return invalid("the flags of a schedule require --schedule");
+            return Err(Invalid::NoSchedule);
         };
 
         set(&mut schedule.overlap, &self.schedule_overlap);
@@ -87,9 +90,7 @@ impl ScheduleFlags {
             None => {}
             Some("off") => *policy = None,
             Some(text) => {
-                let at = text
-                    .parse()
-                    .or_else(|it| invalid(format!("--auto-update: {it}")))?;
+                let at = text.parse().map_err(Invalid::AutoUpdate)?;
                 match policy {
                     Some(policy) => policy.at = at,
                     None => {
@@ -105,7 +106,12 @@ impl ScheduleFlags {
 
         match (policy, self.auto_update_follow) {
             (Some(policy), follow) => set(&mut policy.follow, &follow),
-            (None, Some(_)) => return invalid("--auto-update-follow requires --auto-update"),
+            (None, Some(_)) => {
+                return Err(Invalid::Requires {
+                    given: "--auto-update-follow",
+                    required: "--auto-update",
+                });
+            }
             (None, None) => {}
         }
         Ok(())

@@ -8,7 +8,7 @@ use crate::args::values::{
     Host, HostPattern, NamedUlimit, parse_device, parse_generic, parse_host, parse_host_pattern,
     parse_preference, parse_sysctl, parse_ulimit,
 };
-use crate::args::{Invalid, headings, invalid, mount::parse_mount};
+use crate::args::{Invalid, headings, mount::parse_mount};
 use clap::Args;
 use common::container::{ContainerSpec, Device, HostAddress, Kernel, Mount};
 use common::service::TaskSpec;
@@ -201,9 +201,7 @@ impl ListFlags {
         let mut targets = BTreeSet::new();
         for target in self.mounts_added.iter().map(|it| it.target.as_str()) {
             if !targets.insert(target) {
-                return invalid(format!(
-                    "--mount-add is given twice for the target `{target}`"
-                ));
+                return Err(Invalid::RepeatedMountTarget(target.to_owned()));
             }
         }
 
