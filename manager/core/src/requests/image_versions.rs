@@ -13,9 +13,21 @@ use common::node::{Availability, Node, Role};
 use common::service::{Service, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The digest of each image, which is empty if no registry has the image, or why the registry did
-/// not return one.
-pub type RegistryAnswers = BTreeMap<ImageRef, Result<String, String>>;
+/// What the registries have answered for each image.
+pub type RegistryAnswers = BTreeMap<ImageRef, RegistryAnswer>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RegistryAnswer {
+    Found {
+        digest: String,
+    },
+    /// No registry has the image.
+    NotFound,
+    /// It is unknown whether the registry has the image. The reason is for the user.
+    Failed {
+        reason: String,
+    },
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageVersion {
@@ -39,6 +51,22 @@ enum Origin {
     Unconfirmed(ImageRef),
 }
 
+impl RegistryAnswer {
+    pub fn digest(&self) -> Option<&str> {
+        match self {
+            RegistryAnswer::Found { digest } => Some(digest),
+            RegistryAnswer::NotFound | RegistryAnswer::Failed { .. } => None,
+        }
+    }
+
+    fn failure(&self) -> Option<&str> {
+        match self {
+            RegistryAnswer::Failed { reason } => Some(reason),
+            RegistryAnswer::Found { .. } | RegistryAnswer::NotFound => None,
+        }
+    }
+}
+
 impl ImageVersion {
     /// The images whose digests [`ImageVersion::choose`] needs.
     pub fn lookups(&self) -> Vec<&ImageRef> {
@@ -58,19 +86,21 @@ impl ImageVersion {
             origin,
             warning,
         } = self;
-        let found = |image| given.with_digest(answers.get(image)?.as_ref().ok()?);
-        let has_failed = |image: &ImageRef| answers.get(image).is_some_and(Result::is_err);
+        let found = |image| given.with_digest(answers.get(image)?.digest()?);
+        let failure_of = |image| answers.get(image)?.failure();
+
         let is_from_registry = match &origin {
             Origin::Fixed => return (on_nodes, warning),
             Origin::Registry => true,
             Origin::Node => false,
             // If the registry is unreachable, the image may be from there.
             Origin::Unconfirmed(image) => {
-                found(image).is_some() || [image, &given].iter().all(|it| has_failed(it))
+                let is_unreachable = failure_of(image).is_some() && failure_of(&given).is_some();
+                found(image).is_some() || is_unreachable
             }
         };
 
-        let failure = answers.get(&given).and_then(|it| it.as_ref().err());
+        let failure = failure_of(&given);
         let warning = match (is_from_registry, found(&given)) {
             (true, Some(image)) => return (image, None),
             (true, None) if on_nodes.digest().is_none() => failure.map(|reason| {

@@ -11,7 +11,7 @@ use manager_core::leader::{Hello, Input, Leader, SessionId};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests::create_service;
 use manager_core::requests::image_versions::{
-    base_image, find_for_automatic_update, record_builds,
+    RegistryAnswer, base_image, find_for_automatic_update, record_builds,
 };
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -46,10 +46,15 @@ fn service(state: &State) -> &Service {
     state.service_named("web").expect("it exists")
 }
 
+fn found(digest: &str) -> RegistryAnswer {
+    let digest = digest.to_owned();
+    RegistryAnswer::Found { digest }
+}
+
 /// The digest that an automatic update takes, if the registry gives this answer for the tag.
-fn next_digest(state: &State, reported: &ReportedState, registry: Result<&str, &str>) -> String {
+fn next_digest(state: &State, reported: &ReportedState, registry: RegistryAnswer) -> String {
     let version = find_for_automatic_update(state, reported, service(state), &tag());
-    let answers = [(tag(), registry.map(str::to_owned).map_err(str::to_owned))].into();
+    let answers = [(tag(), registry)].into();
 
     let (image, _) = version.choose(&answers);
     image.digest().expect("it has a digest").to_owned()
@@ -80,9 +85,14 @@ fn the_tag_of_a_worker_neither_is_taken_nor_hides_the_registry() {
     for names in [TAG, "me/app:1 me/app@sha256:bad"] {
         let reported = reports(vec![image(names, "sha256:66", 9)], vec![pulled.clone()]);
         for (registry, expected) in [
-            (Ok("sha256:d2"), "sha256:d2"),
-            (Ok(""), "sha256:d1"),
-            (Err("down"), "sha256:d1"),
+            (found("sha256:d2"), "sha256:d2"),
+            (RegistryAnswer::NotFound, "sha256:d1"),
+            (
+                RegistryAnswer::Failed {
+                    reason: "down".to_owned(),
+                },
+                "sha256:d1",
+            ),
         ] {
             assert_eq!(
                 next_digest(&state, &reported, registry),
@@ -100,7 +110,10 @@ fn a_local_build_is_replaced_neither_by_a_tag_nor_by_the_registry() {
         vec![image(TAG, "sha256:66", 9)],
         vec![image(TAG, "sha256:01", 1)],
     );
-    assert_eq!(next_digest(&state, &reported, Ok("sha256:d2")), "sha256:01");
+    assert_eq!(
+        next_digest(&state, &reported, found("sha256:d2")),
+        "sha256:01"
+    );
 }
 
 #[test]
@@ -118,7 +131,10 @@ fn a_users_build_is_taken_once() {
 
     let changes = record_builds(&state, &reported, &[tag()], &[MANAGER]);
     commit(&mut state, changes);
-    assert_eq!(next_digest(&state, &reported, Ok("")), "sha256:02");
+    assert_eq!(
+        next_digest(&state, &reported, RegistryAnswer::NotFound),
+        "sha256:02"
+    );
 
     update_to(&mut state, "sha256:02");
     assert_eq!(service(&state).image_updates.built_image, None);
@@ -131,7 +147,10 @@ fn a_build_of_the_current_version_withdraws_a_newer_one() {
         let reported = reports(vec![image(TAG, version, 1)], Vec::new());
         let changes = record_builds(&state, &reported, &[tag()], &[WORKER]);
         commit(&mut state, changes);
-        assert_eq!(next_digest(&state, &reported, Ok("")), version);
+        assert_eq!(
+            next_digest(&state, &reported, RegistryAnswer::NotFound),
+            version
+        );
     }
 }
 
@@ -206,7 +225,10 @@ fn neither_a_worker_nor_its_absence_makes_a_local_build_look_pulled() {
         Vec::new(),
     ] {
         let reported = reports(on_worker, Vec::new());
-        assert_eq!(next_digest(&state, &reported, Ok("sha256:d2")), "sha256:01");
+        assert_eq!(
+            next_digest(&state, &reported, found("sha256:d2")),
+            "sha256:01"
+        );
     }
 }
 

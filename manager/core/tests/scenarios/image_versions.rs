@@ -5,7 +5,7 @@ use common::image::{NodeImage, ResolveImage, build_digest};
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::{IdGen, NodeId, WallTime};
 use manager_core::planner::reported_state::ReportedState;
-use manager_core::requests::image_versions::{ImageVersion, find, registry_client};
+use manager_core::requests::image_versions::{ImageVersion, RegistryAnswer, find, registry_client};
 use manager_core::requests::{create_service, update_service};
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -165,8 +165,12 @@ fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (Stri
     }
     let version = find(&state, &reported, &web("me/app:1"), ResolveImage::Always);
     let answers = registry.iter().map(|it| match *it {
-        "down" => Err("no route".to_owned()),
-        digest => Ok(format!("sha256:{digest}")),
+        "down" => RegistryAnswer::Failed {
+            reason: "no route".to_owned(),
+        },
+        digest => RegistryAnswer::Found {
+            digest: format!("sha256:{digest}"),
+        },
     });
     let answers = version
         .lookups()

@@ -189,8 +189,8 @@ impl Build {
         }
 
         // With the registry's digest, copies of the image do not look like local builds.
-        let digest = versions::ask_registry(&self.cluster, &given).await;
-        let pinned = given.with_digest(&digest.unwrap_or_default());
+        let answer = versions::ask_registry(&self.cluster, &given).await;
+        let pinned = answer.digest().and_then(|it| given.with_digest(it));
         self.with_login(&pinned.unwrap_or(given))
     }
 

@@ -6,6 +6,7 @@ use crate::cluster::{ClusterError, ClusterHandle};
 use common::image::ImageRef;
 use common::service::Service;
 use manager_core::features::image_updates;
+use manager_core::requests::image_versions::RegistryAnswer;
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use std::sync::Arc;
@@ -160,8 +161,7 @@ async fn highest_patch(
         let candidates = image_updates::next_patches(service, &tag);
         let answers = resolver.ask_registries(candidates.iter().collect()).await;
 
-        let exists =
-            |it: &ImageRef| matches!(answers.get(it), Some(Ok(digest)) if !digest.is_empty());
+        let exists = |it: &ImageRef| matches!(answers.get(it), Some(RegistryAnswer::Found { .. }));
         let Some(next) = candidates.into_iter().find(exists) else {
             break;
         };

@@ -9,7 +9,7 @@ use common::NodeId;
 use common::image::{ImageRef, ResolveImage};
 use common::service::{Service, ServiceSpec};
 use futures_util::future::join_all;
-use manager_core::requests::image_versions::{self, ImageVersion, RegistryAnswers};
+use manager_core::requests::image_versions::{self, ImageVersion, RegistryAnswer, RegistryAnswers};
 use proto::v1::{self, frame, open_stream::Request};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -119,8 +119,8 @@ impl<'a> Resolver<'a> {
 
         let cluster = self.cluster;
         let requests = images.into_iter().map(|image| async move {
-            let digest = ask_registry(cluster, image).await;
-            (image.clone(), digest.map_err(|error| error.to_string()))
+            let answer = ask_registry(cluster, image).await;
+            (image.clone(), answer)
         });
 
         self.answers.extend(join_all(requests).await);
@@ -148,11 +148,18 @@ pub(super) async fn record_builds(
     Ok(cluster.commit(changes).await?)
 }
 
-/// Lets an agent ask the registry of an image. Returns the digest.
-pub(super) async fn ask_registry(
-    cluster: &ClusterHandle,
-    image: &ImageRef,
-) -> StreamResult<String> {
+/// Lets an agent ask the registry of an image.
+pub(super) async fn ask_registry(cluster: &ClusterHandle, image: &ImageRef) -> RegistryAnswer {
+    match request_digest(cluster, image).await {
+        Ok(digest) if digest.is_empty() => RegistryAnswer::NotFound,
+        Ok(digest) => RegistryAnswer::Found { digest },
+        Err(error) => RegistryAnswer::Failed {
+            reason: error.to_string(),
+        },
+    }
+}
+
+async fn request_digest(cluster: &ClusterHandle, image: &ImageRef) -> StreamResult<String> {
     let node = image_versions::registry_client(&cluster.state());
     let node = node.ok_or(NodeStreamError::Unavailable)?;
 
