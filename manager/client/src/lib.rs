@@ -29,9 +29,9 @@
 //! }
 //! ```
 //!
-//! Every call of the API is a method of the client, and callers need no gRPC. Arguments are types
-//! of `common` or of this crate. So are results, except for plain records of the managers, such as
-//! the rows of a list, which remain messages of `proto::v1`.
+//! Each call is a method of the client, so callers need no gRPC. Arguments are types of `common` or
+//! of this crate. So are results, except for plain records of the managers, such as the rows of
+//! some lists, which remain messages of `proto::v1`.
 
 pub mod access;
 mod alerts;
