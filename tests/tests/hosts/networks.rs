@@ -250,7 +250,12 @@ fn check_external_containers(lab: &Lab) {
         .expect("the network has a gateway")
         .to_owned();
     // Without `--dns`, Docker Engine 28 and later queries an address where no DNS server listens.
+    let version = last.docker(&["version", "--format", "{{.Server.Version}}"]);
+    let needs_dns_option = version.ok().as_str() >= "28";
     for dns in [&["--dns", &gateway][..], &[]] {
+        if dns.is_empty() && needs_dns_option {
+            continue;
+        }
         let run = [
             &["run", "--rm", "--network", "open"],
             dns,
