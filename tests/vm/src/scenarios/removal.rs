@@ -1,0 +1,108 @@
+//! Removes skep from running members, and compares them with their state before the installation.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::{self, first_inventory, inventory, manager, worker};
+use crate::command::assert_contains;
+use crate::lab::{Lab, wait_for};
+use crate::machine::Machine;
+
+/// A running member must have added these kinds of things, or else the comparison would be blind.
+const KINDS: [&str; 7] = [
+    "container",
+    "network",
+    "device",
+    "nftables",
+    "iptables",
+    "port",
+    "file",
+];
+
+pub(super) fn leave(lab: &Lab<'_>) {
+    let worker = worker(lab);
+    assert_is_in_use(lab, worker);
+
+    let report = worker.type_command("sudo skep-agent leave").ok();
+
+    assert_volume_stays(worker, &report);
+    assert_has_no_secret(lab, worker);
+    let package = worker.shell("dpkg --listfiles skep-agent").ok();
+    let mut left = differences(lab, worker);
+    left.retain(|line| !belongs_to_installation(line, &package));
+    assert!(left.is_empty(), "{left:#?}");
+
+    forget_worker(lab);
+}
+
+pub(super) fn purge(lab: &Lab<'_>) {
+    for (machine, package) in [(worker(lab), "skep-agent"), (manager(lab), "skep")] {
+        assert_is_in_use(lab, machine);
+
+        let purge = format!("sudo apt purge {package}");
+        let report = machine.type_command(&purge).ok();
+
+        if machine.name() == worker(lab).name() {
+            assert_volume_stays(machine, &report);
+            forget_worker(lab);
+        }
+        assert_has_no_secret(lab, machine);
+        let left = differences(lab, machine);
+        assert!(left.is_empty(), "{left:#?}");
+    }
+}
+
+/// Lines with `+` are new since the installation, and lines with `-` are gone.
+fn differences(lab: &Lab<'_>, machine: &Machine) -> Vec<String> {
+    let first = first_inventory(lab, machine);
+    let current = inventory(machine);
+    let before: BTreeSet<&str> = first.lines().collect();
+    let after: BTreeSet<&str> = current.lines().collect();
+
+    let added = after.difference(&before).map(|it| format!("+ {it}"));
+    let removed = before.difference(&after).map(|it| format!("- {it}"));
+    added.chain(removed).collect()
+}
+
+fn belongs_to_installation(difference: &str, package_files: &str) -> bool {
+    let Some(path) = difference.strip_prefix("+ file: ") else {
+        return matches!(difference, "+ process: skep-agent" | "+ group: skep");
+    };
+
+    let of_daemon = ["/run/skep", "/run/skep/skep.sock", "/var/lib/skep"];
+    let is_bookkeeping = ["/systemd", "/dpkg/"].iter().any(|it| path.contains(it));
+    package_files.lines().any(|it| it == path) || of_daemon.contains(&path) || is_bookkeeping
+}
+
+fn assert_is_in_use(lab: &Lab<'_>, machine: &Machine) {
+    let added = differences(lab, machine).join("\n");
+    for kind in KINDS {
+        assert_contains(&added, &format!("+ {kind}: "));
+    }
+    assert_contains(&files_with_secret(lab, machine), "/run/skep/");
+}
+
+fn assert_has_no_secret(lab: &Lab<'_>, machine: &Machine) {
+    assert_eq!(files_with_secret(lab, machine), "");
+}
+
+fn files_with_secret(lab: &Lab<'_>, machine: &Machine) -> String {
+    let folders = "/run /etc /tmp /var/tmp /var/lib/skep /var/lib/docker /var/log";
+    let search = format!("grep -rlsF -D skip {} {folders}", cluster::secret(lab));
+    machine.shell(&search).stdout
+}
+
+fn assert_volume_stays(machine: &Machine, report: &str) {
+    assert_contains(report, "shop_data");
+    let read = "cat $(docker volume inspect --format '{{.Mountpoint}}' shop_data)/index.html";
+    assert_eq!(machine.shell(read).ok(), "store");
+}
+
+/// Lets the machine join again as a new node.
+fn forget_worker(lab: &Lab<'_>) {
+    let manager = manager(lab);
+    wait_for("the leader has the reason", || {
+        let node = manager.shell("skep node inspect --pretty rasp2");
+        node.stdout.contains("it left the cluster")
+    });
+    manager.shell("skep node rm --yes rasp2").ok();
+}
