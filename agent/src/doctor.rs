@@ -128,18 +128,28 @@ impl Doctor {
             return (None, None);
         };
 
-        let engine = match within(ENGINE_LIMIT, docker.describe()).await {
+        let (pinged, described) = tokio::join!(
+            within(ENGINE_LIMIT, docker.ping()),
+            within(ENGINE_LIMIT, docker.describe()),
+        );
+
+        let engine = match described {
             Ok(description) => {
                 let version = description.engine.version;
                 let space = within(ENGINE_LIMIT, docker.free_space_in_known_folder()).await;
                 let folder = space.ok().map(|FreeSpace { folder, .. }| folder);
                 return (Some(Engine::Running { version }), folder);
             }
-            Err(EngineError::Forbidden { .. }) => return (None, None),
+            // Without a daemon, only the user lacks the permission.
+            Err(EngineError::Forbidden { .. }) if self.daemon == Daemon::Stopped => {
+                return (None, None);
+            }
+            Err(EngineError::Unresponsive { .. }) if pinged.is_ok() => Engine::Busy,
+            Err(EngineError::Unresponsive { .. }) => Engine::Hanging,
             Err(EngineError::TooOld { version }) => Engine::Running { version },
             Err(EngineError::Absent { .. }) if !programs::exists("dockerd") => Engine::NotInstalled,
             Err(EngineError::Absent { .. } | EngineError::NotRunning { .. }) => Engine::Stopped,
-            Err(error) => Engine::Failing {
+            Err(error) => Engine::Unusable {
                 reason: error.to_string(),
             },
         };

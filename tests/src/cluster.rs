@@ -43,7 +43,7 @@ pub fn form_with(lab: &Lab, managers: usize, workers: Daemon) {
 pub fn form_started(lab: &Lab, managers: usize, workers: Daemon) {
     let first = lab.host(1);
     first
-        .skep(&["init", "--advertise-addr", first.address()])
+        .skep(&["init", "--no-doctor", "--advertise-addr", first.address()])
         .ok();
     let address = format!("{}:7373", first.address());
     for host in lab.hosts().filter(|it| it.index() > 1) {
@@ -71,14 +71,16 @@ pub fn token(host: &Host, role: &str) -> String {
     host.skep(&["join-token", "-q", role]).ok()
 }
 
-fn join(host: &Host, program: Daemon, token: &str, address: &str) {
-    match program {
-        Daemon::Full => host.skep(&["join", "--token", token, address]).ok(),
-        Daemon::Worker => {
-            let agent = crate::hosts::binary("skep-agent").display().to_string();
-            host.run(&[&agent, "join", "--token", token, address]).ok()
-        }
+/// Skips the check of the machine, which would wait for a slow engine.
+fn join(host: &Host, daemon: Daemon, token: &str, address: &str) {
+    let name = match daemon {
+        Daemon::Full => "skep",
+        Daemon::Worker => "skep-agent",
     };
+
+    let program = crate::hosts::binary(name).display().to_string();
+    host.run(&[&program, "join", "--no-doctor", "--token", token, address])
+        .ok();
 }
 
 /// The output of a command with `--format json`: one object per line. Empty if the command fails.

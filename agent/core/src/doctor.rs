@@ -105,7 +105,9 @@ fn of_engine(engine: &Engine) -> Option<Finding> {
         Engine::Running { version } => version,
         Engine::NotInstalled => return Some(Finding::EngineNotInstalled),
         Engine::Stopped => return Some(Finding::EngineStopped),
-        Engine::Failing { reason } => return Some(Finding::EngineFails(reason.clone())),
+        Engine::Busy => return Some(Finding::EngineBusy),
+        Engine::Hanging => return Some(Finding::EngineHangs),
+        Engine::Unusable { reason } => return Some(Finding::EngineUnusable(reason.clone())),
     };
 
     let version = parse_version(text)?;

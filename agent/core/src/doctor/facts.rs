@@ -38,10 +38,17 @@ pub enum Daemon {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Engine {
-    Running { version: String },
+    Running {
+        version: String,
+    },
     NotInstalled,
     Stopped,
-    Failing { reason: String },
+    /// It answers pings, but other calls take long.
+    Busy,
+    Hanging,
+    Unusable {
+        reason: String,
+    },
 }
 
 #[derive(Debug, Clone)]

@@ -17,8 +17,10 @@ pub enum Finding {
     DaemonLocked,
     EngineNotInstalled,
     EngineStopped,
-    /// This has the engine's error.
-    EngineFails(String),
+    EngineBusy,
+    EngineHangs,
+    /// This has the agent's error, which contains the remedy.
+    EngineUnusable(String),
     /// This and the next three have the version.
     EngineTooOld(String),
     EngineWithBrokenDns(String),
@@ -104,9 +106,10 @@ impl Finding {
             Finding::DaemonStopped(_) | Finding::DaemonLocked => (Topic::Daemon, Now),
             Finding::EngineNotInstalled
             | Finding::EngineStopped
-            | Finding::EngineFails(_)
+            | Finding::EngineHangs
+            | Finding::EngineUnusable(_)
             | Finding::EngineTooOld(_) => (Topic::Engine, Now),
-            Finding::EngineWithBrokenDns(_) => (Topic::Engine, Later),
+            Finding::EngineBusy | Finding::EngineWithBrokenDns(_) => (Topic::Engine, Later),
             Finding::KernelTooOld(_) | Finding::NoWireGuard => (Topic::Kernel, Later),
             Finding::KernelReplaced(_)
             | Finding::ModulesMissing { .. }
@@ -132,7 +135,9 @@ impl Finding {
             Finding::DaemonLocked => "this manager waits for its unlock key".to_owned(),
             Finding::EngineNotInstalled => "Docker Engine is not installed".to_owned(),
             Finding::EngineStopped => "Docker Engine is not running".to_owned(),
-            Finding::EngineFails(error) | Finding::NetworksFail(error) => error.clone(),
+            Finding::EngineBusy => "Docker Engine is slow, so tasks start late".to_owned(),
+            Finding::EngineHangs => "Docker Engine does not respond".to_owned(),
+            Finding::EngineUnusable(error) | Finding::NetworksFail(error) => error.clone(),
             Finding::EngineTooOld(version) => {
                 format!("Docker Engine {version} is too old: skep needs 20.10 or later")
             }
@@ -218,8 +223,11 @@ impl Finding {
             Finding::DaemonLocked => Fix::manual(["sudo skep unlock"]),
             Finding::EngineNotInstalled => Fix::automatic([install("docker.io")]),
             Finding::EngineStopped => Fix::automatic(["sudo systemctl start docker"]),
-            Finding::EngineFails(_) => Fix::manual(["sudo systemctl restart docker"])
-                .and_then("this restarts all containers; a busy engine may recover by itself"),
+            Finding::EngineBusy => Fix::advice(
+                "`skep top` shows the load; if that is low, the SD card may be worn out",
+            ),
+            Finding::EngineHangs => Fix::manual(["sudo systemctl restart docker"])
+                .and_then("this restarts all containers; see `journalctl -u docker` first"),
             Finding::EngineTooOld(_) | Finding::EngineWithBrokenDns(_) => {
                 Fix::manual(["sudo apt-get update && sudo apt-get upgrade"]).and_then(
                     "this restarts all containers; if there is no newer engine, install docker-ce",
@@ -229,7 +237,7 @@ impl Finding {
             Finding::KernelReplaced(_) => Fix::manual(["sudo reboot"]),
             Finding::ModulesMissing { release, .. } => install_modules(release),
             Finding::NoWireGuard => Fix::advice("use a kernel with CONFIG_WIREGUARD"),
-            Finding::NetworksFail(_) => Fix::default(),
+            Finding::EngineUnusable(_) | Finding::NetworksFail(_) => Fix::default(),
             Finding::NoMemoryCgroup(cmdline) => enable_memory_cgroup(cmdline.as_ref()),
             Finding::ClockNotSynchronized(service) => synchronize(Some(*service)),
             Finding::ClockDiffers { service, .. } => synchronize(*service),

@@ -181,9 +181,12 @@ fn faults_of_the_daemon_and_the_engine() {
           $ sudo apt-get update && sudo apt-get install -y docker.io
         problem engine: Docker Engine is not running
           $ sudo systemctl start docker
+        warning engine: Docker Engine is slow, so tasks start late
+          - `skep top` shows the load; if that is low, the SD card may be worn out
         problem engine: Docker Engine does not respond
           # sudo systemctl restart docker
-          - this restarts all containers; a busy engine may recover by itself
+          - this restarts all containers; see `journalctl -u docker` first
+        problem engine: no permission
         problem engine: Docker Engine 19.03.15 is too old: skep needs 20.10 or later
           # sudo apt-get update && sudo apt-get upgrade
           - this restarts all containers; if there is no newer engine, install docker-ce
@@ -198,9 +201,11 @@ fn faults_of_the_daemon_and_the_engine() {
         |it| it.daemon = Daemon::Locked,
         |it| it.engine = Some(Engine::NotInstalled),
         |it| it.engine = Some(Engine::Stopped),
+        |it| it.engine = Some(Engine::Busy),
+        |it| it.engine = Some(Engine::Hanging),
         |it| {
-            let reason = "Docker Engine does not respond".to_owned();
-            it.engine = Some(Engine::Failing { reason });
+            let reason = "no permission".to_owned();
+            it.engine = Some(Engine::Unusable { reason });
         },
         |it| it.engine = engine("19.03.15"),
         |it| it.engine = engine("26.1.2"),
