@@ -14,7 +14,9 @@ use tests::registry::{ADDRESS, Registry};
 const START_DELAY: Duration = Duration::from_secs(40);
 const NETWORK_DELAY: Duration = Duration::from_secs(15);
 /// Enough for all networks and all starts on one node, one after another.
-const DEPLOY_SECONDS_MAX: u32 = 330;
+const DEPLOY_LIMIT: Duration = Duration::from_secs(330);
+/// Each check starts a process, and the test should leave the cores to others.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 const SHOP: &str = r#"
 x-service: &service
@@ -81,16 +83,21 @@ fn a_stack_converges_on_slow_engines_and_running_tasks_stay() {
     ];
     let engines: Vec<SlowEngine<'_>> = lab.hosts().map(|it| slow_down(it, &delays)).collect();
     let started = Instant::now();
-    let deploy = format!("timeout {DEPLOY_SECONDS_MAX} skep stack deploy -c shop.yml shop");
-    let deployed = manager.shell(&deploy);
-    eprintln!(
-        "deployed in {:.0?}:\n{}",
-        started.elapsed(),
-        deployed.stdout
-    );
+
+    // The command takes longer than `Host::run` waits.
+    let program = binary("skep").display().to_string();
+    let deploy = [&program, "stack", "deploy", "-c", "/root/shop.yml", "shop"];
+    manager.start_program("deploy", &deploy.map(str::to_owned));
+    lab.wait_for("the stack converges", DEPLOY_LIMIT, || {
+        std::thread::sleep(CHECK_EVERY);
+        assert_no_failures(manager);
+        manager
+            .program_log("deploy")
+            .contains("Stack shop converged")
+    });
+    eprintln!("converged after {:.0?}", started.elapsed());
 
     assert_no_failures(manager);
-    assert!(deployed.ok().contains("Stack shop converged"));
     assert_eq!(all_containers(&lab, "old"), before);
     assert_eq!(tasks(manager, "old").len(), 3);
     for service in ["shop_web", "shop_api", "shop_db"] {
