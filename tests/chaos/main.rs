@@ -178,8 +178,10 @@ impl Chaos<'_> {
 
     /// In random order, but often the leader or the node of the at-most-one task comes first.
     fn hosts(&self, random: &mut IdGen) -> Vec<usize> {
-        let (mut hosts, first): (Vec<usize>, _) = ((1..=HOSTS).collect(), self.lab.host(1));
+        let mut hosts: Vec<usize> = (1..=HOSTS).collect();
         hosts.sort_by_cached_key(|_| random.next_u64());
+
+        let first = self.lab.host(1);
         let preferred = match below(random, 4) {
             0 | 1 => leader(first),
             2 => running(first, "once")

@@ -383,6 +383,7 @@ fn packed_assignments_are_recognized() {
         ("let (a, b) = (x, y);", true),
         ("    (self.a, self.b) =\n        (f(x, y), z);", true),
         ("let [a, b] = [x, y];", true),
+        ("let (a, b): (u8, _) = (x, y);", true),
         ("let (a, b) = split(x, y);", false),
         ("let (a, b) = (x + y).split();", false),
         ("let [a, b] = [x, y].map(f);", false),
@@ -400,7 +401,11 @@ fn is_packed_assignment(code: &str) -> bool {
     }
 
     let (_, after_pattern) = bracketed_items(pattern);
-    let Some(value) = after_pattern.strip_prefix(" =").map(str::trim_start) else {
+    let after_type = match after_pattern.strip_prefix(": ") {
+        Some(annotation) if annotation.starts_with(['(', '[']) => bracketed_items(annotation).1,
+        _ => after_pattern,
+    };
+    let Some(value) = after_type.strip_prefix(" =").map(str::trim_start) else {
         return false;
     };
     if !value.starts_with(['(', '[']) {

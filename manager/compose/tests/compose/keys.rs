@@ -200,8 +200,9 @@ fn every_supported_key_has_an_effect() {
 }
 
 fn matches(path: &str, block: &str) -> bool {
-    let (path, block): (Vec<&str>, Vec<&str>) =
-        (path.split('.').collect(), block.split('.').collect());
+    let path: Vec<&str> = path.split('.').collect();
+    let block: Vec<&str> = block.split('.').collect();
+
     path.len() == block.len()
         && path
             .iter()
