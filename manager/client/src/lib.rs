@@ -6,6 +6,7 @@
 //! - Whatever takes a while has a method `next` that returns its next step, such as a [`Build`], a
 //!   [`Watch`], [`Logs`] and an [`access::Process`].
 //! - If sudo needs a password on another machine, it calls the handler of [`Client::on_password`].
+//! - Only the programs that it starts may use the terminal, such as `ssh` to ask for a passphrase.
 //! - A change that puts data at risk fails with [`Error::Unconfirmed`]. If the user agrees, the
 //!   caller repeats it with [`Risks::Accept`].
 //!
