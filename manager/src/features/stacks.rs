@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// How often the leader checks the deployments that are not finished.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// How often it checks a failed rollout. Its tasks may recover without a change of the state.
+const CHECK_PERIOD_AFTER_FAILURE: Duration = Duration::from_secs(30);
 
 /// What a deployment does, for the user.
 #[derive(Debug)]
@@ -84,6 +86,12 @@ pub(crate) async fn run(cluster: ClusterHandle) {
         // A step that fails is decided again in the next round, from the state of that time.
         if let Err(error) = commit_next_steps(&cluster).await {
             tracing::debug!(%error, "cannot check the deployments");
+        }
+
+        let is_in_progress = cluster.read(deployments::any_in_progress).await;
+        if matches!(is_in_progress, Ok(false)) {
+            // The loop checks the state again, whichever comes first.
+            drop(tokio::time::timeout(CHECK_PERIOD_AFTER_FAILURE, states.changed()).await);
         }
     }
 }

@@ -31,6 +31,24 @@ pub fn any_unfinished(state: &State) -> bool {
         })
 }
 
+/// Whether a next step may be due at any moment. This is not so after a failed rollout, which keeps
+/// its jobs and usually waits for a user.
+pub fn any_in_progress(view: ClusterView<'_>) -> bool {
+    let state = view.state;
+
+    state
+        .deployments()
+        .any(|(_, deployment)| match &deployment.step {
+            DeploymentStep::Migration(_) => true,
+            DeploymentStep::Rollout(_) if state.jobs_of(deployment).is_empty() => false,
+            DeploymentStep::Rollout(revisions) => {
+                let progress = status::deployment::rollout(view, revisions);
+                !matches!(progress, Progress::Failed { .. })
+            }
+            DeploymentStep::Stopped(_) => false,
+        })
+}
+
 /// Returns the steps that are due now, at most one for each stack.
 pub fn next_steps(view: ClusterView<'_>, ids: &mut IdGen) -> Vec<NextStep> {
     let mut steps = Vec::new();

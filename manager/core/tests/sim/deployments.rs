@@ -84,12 +84,7 @@ fn a_deployment_that_was_planned_before_another_one_began_is_refused() {
 #[test]
 fn a_migration_waits_for_the_end_of_the_previous_rollout() {
     let mut case = Case::migrating(0);
-    for _ in 0..300 {
-        if case.version() != Some(2) {
-            case.tick();
-        }
-    }
-    assert_eq!(case.version(), Some(2));
+    case.run_until_rollout();
 
     let mut ids = IdGen::from_seed(1);
     let refusal = stacks::deploy(case.state(), case.stack(3), false, &mut ids).unwrap_err();
@@ -104,6 +99,20 @@ fn a_migration_waits_for_the_end_of_the_previous_rollout() {
         [],
         "it must not replace the running deployment"
     );
+}
+
+#[test]
+fn a_failed_rollout_keeps_its_job_but_not_the_leader_busy() {
+    let mut case = Case::migrating(0);
+    case.run_until_rollout();
+    assert!(deployments::any_in_progress(case.view().unwrap()));
+
+    let rollback = requests::roll_back(case.state(), "shop_web", None).unwrap();
+    case.world.commit_unconditionally(vec![rollback.change]);
+    case.recover();
+
+    assert!(deployments::any_unfinished(case.state()));
+    assert!(!deployments::any_in_progress(case.view().unwrap()));
 }
 
 #[test]
@@ -239,6 +248,16 @@ impl Case {
             }
             _ => {}
         }
+    }
+
+    fn run_until_rollout(&mut self) {
+        for _ in 0..300 {
+            if self.version() == Some(2) {
+                return;
+            }
+            self.tick();
+        }
+        panic!("the rollout has not begun");
     }
 
     fn recover(&mut self) {
