@@ -124,6 +124,14 @@ impl Outcome {
                 | Outcome::Started(Err(OperationFailure::NetworksPending { .. }))
         )
     }
+
+    pub fn is_unanswered_launch(&self) -> bool {
+        matches!(
+            self,
+            Outcome::Created(Err(OperationFailure::EngineUnreachable { .. }))
+                | Outcome::Started(Err(OperationFailure::EngineUnreachable { .. }))
+        )
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -5,7 +5,7 @@
 //! make each one slower, and they slow down the tasks that already run.
 
 use common::{TaskId, Timestamp};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The limit of concurrent launches on a quick engine. A launch creates or starts a container.
@@ -47,6 +47,9 @@ pub struct Pace {
     cores: usize,
     /// The operations in progress, and when they began.
     running: BTreeMap<TaskId, (Work, Timestamp)>,
+    /// The tasks whose launch has stalled and was given up. Their retries count as stalled from the
+    /// beginning, because they may be given up sooner than [`STALLED`].
+    stalled: BTreeSet<TaskId>,
     /// How long the latest launches took.
     launches: VecDeque<Duration>,
     /// The latest slow operation, and when it ended.
@@ -81,6 +84,7 @@ impl Pace {
         Pace {
             cores,
             running: BTreeMap::new(),
+            stalled: BTreeSet::new(),
             launches: VecDeque::new(),
             last_slow: None,
         }
@@ -90,14 +94,16 @@ impl Pace {
         self.running.insert(task, (work, now));
     }
 
-    /// Records the end of the task's operation, whatever its result.
+    /// Records the end of the task's operation, whether it has succeeded or failed.
     pub fn ended(&mut self, task: TaskId, now: Timestamp) {
         let Some((work, begun)) = self.running.remove(&task) else {
             return;
         };
         let took = now.since(begun);
 
-        if work.is_launch() {
+        // A retry only waits for the stalled launch, so its time says nothing about other launches.
+        let is_retry = self.stalled.remove(&task);
+        if work.is_launch() && !is_retry {
             self.launches.push_front(took);
             self.launches.truncate(SAMPLES);
         }
@@ -106,16 +112,34 @@ impl Pace {
         }
     }
 
+    /// Records the end of a launch that the engine has not answered, and that is tried again.
+    pub fn given_up(&mut self, task: TaskId, now: Timestamp) {
+        let is_stalled = self.is_stalled(task, now);
+        self.ended(task, now);
+
+        if is_stalled {
+            self.stalled.insert(task);
+        }
+    }
+
+    /// Forgets the stalled launches that are not tried again.
+    pub fn retain_stalled(&mut self, is_desired: impl Fn(TaskId) -> bool) {
+        self.stalled.retain(|task| is_desired(*task));
+    }
+
     /// Ends the task's operation without a measurement, because it has not reached the engine.
     pub fn discard(&mut self, task: TaskId) {
         self.running.remove(&task);
     }
 
     pub fn limits(&self, now: Timestamp) -> Limits {
-        let launching = || self.in_progress(now).filter(|it| it.work.is_launch());
+        let first_attempts = self
+            .running
+            .iter()
+            .filter(|(task, (work, _))| work.is_launch() && !self.stalled.contains(task))
+            .map(|(_, (_, begun))| now.since(*begun));
         let finished = self.launches.iter().copied();
-        let slowest = finished.chain(launching().map(|it| it.took)).max();
-        let slowest = slowest.unwrap_or_default();
+        let slowest = finished.chain(first_attempts).max().unwrap_or_default();
 
         let at_once = if slowest >= SLOW {
             1
@@ -127,7 +151,8 @@ impl Pace {
             LAUNCHES_MAX
         };
 
-        let stalled = launching().filter(|it| it.took >= STALLED).count();
+        let tasks = self.running.keys();
+        let stalled = tasks.filter(|it| self.is_stalled(**it, now)).count();
         Limits {
             launches: (at_once + stalled).min(LAUNCHES_MAX),
             removals: 4 * at_once,
@@ -160,6 +185,14 @@ impl Pace {
         let steps = self.running.values().map(|(_, begun)| next_step(*begun));
         let recovery = self.recent_slow(now).map(|(_, at)| at + OVERLOADED_FOR);
         steps.chain(recovery).min()
+    }
+
+    /// Whether a launch of the task is in progress, and the others no longer wait for it.
+    fn is_stalled(&self, task: TaskId, now: Timestamp) -> bool {
+        let Some((work, begun)) = self.running.get(&task) else {
+            return false;
+        };
+        work.is_launch() && (now.since(*begun) >= STALLED || self.stalled.contains(&task))
     }
 
     fn in_progress(&self, now: Timestamp) -> impl Iterator<Item = Measurement> {
@@ -241,6 +274,45 @@ mod tests {
             pace.slowness(at(1_159)).unwrap(),
             "Docker Engine takes 140 s or more to start a container"
         );
+    }
+
+    #[test]
+    fn the_retries_of_a_hanging_start_do_not_limit_the_others() {
+        let mut pace = after_starts(4, &[1]);
+        pace.begun(TASK, Work::Start, at(1_000));
+        pace.given_up(TASK, at(1_300));
+
+        // The first retry has its own slot at once.
+        pace.begun(TASK, Work::Start, at(1_300));
+        assert_eq!(pace.limits(at(1_300)).launches, 2);
+
+        let other = TaskId(2);
+        for _ in 0..SAMPLES {
+            pace.begun(other, Work::Start, at(1_300));
+            pace.ended(other, at(1_300));
+        }
+        for now in [at(1_360), at(1_420), at(1_480)] {
+            assert_eq!(pace.limits(now).launches, LAUNCHES_MAX);
+            // The managers move a task whose start hangs only if its node reports that.
+            assert!(pace.slowness(now).is_some());
+
+            pace.given_up(TASK, now);
+            pace.begun(TASK, Work::Start, now);
+        }
+
+        pace.ended(TASK, at(1_530));
+        assert_eq!(pace.limits(at(1_530)).launches, LAUNCHES_MAX);
+        assert!(pace.stalled.is_empty());
+    }
+
+    #[test]
+    fn a_start_that_is_given_up_early_has_not_stalled() {
+        let mut pace = after_starts(4, &[1]);
+        pace.begun(TASK, Work::Start, at(1_000));
+        pace.given_up(TASK, at(1_060));
+
+        pace.begun(TASK, Work::Start, at(1_060));
+        assert_eq!(pace.limits(at(1_060)).launches, 1);
     }
 
     #[test]

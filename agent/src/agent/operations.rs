@@ -172,6 +172,7 @@ impl<C: ContainerEngine> Operations<C> {
     /// otherwise start containers only to stop them, while their replacements wait for that.
     pub(crate) fn withdraw_launches(&mut self, is_desired: impl Fn(TaskId) -> bool) -> Vec<Input> {
         self.network_waits.tasks.retain(|task, _| is_desired(*task));
+        self.pace.retain_stalled(&is_desired);
 
         let mut results = Vec::new();
         self.queues[Lane::Launch as usize].waiting.retain(|job| {
@@ -235,6 +236,8 @@ impl<C: ContainerEngine> Operations<C> {
                 .tasks
                 .insert(task, addresses.into_keys().collect());
             self.pace.discard(task);
+        } else if outcome.is_unanswered_launch() {
+            self.pace.given_up(task, self.clock.now());
         } else if matches!(lane, Lane::Launch | Lane::Remove) {
             self.pace.ended(task, self.clock.now());
         }
@@ -255,19 +258,11 @@ impl<C: ContainerEngine> Operations<C> {
 
     /// Starts waiting jobs until each lane has reached its limit, and reports an overload.
     fn advance(&mut self) {
-        let now = self.clock.now();
-        let limits = self.pace.limits(now);
         for lane in LANES {
-            let running_max = match lane {
-                Lane::Launch => limits.launches,
-                Lane::Stop => STOPS_MAX,
-                Lane::Remove => limits.removals,
-                Lane::Pull => limits.pulls,
-                Lane::OneOff => ONE_OFF_STARTS_MAX,
-            };
-            self.fill(lane, running_max);
+            self.fill(lane);
         }
 
+        let now = self.clock.now();
         let overload = self.pace.slowness(now).map(|detail| Overload {
             detail,
             delayed_tasks: self.launching_tasks(),
@@ -278,12 +273,12 @@ impl<C: ContainerEngine> Operations<C> {
         self.pace_changes_at = changes_at.map(|it| self.clock.instant(it));
     }
 
-    fn fill(&mut self, lane: Lane, running_max: usize) {
-        let queue = &mut self.queues[lane as usize];
-        while queue.running.len() < running_max
-            && let Some(job) = queue.waiting.pop_front()
+    /// Checks the limit again after each job, because the retry of a stalled launch raises it.
+    fn fill(&mut self, lane: Lane) {
+        while self.has_room(lane)
+            && let Some(job) = self.queues[lane as usize].waiting.pop_front()
         {
-            queue.running.insert(job.task);
+            self.queues[lane as usize].running.insert(job.task);
             if let Some(work) = job.measured_work() {
                 self.pace.begun(job.task, work, self.clock.now());
             }
@@ -300,6 +295,18 @@ impl<C: ContainerEngine> Operations<C> {
                 }
             });
         }
+    }
+
+    fn has_room(&self, lane: Lane) -> bool {
+        let limits = self.pace.limits(self.clock.now());
+        let running_max = match lane {
+            Lane::Launch => limits.launches,
+            Lane::Stop => STOPS_MAX,
+            Lane::Remove => limits.removals,
+            Lane::Pull => limits.pulls,
+            Lane::OneOff => ONE_OFF_STARTS_MAX,
+        };
+        self.queues[lane as usize].running.len() < running_max
     }
 
     fn launching_tasks(&self) -> BTreeSet<TaskId> {
