@@ -310,6 +310,19 @@ fn operations_that_finish_after_they_were_given_up_are_adopted() {
             listed 1=created: remove 1
             done 1 removed: report 1 Shutdown"#]],
     );
+    // The start finishes before the removal, so the task ends only after a stop.
+    check(
+        "restart; listing; listed 1=created; all 1=run; put 1=stop; fail 1 start unreachable;
+         listing; listed 1=created; fail 1 remove refused; listing; listed 1=running;
+         done 1 stopped",
+        expect![[r#"
+            all 1=run: report 1 Starting, start 1
+            fail 1 start unreachable: list
+            listed 1=created: remove 1
+            fail 1 remove refused: list later
+            listed 1=running: report 1 Running, stop 1
+            done 1 stopped: report 1 Shutdown"#]],
+    );
 }
 
 #[test]

@@ -11,7 +11,6 @@ use std::{error::Error as _, io::ErrorKind};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Context {
     Create,
-    Remove,
     Other,
 }
 
@@ -79,10 +78,9 @@ pub(super) fn operation_failure(context: Context, error: &Error) -> OperationFai
         (Context::Create, 409) if message.contains("is already in use") => {
             OperationFailure::NameTaken
         }
-        (Context::Remove, 409) if message.contains("already in progress") => {
-            OperationFailure::NoSuchContainer
-        }
-        (Context::Remove | Context::Other, 404) if message.contains("No such container") => {
+        // A removal that is "already in progress" does not belong here. It fails if the container
+        // has started in the meantime.
+        (Context::Other, 404) if message.contains("No such container") => {
             OperationFailure::NoSuchContainer
         }
         _ => OperationFailure::Refused {
@@ -410,10 +408,12 @@ mod tests {
                 OperationFailure::NoSuchContainer,
             ),
             (
-                Context::Remove,
+                Context::Other,
                 409,
                 "removal of container abc is already in progress",
-                OperationFailure::NoSuchContainer,
+                OperationFailure::Refused {
+                    detail: "removal of container abc is already in progress".to_owned(),
+                },
             ),
             (
                 Context::Other,

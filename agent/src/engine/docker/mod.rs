@@ -387,8 +387,8 @@ impl ContainerEngine for Docker {
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
         within_operation(async {
             let removed = client.remove_container(&container.0, Some(options)).await;
-            match removed.map_err(self.failure(Context::Remove)) {
-                // Another client has removed it or is removing it.
+            match removed.map_err(self.failure(Context::Other)) {
+                // Another client has removed it.
                 Err(OperationFailure::NoSuchContainer) | Ok(()) => Ok(()),
                 Err(failure) => Err(failure),
             }
