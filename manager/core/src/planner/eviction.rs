@@ -4,10 +4,10 @@ use crate::planner::draft::Draft;
 use crate::planner::reported_state::ReportedState;
 use crate::planner::{anonymous_volumes, scheduler, scheduler::TaskGroup};
 use crate::state::homes::{self, Tie};
-use common::Timestamp;
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
 use common::task::{DesiredState, Task, TaskState};
+use common::{NodeId, Timestamp};
 use std::time::Duration;
 
 /// A node that is down for this long is given up: its tasks become orphaned.
@@ -131,6 +131,7 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
         || homes::forbidding_volume(draft.state, task, node.id).is_some();
     let is_given_up = is_stuck(draft.reported, task, draft.now.at)
         && can_move(draft, service, task, node)
+        && !has_data_on(draft, service, task, node.id)
         && starts_sooner_elsewhere(draft, service, task, node);
     is_given_up || node.spec.availability == Availability::Drain || no_longer_fits
 }
@@ -157,9 +158,6 @@ fn starts_sooner_elsewhere(draft: &Draft<'_>, service: &Service, task: &Task, no
     if draft.reported.overload(node.id).is_none() {
         return true;
     }
-    if has_data_on(draft, service, task, node) {
-        return false;
-    }
 
     let group = TaskGroup::of(service, task.template);
     let best = scheduler::best_nodes(draft, group, 1, |_| true).pop();
@@ -168,12 +166,12 @@ fn starts_sooner_elsewhere(draft: &Draft<'_>, service: &Service, task: &Task, no
 
 /// Whether the node has data that the task prefers. Only a failure of the node is a reason to start
 /// without it.
-fn has_data_on(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> bool {
+pub(crate) fn has_data_on(draft: &Draft<'_>, service: &Service, task: &Task, node: NodeId) -> bool {
     let has_preferred_home = homes::volumes_of_task(draft.state, task)
         .iter()
-        .any(|it| it.tie == Tie::PreferHome && draft.state.home(&it.name) == Some(node.id));
+        .any(|it| it.tie == Tie::PreferHome && draft.state.home(&it.name) == Some(node));
     let anonymous_volumes = anonymous_volumes::nodes_by_slot(draft, service);
-    has_preferred_home || anonymous_volumes.get(&task.slot) == Some(&node.id)
+    has_preferred_home || anonymous_volumes.get(&task.slot) == Some(&node)
 }
 
 /// When a task becomes orphaned that should have stopped on a node that is down.

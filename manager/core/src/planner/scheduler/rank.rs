@@ -124,8 +124,11 @@ pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates:
             candidate.service_tasks += 1;
         }
 
-        // An overload has its own rank, which counts less than the data on the node.
-        if !candidate.is_overloaded && eviction::is_stuck(draft.reported, task, now) {
+        // A slow node counts less than the data on it. An overload has its own rank for that.
+        let counts_as_failed = !candidate.is_overloaded
+            && eviction::is_stuck(draft.reported, task, now)
+            && !eviction::has_data_on(draft, group.service, task, candidate.node);
+        if counts_as_failed {
             candidate.recent_failures += FAILURES_TOLERATED;
         }
         let is_recent = now.since(task.status.since.at) <= FAILURES_WINDOW;

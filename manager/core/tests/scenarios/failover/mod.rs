@@ -56,6 +56,8 @@ struct Cluster {
     overloaded: BTreeMap<u64, Starts>,
     /// Starts hang on this node, but it does not report an overload yet.
     unnoticed_hang: Option<u64>,
+    /// New tasks on this node wait for their networks, which is no overload.
+    creating_networks: Option<u64>,
     booting: Option<u64>,
     /// This node connects before its engine has listed the volumes.
     listing_volumes: Option<u64>,
@@ -101,6 +103,7 @@ impl Cluster {
             failing: BTreeSet::new(),
             overloaded: BTreeMap::new(),
             unnoticed_hang: None,
+            creating_networks: None,
             booting: None,
             listing_volumes: None,
             created: Vec::new(),
@@ -350,6 +353,7 @@ impl Cluster {
             };
             let observed = match task.desired {
                 _ if self.is_start_hanging(node, &task) => Observation::of(TaskState::Starting),
+                _ if self.waits_for_networks(node, &task) => Observation::of(TaskState::Accepted),
                 DesiredState::Ready => Observation::of(TaskState::Ready),
                 DesiredState::Running if self.failing.contains(&node) && task.ran.is_some() => {
                     Observation::failed(TaskState::Failed, exit)
@@ -369,6 +373,11 @@ impl Cluster {
         let hangs =
             self.overloaded.get(&node) == Some(&Starts::Hang) || self.unnoticed_hang == Some(node);
         hangs && task.status.state == TaskState::Assigned
+    }
+
+    fn waits_for_networks(&self, node: u64, task: &Task) -> bool {
+        let is_new = task.is_live() && task.status.state == TaskState::Assigned;
+        is_new && self.creating_networks == Some(node)
     }
 
     fn overload_of(&self, node: u64) -> Option<Overload> {

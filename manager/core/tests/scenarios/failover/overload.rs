@@ -33,6 +33,15 @@ impl Cluster {
         self.overload(node, Starts::Hang);
     }
 
+    fn force_update(&mut self, name: &str) {
+        let service = self.service(name);
+        let mut spec = service.spec.clone();
+        Arc::make_mut(&mut spec.task).force += 1;
+
+        let update = requests::update_service(&self.state, service.id, service.version, spec);
+        self.request(update.expect("the spec is valid").0);
+    }
+
     fn starting_task(&self, node: u64) -> TaskId {
         let mut tasks = self.state.tasks_on(NodeId(node));
         let starting = tasks.find(|it| it.is_live() && it.status.state == TaskState::Assigned);
@@ -44,12 +53,12 @@ fn replicated(name: &str, replicas: u32) -> ServiceSpec {
     spec(name, Mode::Replicated { replicas })
 }
 
-fn with_volume(mut spec: ServiceSpec) -> ServiceSpec {
+fn with_volume(mut spec: ServiceSpec, name: Option<&str>) -> ServiceSpec {
     Arc::make_mut(&mut spec.task).container.mounts.push(Mount {
         target: "/data".to_owned(),
         access: Access::ReadWrite,
         source: MountSource::Volume(VolumeMount {
-            name: Some("data".to_owned()),
+            name: name.map(str::to_owned),
             ..VolumeMount::default()
         }),
     });
@@ -122,7 +131,7 @@ fn a_task_whose_start_hangs_moves_after_five_minutes() {
 #[test]
 fn a_task_waits_for_the_overloaded_home_of_its_volume() {
     let mut cluster = Cluster::new(1, 1);
-    cluster.deploy_with_hanging_start(with_volume(web(1)), 1);
+    cluster.deploy_with_hanging_start(with_volume(web(1), Some("data")), 1);
     let task = cluster.starting_task(1);
 
     cluster.run(8 * MINUTE_MS);
@@ -134,12 +143,31 @@ fn a_task_waits_for_the_overloaded_home_of_its_volume() {
 }
 
 #[test]
+fn a_task_that_waits_for_its_networks_stays_with_its_anonymous_volume() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.deploy(with_volume(web(1), None));
+    assert_eq!(cluster.spread("web"), [1, 0]);
+    cluster.creating_networks = Some(1);
+
+    // The second update replaces a task that is stuck.
+    for _ in 0..2 {
+        cluster.force_update("web");
+        cluster.run(7 * MINUTE_MS);
+    }
+    assert_eq!(cluster.created.len(), 2);
+    let task = cluster.starting_task(1);
+
+    cluster.creating_networks = None;
+    cluster.run_until(|it| it.running("web").any(|it| it.id == task));
+}
+
+#[test]
 fn a_volume_gets_no_home_until_a_slow_engine_has_listed_its_volumes() {
     let mut cluster = Cluster::new(1, 1);
     cluster.listing_volumes = Some(2);
     cluster.elect(1);
 
-    cluster.deploy(with_volume(web(1)));
+    cluster.deploy(with_volume(web(1), Some("data")));
     cluster.run(2 * MINUTE_MS);
     assert_eq!(cluster.spread("web"), [0, 0]);
 
@@ -174,12 +202,7 @@ fn an_update_waits_half_an_hour_for_an_overloaded_node() {
     let mut cluster = Cluster::new(1, 0);
     cluster.deploy(web(1));
     cluster.overload(1, Starts::Hang);
-
-    let mut spec = web(1);
-    Arc::make_mut(&mut spec.task).force = 1;
-    let service = cluster.service("web");
-    let update = requests::update_service(&cluster.state, service.id, service.version, spec);
-    cluster.request(update.expect("the spec is valid").0);
+    cluster.force_update("web");
 
     let is_paused = |cluster: &Cluster| {
         let update = cluster.service("web").update.as_ref();
