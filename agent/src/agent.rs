@@ -415,8 +415,12 @@ impl<C: ContainerEngine> Agent<C> {
         });
     }
 
-    /// Begins to remove all containers, unless that has begun already.
+    /// Begins to remove all containers, unless that has begun already. All volumes stay.
     fn leave(&mut self, done: Option<Done>) {
+        if let Some(docker) = self.containers.docker() {
+            docker.keep_anonymous_volumes();
+        }
+
         if self.leaving.is_none() {
             self.assign(AssignmentSet::Complete(Vec::new()));
         }

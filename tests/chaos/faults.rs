@@ -195,6 +195,13 @@ impl Machines<'_> {
             Kind::SwitchReboot => self.cut_all_cables(),
             Kind::NodeRemoval => {
                 host.skep(&["leave"]).ok();
+                // Anonymous volumes stay after a leave, until the user deletes them.
+                host.shell(
+                    "docker volume ls -q -f dangling=true | sed -nE '/^[0-9a-f]{64}$/p' | \
+                     xargs -r docker volume rm",
+                )
+                .ok();
+
                 let line = format!("node rm --force --yes {}", host.name());
                 eventually(|| {
                     try_command(lab.host(1), &line);

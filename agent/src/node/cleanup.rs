@@ -4,7 +4,7 @@
 //! It finds everything in the engine, the kernel and the run directory, so it needs neither an
 //! agent nor a manager. A step that fails does not prevent the others, and reports what is left.
 
-use crate::engine::{ContainerEngine as _, EngineError, docker::Docker, host};
+use crate::engine::{EngineError, docker::Docker, host};
 use crate::{agent::configs, agent::task_io, network, watchdog};
 use overlay::KernelError;
 use std::collections::BTreeSet;
@@ -12,8 +12,8 @@ use std::{io, path::Path, path::PathBuf};
 
 #[derive(Debug, Default)]
 pub(super) struct Cleanup {
-    /// The named volumes on this machine. It is `None` if the engine has not listed them.
-    pub(super) volumes: Option<BTreeSet<String>>,
+    /// The volumes of the driver `local`. It is also empty if the engine has not listed them.
+    pub(super) volumes: BTreeSet<String>,
     pub(super) leftovers: Vec<Leftover>,
 }
 
@@ -77,7 +77,7 @@ impl Cleanup {
             }
         }
 
-        self.volumes = docker.volumes().await.ok();
+        self.volumes = docker.local_volumes().await.unwrap_or_default();
         Ok(())
     }
 

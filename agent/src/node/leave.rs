@@ -5,9 +5,9 @@ use super::cleanup::{Cleanup, clean_up};
 use super::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
 use super::{DISCONNECT_LIMIT, LocalNode, NodeError, stop};
 use crate::{agent::DisconnectReason, engine::ContainerEngine};
-use common::node::Role;
+use common::{node::Role, volume::is_anonymous};
 use proto::v1;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// How long a node that leaves waits for its agent to stop the tasks.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
@@ -107,7 +107,7 @@ where
         }
         let cleanup = self.wipe().await?;
 
-        let mut notes = vec![describe_volumes(&cleanup)];
+        let mut notes = describe_volumes(&cleanup.volumes);
         if matches!(loss, Some(Loss::Worker | Loss::OneOfTheManagers)) {
             notes.push(format!(
                 "The cluster lists this node as down until you run `skep node rm {name}` on a \
@@ -170,18 +170,28 @@ where
     }
 }
 
-fn describe_volumes(cleanup: &Cleanup) -> String {
-    let Some(volumes) = &cleanup.volumes else {
-        return "Volumes and images stay on this machine: see `docker volume ls`.".to_owned();
-    };
-    if volumes.is_empty() {
-        return "Images stay on this machine. It has no volumes.".to_owned();
+/// Never claims that there are no volumes, because those of plugins are not listed.
+fn describe_volumes(volumes: &BTreeSet<String>) -> Vec<String> {
+    let names = volumes.iter().map(String::as_str);
+    let (anonymous, named): (Vec<&str>, Vec<&str>) = names.partition(|it| is_anonymous(it));
+
+    let mut notes = Vec::new();
+    if named.is_empty() {
+        notes.push("Volumes and images stay on this machine: see `docker volume ls`.".to_owned());
+    } else {
+        notes.push(format!(
+            "Images stay on this machine, and so do these volumes with their data: {}. `docker \
+             volume rm` deletes them.",
+            named.join(", ")
+        ));
     }
 
-    let names: Vec<&str> = volumes.iter().map(String::as_str).collect();
-    format!(
-        "Images stay on this machine, and so do these volumes with their data: {}. `docker volume \
-         rm` deletes them.",
-        names.join(", ")
-    )
+    if !anonymous.is_empty() {
+        notes.push(format!(
+            "Anonymous volumes stay too ({} on this machine). `docker volume ls --filter \
+             dangling=true` lists the volumes that no container uses.",
+            anonymous.len()
+        ));
+    }
+    notes
 }

@@ -10,6 +10,7 @@ use tests::cluster::{
 use tests::hosts::{Daemon, Host, Lab, Output, Signal};
 
 const VOLUME_NOTE: &str = "these volumes with their data: data.";
+const ANONYMOUS_NOTE: &str = "Anonymous volumes stay too (1 on this machine).";
 
 /// Everything on a host that skep could change, line by line. Each line starts with its kind.
 fn snapshot(host: &Host) -> Vec<String> {
@@ -70,7 +71,7 @@ fn run_workload(lab: &Lab) {
             echo setting | skep config create settings -
             skep service create -d --name web --mode global --network safe --publish 8080:80 \
                 --secret password --config settings --mount source=data,target=/data \
-                --volume-policy data=none box:1 http 80",
+                --mount target=/cache --volume-policy data=none box:1 http 80",
         )
         .ok();
     for host in lab.hosts() {
@@ -85,7 +86,7 @@ fn run_workload(lab: &Lab) {
     wait_running(lab, first, "web", lab.hosts().count());
     for host in lab.hosts() {
         wait_running(lab, first, &format!("on-{}", host.name()), 1);
-        host.shell("echo precious >/var/lib/docker/volumes/data/_data/file")
+        host.shell("for it in /var/lib/docker/volumes/*/_data; do echo precious >$it/file; done")
             .ok();
     }
 }
@@ -116,8 +117,15 @@ fn assert_restored(host: &Host, before: &[String], output: &Output) {
     assert_eq!(changes(host, before), [""; 0], "{output:?}");
 
     assert!(output.stdout.contains(VOLUME_NOTE), "{output:?}");
-    let kept = host.read_file("/var/lib/docker/volumes/data/_data/file");
-    assert_eq!(kept, "precious");
+    assert!(output.stdout.contains(ANONYMOUS_NOTE), "{output:?}");
+    assert_data_is_kept(host);
+}
+
+/// The workload has one named and one anonymous volume on each host.
+#[track_caller]
+fn assert_data_is_kept(host: &Host) {
+    let kept = host.shell("cat /var/lib/docker/volumes/*/_data/file");
+    assert_eq!(kept.lines(), ["precious"; 2]);
 }
 
 #[test]
@@ -232,6 +240,27 @@ fn leaving_restores_the_host_or_says_what_is_left() {
         manager.stderr.contains("the cluster has ended"),
         "{manager:?}"
     );
+
+    check_a_new_cluster_keeps_the_data(&lab);
+}
+
+/// The agent looks for unused anonymous volumes when it starts, and after it removes a container.
+fn check_a_new_cluster_keeps_the_data(lab: &Lab) {
+    let host = lab.host(1);
+    host.skep(&["init", "--no-doctor", "--advertise-addr", host.address()])
+        .ok();
+    skep(
+        lab,
+        "service create -d --name new --mount target=/cache box:1 sleep",
+    )
+    .ok();
+    wait_running(lab, host, "new", 1);
+
+    skep(lab, "service rm new").ok();
+    lab.wait_for("only the new volume is removed", WAIT_LIMIT, || {
+        host.shell("docker volume ls -q").lines().len() == 2
+    });
+    assert_data_is_kept(host);
 }
 
 /// The containers outlive an engine that was killed.

@@ -3,16 +3,21 @@
 //! Their names follow from the service, the slot and the path, so the agent keeps no record. Docker
 //! counts them as named volumes and does not remove them with a container. Instead, the agent
 //! removes each one when the last container that mounts it is gone.
+//!
+//! They stay when the node leaves its cluster. Each has the ID of its node as a label, so that a
+//! later membership of the same machine does not remove them either.
 
+use super::convert::NODE_LABEL;
 use super::error::{Context, operation_failure};
 use super::{Docker, allow_missing};
 use crate::engine::{EngineResult, OperationResult};
 use archive::Digest;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use common::NodeId;
 use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::task::assignment::Assignment;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 /// Its value is the name of the slot, for users of `docker volume inspect`.
 const LABEL: &str = "skep.anonymous-volume";
@@ -20,6 +25,7 @@ const LABEL: &str = "skep.anonymous-volume";
 /// Returns the assignment with a name for each anonymous volume, including those of the image.
 pub(super) async fn name_volumes(
     client: &bollard::Docker,
+    node: NodeId,
     assignment: &Assignment,
     image: &str,
 ) -> OperationResult<Assignment> {
@@ -42,6 +48,9 @@ pub(super) async fn name_volumes(
             volume
                 .labels
                 .insert(LABEL.to_owned(), assignment.slot_name());
+            volume
+                .labels
+                .insert(NODE_LABEL.to_owned(), node.to_string());
         }
     }
     Ok(named)
@@ -69,6 +78,11 @@ fn name(assignment: &Assignment, target: &str) -> String {
 }
 
 impl Docker {
+    /// From now on, this client and its clones remove containers without their anonymous volumes.
+    pub(crate) fn keep_anonymous_volumes(&self) {
+        self.keeps_volumes.store(true, Ordering::Relaxed);
+    }
+
     /// After an error, the removal of the next container tries again.
     pub(super) async fn remove_unused_anonymous_volumes(&self, client: &bollard::Docker) {
         if let Err(error) = self.remove_dangling(client).await {
@@ -77,10 +91,18 @@ impl Docker {
     }
 
     async fn remove_dangling(&self, client: &bollard::Docker) -> EngineResult {
+        if self.keeps_volumes.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let Some(node) = self.node.get() else {
+            return Ok(());
+        };
+        let of_node = format!("{NODE_LABEL}={node}");
+
         // Docker would ask other drivers one by one, and one that hangs would block the list.
         let filters = HashMap::from([
             ("driver", vec!["local"]),
-            ("label", vec![LABEL]),
+            ("label", vec![LABEL, &of_node]),
             ("dangling", vec!["true"]),
         ]);
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();

@@ -42,7 +42,7 @@ use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
 pub(crate) use build::BuilderError;
 use common::image::registry::RegistryCredentials;
 use common::task::assignment::Assignment;
-use common::{image::NodeImage, node::NodeDescription, volume::is_anonymous};
+use common::{NodeId, image::NodeImage, node::NodeDescription, volume::is_anonymous};
 use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;
 pub(crate) use image_digests::DigestError;
@@ -51,7 +51,7 @@ use patience::Patience;
 pub(crate) use processes::{Attached, Process};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, sync::OnceLock, time::Duration};
 use tokio::sync::{Mutex, mpsc};
 
 /// Docker Engine 19.03, the oldest one that supports our requests to create containers.
@@ -82,6 +82,10 @@ pub struct Docker {
     has_leftovers: Arc<AtomicBool>,
     /// Whether a container may have been created since the last listing that found none.
     had_containers: Arc<AtomicBool>,
+    /// The node whose containers this client has listed or created.
+    node: Arc<OnceLock<NodeId>>,
+    /// Whether anonymous volumes stay when their containers are removed.
+    keeps_volumes: Arc<AtomicBool>,
     pub(crate) patience: Patience,
 }
 
@@ -100,6 +104,8 @@ impl Docker {
             data_root: Arc::default(),
             has_leftovers: Arc::default(),
             had_containers: Arc::new(true.into()),
+            node: Arc::default(),
+            keeps_volumes: Arc::default(),
             patience: Patience::default(),
         }
     }
@@ -193,6 +199,19 @@ impl Docker {
         pull::pull(&client, &self.patience, request, login, progress).await
     }
 
+    /// Returns the names of all volumes of the driver `local`, including anonymous volumes.
+    pub(crate) async fn local_volumes(&self) -> EngineResult<BTreeSet<String>> {
+        let client = self.client().await?;
+
+        // The engine would query other drivers one by one, and one that hangs would block the list.
+        let filters = HashMap::from([("driver", vec!["local"])]);
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let list = self.quickly(client.list_volumes(Some(options))).await?;
+
+        let names = list.volumes.into_iter().flatten().map(|it| it.name);
+        Ok(names.collect())
+    }
+
     /// Returns the PID of the container's first process, if it is running.
     pub(crate) async fn process(&self, container: &ContainerId) -> Option<i32> {
         let client = self.client().await.ok()?;
@@ -250,15 +269,9 @@ impl ContainerEngine for Docker {
     }
 
     async fn volumes(&self) -> EngineResult<BTreeSet<String>> {
-        let client = self.client().await?;
-
-        // The engine would query other drivers one by one, and one that hangs would block the list.
-        let filters = HashMap::from([("driver", vec!["local"])]);
-        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
-        let list = self.quickly(client.list_volumes(Some(options))).await?;
-
-        let names = list.volumes.into_iter().flatten().map(|it| it.name);
-        Ok(names.filter(|it| !is_anonymous(it)).collect())
+        let mut names = self.local_volumes().await?;
+        names.retain(|it| !is_anonymous(it));
+        Ok(names)
     }
 
     async fn remove_volume(&self, name: &str) -> EngineResult {
@@ -269,6 +282,7 @@ impl ContainerEngine for Docker {
     }
 
     async fn list(&self, owner: Owner) -> EngineResult<Vec<ListedContainer>> {
+        self.node.get_or_init(|| owner.node);
         let client = self.client().await?;
         Box::pin(self.remove_leftovers(&client, owner)).await?;
 
@@ -319,9 +333,11 @@ impl ContainerEngine for Docker {
             return Err(OperationFailure::ImageMissing);
         };
 
+        self.node.get_or_init(|| owner.node);
         self.had_containers.store(true, Ordering::Relaxed);
         within_operation(Box::pin(async {
-            let assignment = anonymous_volumes::name_volumes(&client, assignment, &image).await?;
+            let assignment =
+                anonymous_volumes::name_volumes(&client, owner.node, assignment, &image).await?;
             create::create(&client, owner, &assignment, &image, attachments).await
         }))
         .await
@@ -384,7 +400,8 @@ impl ContainerEngine for Docker {
 
     async fn remove(&self, container: &ContainerId) -> OperationResult {
         let client = self.client_for_task().await?;
-        let options = RemoveContainerOptionsBuilder::new().v(true).build();
+        let with_volumes = !self.keeps_volumes.load(Ordering::Relaxed);
+        let options = RemoveContainerOptionsBuilder::new().v(with_volumes).build();
         within_operation(async {
             let removed = client.remove_container(&container.0, Some(options)).await;
             match removed.map_err(self.failure(Context::Other)) {

@@ -15,7 +15,7 @@ use std::{collections::HashMap, time::Duration};
 const PING_LIMIT: Duration = Duration::from_secs(15);
 
 impl Docker {
-    /// Stops and removes the containers of all tasks, with their anonymous volumes.
+    /// Stops and removes the containers of all tasks. Their anonymous volumes stay.
     pub(crate) async fn remove_all_containers(&self) -> EngineResult {
         within(PING_LIMIT, self.ping()).await?;
 
@@ -33,17 +33,14 @@ impl Docker {
 
         // A container that cannot be removed must not keep the others.
         let remove_all = async { join_all(removals).await.into_iter().collect() };
-        let removed = within(OPERATION_LIMIT, remove_all).await;
-
-        self.remove_unused_anonymous_volumes(&client).await;
-        removed
+        within(OPERATION_LIMIT, remove_all).await
     }
 
     async fn stop_and_remove(&self, client: &bollard::Docker, id: ContainerId) -> EngineResult {
         // If the container does not stop, the forced removal kills it or reports the cause.
         drop(self.stop(&id, None).await);
 
-        let options = RemoveContainerOptionsBuilder::new().force(true).v(true);
+        let options = RemoveContainerOptionsBuilder::new().force(true);
         let removed = client.remove_container(&id.0, Some(options.build())).await;
         match allow_missing(removed) {
             // The engine is still carrying out a request of the agent to remove it.
