@@ -10,16 +10,15 @@ use bollard::query_parameters::{ListNetworksOptionsBuilder, RemoveContainerOptio
 use futures_util::future::join_all;
 use std::{collections::HashMap, time::Duration};
 
-/// A user waits for the removal. A slow engine answers a ping in this time, and then gets much more
-/// for the other calls.
-const PING_LIMIT: Duration = Duration::from_secs(15);
+/// A user waits for the removal. Even a slow engine reports its version in this time, and then gets
+/// much more for the other calls.
+const CONNECT_LIMIT: Duration = Duration::from_secs(60);
 
 impl Docker {
     /// Stops and removes the containers of all tasks. Their anonymous volumes stay.
     pub(crate) async fn remove_all_containers(&self) -> EngineResult {
-        within(PING_LIMIT, self.ping()).await?;
+        let client = within(CONNECT_LIMIT, self.client()).await?;
 
-        let client = self.client().await?;
         let list =
             |label: &str| self.quickly(listing::with_labels(&client, vec![label.to_owned()]));
         let of_tasks = list(TASK_LABEL).await?;
