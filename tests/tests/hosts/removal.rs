@@ -173,7 +173,11 @@ fn check_replacing_the_program(lab: &Lab, packages: &str) {
     let running = containers(host, "web");
 
     let replace = format!("dpkg -r skep; dpkg -i {packages}/skep-agent_*.deb; dpkg -P skep");
-    host.shell(&replace).ok();
+    let replaced = host.shell(&replace).ok();
+    assert!(
+        replaced.contains("/usr/bin/skep-agent has taken it over"),
+        "{replaced}"
+    );
     lab.wait_for("skep-agent has connected", WAIT_LIMIT, || {
         let logs = lab
             .host(1)
@@ -187,7 +191,9 @@ fn check_replacing_the_program(lab: &Lab, packages: &str) {
 }
 
 fn check_purge_of_a_worker(lab: &Lab, before: &[String]) {
-    let output = lab.host(3).shell("dpkg -P skep-agent");
+    // A copy of the command line is not another installation.
+    let purge = "touch /usr/bin/skep; dpkg -P skep-agent; rm /usr/bin/skep";
+    let output = lab.host(3).shell(purge);
 
     assert_restored(lab.host(3), before, &output);
     assert!(!output.stderr.contains("warning: "), "{output:?}");
