@@ -339,6 +339,7 @@ impl NetworkController {
         let now = host::boot_time();
         let next = self.bridges.reconcile(&self.view, now);
         send_if_new(&self.networks.ready, self.bridges.ready());
+        send_if_new(&self.networks.is_creating, self.bridges.is_creating);
 
         self.schedule.0.remove(&Timer::Bridges);
         if let Some(next) = next {

@@ -52,14 +52,21 @@ impl AgentHandle {
         drop(self.stops.try_send(done));
     }
 
-    /// Stops and removes all containers of the cluster, and accepts no more tasks. Gives up at once
-    /// if the engine does not respond.
-    pub async fn stop_all(&self, limit: Duration) {
+    /// Stops and removes all containers of the cluster, accepts no more tasks, and waits for the
+    /// networks that the engine is creating. Returns whether that has finished. Gives up at once if
+    /// the engine does not respond.
+    pub async fn stop_all(&self, limit: Duration) -> bool {
         let mut engine = self.engine.clone();
-        let stop = send_and_wait(&self.stops, |done| done);
+        let mut is_creating = self.networks.is_creating.subscribe();
+
+        let stop = async {
+            send_and_wait(&self.stops, |done| done).await;
+            // This cannot fail, because `self` has a sender.
+            drop(is_creating.wait_for(|it| !it).await);
+        };
         tokio::select! {
-            _ = tokio::time::timeout(limit, stop) => {}
-            Ok(_) = engine.wait_for(|it| !it.is_empty()) => {}
+            stopped = tokio::time::timeout(limit, stop) => stopped.is_ok(),
+            Ok(_) = engine.wait_for(|it| !it.is_empty()) => false,
         }
     }
 }

@@ -43,6 +43,8 @@ pub(super) struct Bridges {
     applied: BTreeSet<NetworkId>,
     waiting: Vec<PendingAttachments>,
     running: Running<BridgeOutcome>,
+    /// Whether the call in progress creates a network.
+    pub(super) is_creating: bool,
 }
 
 impl Bridges {
@@ -54,6 +56,7 @@ impl Bridges {
             applied: BTreeSet::new(),
             waiting: Vec::new(),
             running: Running::default(),
+            is_creating: false,
         }
     }
 
@@ -62,6 +65,7 @@ impl Bridges {
     }
 
     pub(super) fn finished(&mut self, outcome: BridgeOutcome, now: BootTime) {
+        self.is_creating = false;
         self.planner.finished(outcome, now);
     }
 
@@ -132,6 +136,7 @@ impl Bridges {
     fn begin(&mut self, call: BridgeCall, view: &LocalView) {
         let docker = self.docker.clone();
         let owner = self.owner;
+        self.is_creating = matches!(call, BridgeCall::Create(_));
 
         match call {
             BridgeCall::List => self.running.push(async move {

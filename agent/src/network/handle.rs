@@ -55,6 +55,8 @@ pub(crate) struct Networks {
     requests: mpsc::Sender<Request>,
     /// The networks to which containers can be connected now.
     pub(crate) ready: watch::Sender<BTreeSet<NetworkId>>,
+    /// Whether the engine is creating a network. It finishes that even if the agent stops.
+    pub(crate) is_creating: watch::Sender<bool>,
     /// Published ports that other programs on this machine use.
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
 }
@@ -91,6 +93,7 @@ impl Networks {
             withdrawn: watch::Sender::default(),
             requests,
             ready: watch::Sender::default(),
+            is_creating: watch::Sender::default(),
             foreign_ports: watch::Sender::default(),
         };
         (networks, received_requests)

@@ -10,6 +10,9 @@ use overlay::KernelError;
 use std::collections::BTreeSet;
 use std::{io, path::Path, path::PathBuf};
 
+const LIST_COMMANDS: &str = "`docker ps -a --filter label=skep.task.id`, `docker network ls \
+                             --filter label=skep.network.id`";
+
 #[derive(Debug, Default)]
 pub(super) struct Cleanup {
     /// The volumes of the driver `local`. It is also empty if the engine has not listed them.
@@ -22,10 +25,14 @@ pub(super) struct Cleanup {
 pub(super) enum Leftover {
     #[error(
         "skep's containers and networks are left, and containers that still run keep their \
-         secrets: {0}. Once the engine works, remove what these commands list: `docker ps -a \
-         --filter label=skep.task.id`, `docker network ls --filter label=skep.network.id`"
+         secrets: {0}. Once the engine works, remove what these commands list: {LIST_COMMANDS}"
     )]
     InEngine(EngineError),
+    #[error(
+        "Docker Engine has not finished all of skep's requests, so it may still create a container \
+         or a network. In a few minutes, remove what these commands list: {LIST_COMMANDS}"
+    )]
+    UnfinishedRequests,
     #[error(
         "the network {name} is left: {source}. Disconnect your own containers from it, and run \
          `docker network rm {name}`"
@@ -66,6 +73,14 @@ pub(super) async fn clean_up(docker: Option<&Docker>, run_dir: &Path) -> Cleanup
 }
 
 impl Cleanup {
+    /// Adds the warning, unless another one already names the same commands.
+    pub(super) fn warn_of_unfinished_requests(&mut self) {
+        let is_in_engine = |it: &Leftover| matches!(it, Leftover::InEngine(_));
+        if !self.leftovers.iter().any(is_in_engine) {
+            self.leftovers.push(Leftover::UnfinishedRequests);
+        }
+    }
+
     async fn clear_engine(&mut self, docker: &Docker) -> Result<(), EngineError> {
         docker.remove_all_containers().await?;
 
@@ -98,6 +113,28 @@ impl Cleanup {
                     source,
                 });
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unfinished_requests_name_the_listing_commands_once() {
+        let address = "/run/docker.sock".to_owned();
+        let without_engine = Leftover::InEngine(EngineError::Absent { address });
+
+        for leftovers in [Vec::new(), vec![without_engine]] {
+            let mut cleanup = Cleanup {
+                leftovers,
+                ..Cleanup::default()
+            };
+            cleanup.warn_of_unfinished_requests();
+
+            assert_eq!(cleanup.leftovers.len(), 1);
+            assert!(cleanup.leftovers[0].to_string().ends_with(LIST_COMMANDS));
         }
     }
 }

@@ -146,13 +146,21 @@ where
     /// Stops all tasks, cleans up the machine, and erases the membership. That comes last, so that
     /// a node that is interrupted is still a member, and can leave again.
     pub(super) async fn wipe(&mut self) -> Result<Cleanup, NodeError> {
+        let mut has_unfinished_requests = false;
         if let Some(member) = self.member.take() {
-            member.agent.stop_all(STOP_LIMIT).await;
+            let is_stopped = member.agent.stop_all(STOP_LIMIT).await;
             stop(&member.scope).await;
+
+            // The agent may have asked for another network until it stopped.
+            let is_creating = *member.agent.networks.is_creating.borrow();
+            has_unfinished_requests = !is_stopped || is_creating;
         }
 
         let engine = (self.engine)();
-        let cleanup = clean_up(engine.docker(), &self.options.run_dir).await;
+        let mut cleanup = clean_up(engine.docker(), &self.options.run_dir).await;
+        if has_unfinished_requests {
+            cleanup.warn_of_unfinished_requests();
+        }
 
         self.erase_membership().await?;
         Ok(cleanup)
