@@ -78,14 +78,14 @@ fn folders_of_bind_mounts_are_those_of_the_host() {
     let lab = boot_in_sandbox("folders");
     let host = lab.host(1);
 
-    // With the option `recursive`, the engine does not create a missing folder.
-    let stack = "services: {box: {image: 'box:1', command: [sleep], volumes: [
-        {type: bind, source: /srv/new, target: /a, bind: {create_host_path: true, recursive: disabled}},
-        {type: bind, source: /opt/new, target: /b, bind: {create_host_path: true, recursive: disabled}},
-        {type: bind, source: /opt/old, target: /c, bind: {create_host_path: false}}]}}";
-    host.write_file("/root/app/compose.yml", stack.as_bytes());
     host.write_file("/opt/old/file", b"content");
 
-    host.shell("cd app; skep stack deploy --timeout 60s; test -d /srv/new; test -d /opt/new")
-        .ok();
+    // The engine does not create the folder of a mount that is not recursive, so skep does.
+    let create = "service create -q --name box \
+        --mount type=bind,src=/srv/new,dst=/a,bind-create-src,bind-nonrecursive \
+        --mount type=bind,src=/opt/new,dst=/b,bind-create-src,bind-nonrecursive \
+        --mount type=bind,src=/opt/old,dst=/c box:1 sleep";
+    skep(&lab, create).ok();
+
+    host.shell("test -d /srv/new && test -d /opt/new").ok();
 }
