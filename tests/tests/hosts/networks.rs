@@ -278,6 +278,14 @@ fn check_doctor(lab: &Lab) {
     let second = lab.host(2);
     let succeeds = || links_work(first);
     lab.wait_for("all connections work", WAIT_LIMIT, succeeds);
+
+    // skep puts its own rules in front of a new firewall, so only a later rule can block its port.
+    let unrelated = "INPUT -p udp --dport 9 -j DROP";
+    second.shell(&format!("iptables -A {unrelated}")).ok();
+    lab.wait_for("skep opens its port", WAIT_LIMIT, || {
+        second.shell("iptables -S INPUT").ok().contains("7375")
+    });
+
     let rule = "INPUT -p udp --dport 7375 -j DROP";
     second
         .run(&["sh", "-c", &format!("iptables -I {rule}")])
@@ -288,13 +296,9 @@ fn check_doctor(lab: &Lab) {
             && output.stdout.contains("iptables blocks 7375/udp")
             && output.stdout.contains(&format!("On {},", second.name()))
     });
-    second
-        .run(&[
-            "sh",
-            "-c",
-            &format!("iptables -D {rule}; nft delete table ip skep-6"),
-        ])
-        .ok();
+
+    let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-6");
+    second.shell(&undo).ok();
     let testbox = binary("testbox").display().to_string();
     let port = format!("{}:8080", second.address());
     lab.wait_for("the rules are restored", WAIT_LIMIT, || {
