@@ -5,7 +5,7 @@
 
 use crate::checks::eventually;
 use crate::data::run;
-use crate::faults::Fault;
+use crate::faults::{Fault, Kind};
 use crate::{HOSTS, MANAGERS};
 use anyhow::ensure;
 use std::collections::BTreeSet;
@@ -87,7 +87,11 @@ impl Migrations {
     /// The latest version must run, unless a fault has hit the node of its migration.
     pub(crate) fn wait_finished(&self, lab: &Lab, faults: &[Fault]) {
         let manager = lab.host(1);
-        let has_fault = |node: &str| faults.iter().any(|it| lab.host(it.host).name() == node);
+        let has_fault = |node: &str| match lab.hosts().find(|host| host.name() == node) {
+            Some(host) => faults.iter().any(|it| it.host == host.index()),
+            // A node that was removed is not listed by its name.
+            None => faults.iter().any(|it| it.kind == Kind::NodeRemoval),
+        };
 
         eventually(|| {
             let journal = self.checked_journal();
