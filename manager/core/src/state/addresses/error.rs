@@ -1,7 +1,5 @@
 //! The reasons why an allocation fails.
 
-use super::overlay_node_subnet;
-use super::services::{PORT_FIRST, PORT_LAST};
 use common::Name;
 use common::network::{Protocol, Subnet};
 use common::task::Slot;
@@ -18,10 +16,9 @@ pub enum AllocationError {
     #[error("network {network} has no subnet for tasks")]
     NoSubnet { network: String },
     #[error(
-        "network {network}: {} is reserved for addresses of nodes; choose another subnet",
-        overlay_node_subnet()
+        "network {network}: {reserved} is reserved for addresses of nodes; choose another subnet"
     )]
-    SubnetOfNodes { network: Name },
+    SubnetOfNodes { network: Name, reserved: Subnet },
     #[error(
         "no free subnet for network {network}: all candidates are routed on a node or used by \
          another network; choose one with `skep network create --subnet SUBNET {network}`, or \
@@ -36,10 +33,13 @@ pub enum AllocationError {
     #[error("port {port}/{protocol} is reserved for skep on every node: publish another port")]
     ReservedPort { port: u16, protocol: Protocol },
     #[error(
-        "no free port for service {service} in {PORT_FIRST}-{PORT_LAST}: choose the published port \
-         yourself"
+        "no free port for service {service} in {first}-{last}: choose the published port yourself"
     )]
-    NoFreePort { service: Name },
+    NoFreePort {
+        service: Name,
+        first: u16,
+        last: u16,
+    },
     #[error(
         "network {network} has no free address for a task on this node: remove unused services, \
          or create a larger network (`--subnet`)"

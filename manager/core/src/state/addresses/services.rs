@@ -12,8 +12,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Ports without a requested number get one from this range, as in Docker.
-pub(super) const PORT_FIRST: u16 = 30_000;
-pub(super) const PORT_LAST: u16 = 32_767;
+const PORT_FIRST: u16 = 30_000;
+const PORT_LAST: u16 = 32_767;
 
 impl State {
     /// Allocates what the service lacks. It keeps its addresses and ports as long as it needs them.
@@ -90,6 +90,8 @@ impl State {
             let Some(number) = free_port(service.id, port.protocol, port.target, taken) else {
                 return Err(AllocationError::NoFreePort {
                     service: service.spec.name.clone(),
+                    first: PORT_FIRST,
+                    last: PORT_LAST,
                 });
             };
             taken.insert((number, port.protocol));

@@ -60,6 +60,7 @@ impl State {
             Some(pool) if pool.subnet.overlaps(overlay_node_subnet()) => {
                 return Err(AllocationError::SubnetOfNodes {
                     network: spec.name.clone(),
+                    reserved: overlay_node_subnet(),
                 });
             }
             // No network has the subnet, but the addresses of further nodes may be in it.
