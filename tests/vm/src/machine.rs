@@ -95,6 +95,8 @@ impl Machine {
             Some(&self.password)
         } else if last_line.ends_with("[y/n] ") {
             Some("y")
+        } else if last_line.ends_with("(yes/no/[fingerprint])? ") {
+            Some("yes")
         } else {
             None
         }
