@@ -1,8 +1,13 @@
 //! Sends requests to the kernel and reads its replies.
+//!
+//! The kernel does all work within the system call, even on a non-blocking socket. That includes
+//! waiting for its locks, and loading a module, which takes many seconds on a slow board. So these
+//! calls count as blocking work, or else they would stop the node's heartbeats.
 
 use crate::message::{ACK, Attributes, DUMP, Message, number_at, text};
 use netlink_sys::Socket as NetlinkSocket;
 use nix::errno::Errno;
+use runtime::threads::run_blocking;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -52,7 +57,7 @@ pub(crate) struct Socket {
 
 impl Socket {
     pub(crate) fn open(protocol: isize) -> Result<Socket> {
-        let socket = NetlinkSocket::new(protocol)?;
+        let socket = run_blocking(|| NetlinkSocket::new(protocol))?;
         socket.set_non_blocking(true)?;
         // Errors contain an explanation, but not the whole request.
         socket.set_ext_ack(true)?;
@@ -106,12 +111,12 @@ impl Socket {
             write_message(&mut bytes, message, sequence);
         }
 
-        let replies = match self.socket.send(&bytes, 0) {
-            Ok(_) => self.receive(sequence),
-            Err(error) => Err(error.into()),
-        };
+        let replies = run_blocking(|| {
+            self.socket.send(&bytes, 0)?;
+            self.receive(sequence)
+        });
 
-        // The kernel does everything while it is called, which can take long.
+        // The caller may be cancelled between two requests of a long series.
         tokio::task::yield_now().await;
         replies
     }
