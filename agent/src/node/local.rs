@@ -134,7 +134,7 @@ where
 
     let token = scope.token();
     scope.spawn("local socket", OnFailure::StopScope, async move {
-        runtime::net::local_server()
+        runtime::net::server()
             .layer(layer)
             .add_routes(routes)
             .serve_with_incoming_shutdown(incoming, token.cancelled())

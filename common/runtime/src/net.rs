@@ -32,11 +32,12 @@ use tonic::transport::{Channel, Endpoint, Server};
 
 /// A connection is closed if sent data is not acknowledged within this time.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
-/// The interval of HTTP/2 keepalive pings on idle connections, and their timeout.
+/// The interval of HTTP/2 keepalive pings on idle connections. A machine that has failed does not
+/// acknowledge the ping, so its connections end after `UNACKNOWLEDGED_LIMIT`.
 const KEEPALIVE: Duration = Duration::from_secs(5);
-/// The timeout of these pings in a tunnel. It is longer than the 30 s after which SSH gives up, so
-/// a call survives every pause that its tunnel survives.
-const TUNNEL_PING_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long the other process may take to answer a ping. It may be busy or swapped out. This is also
+/// longer than the 30 s after which SSH gives up, so a call survives every pause of its tunnel.
+const PING_TIMEOUT: Duration = Duration::from_secs(40);
 /// Flow control windows. They limit the memory per stream and per connection if a reader is slow.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
@@ -109,12 +110,7 @@ pub fn server() -> Server {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(KEEPALIVE))
-        .http2_keepalive_timeout(Some(KEEPALIVE))
-}
-
-/// The server for the daemon's Unix socket, whose clients may be at the far end of a tunnel.
-pub fn local_server() -> Server {
-    server().http2_keepalive_timeout(Some(TUNNEL_PING_TIMEOUT))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
 }
 
 /// Like [`connect`], for a caller that has opened the TCP connection itself.
@@ -231,16 +227,12 @@ where
         Carrier::Socket => CONNECTION_WINDOW_BYTES,
         Carrier::Tunnel => TUNNEL_WINDOW_BYTES,
     };
-    let ping_timeout = match carrier {
-        Carrier::Socket => KEEPALIVE,
-        Carrier::Tunnel => TUNNEL_PING_TIMEOUT,
-    };
 
     Endpoint::from_static("http://skep")
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(window_bytes)
         .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(ping_timeout)
+        .keep_alive_timeout(PING_TIMEOUT)
         .buffer_size(REQUESTS_WAITING_MAX)
         .connect_with_connector(once)
         .await

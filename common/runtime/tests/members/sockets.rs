@@ -2,7 +2,7 @@
 
 use crate::world::{CallerService, ask, outcome, variant_name};
 use proto::v1::local_server::LocalServer;
-use runtime::net::{connect_local, connect_tunnel, local_server, unix_incoming};
+use runtime::net::{connect_local, connect_tunnel, server, unix_incoming};
 use runtime::supervisor::{OnFailure, Scope};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -17,7 +17,7 @@ fn serve(scope: &Scope, socket: &Path) {
     let incoming = unix_incoming(socket).unwrap();
     let token = scope.token();
     scope.spawn("socket", OnFailure::StopScope, async move {
-        let server = local_server().add_service(LocalServer::new(CallerService));
+        let server = server().add_service(LocalServer::new(CallerService));
         server
             .serve_with_incoming_shutdown(incoming, token.cancelled())
             .await
@@ -81,7 +81,7 @@ async fn a_call_survives_a_pause_of_its_tunnel() {
     let (server_end, mut far) = duplex(1 << 16);
 
     let connection = tokio_stream::once(Ok::<_, std::io::Error>(server_end));
-    let server = local_server()
+    let server = server()
         .add_service(LocalServer::new(CallerService))
         .serve_with_incoming(connection.chain(tokio_stream::pending()));
 
