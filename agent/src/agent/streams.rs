@@ -8,14 +8,18 @@ use crate::images::Images;
 use crate::usage::Usage;
 use proto::v1::{frame, open_stream};
 use proto::{metadata::STREAM, v1, v1::dispatcher_client::DispatcherClient};
+use runtime::net::ConnectError;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::{Credentials, Expect};
 use std::{convert::Infallible, time::Duration};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming};
+use tonic::{Request, Streaming, transport::Channel};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// A busy machine can miss the limit of a TLS handshake. The manager waits for all these attempts.
+const CONNECT_ATTEMPTS_MAX: usize = 5;
+const CONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// At most this many frames are queued for the manager. If the queue is full, the answer waits.
 const FRAMES_MAX: usize = 2;
 const POSTPONED_MAX: usize = 32;
@@ -33,7 +37,7 @@ pub(crate) struct StreamRequest {
 #[derive(Debug, thiserror::Error)]
 enum AttachError {
     #[error(transparent)]
-    Connect(#[from] runtime::net::ConnectError),
+    Connect(#[from] ConnectError),
     #[error("{}", .0.message())]
     Refused(#[from] tonic::Status),
 }
@@ -117,8 +121,7 @@ async fn attach<C: ContainerEngine>(
     id: u64,
     answer: Answer<C>,
 ) -> Result<(), AttachError> {
-    let channel =
-        runtime::net::connect(manager, Expect::Manager, Some(credentials), CONNECT_LIMIT).await?;
+    let channel = connect(credentials, manager).await?;
     let mut client = DispatcherClient::new(channel);
 
     let (to_manager, queue) = mpsc::channel(FRAMES_MAX);
@@ -136,6 +139,19 @@ async fn attach<C: ContainerEngine>(
     // The manager ends the stream after it has read the last frame.
     while let Ok(Some(_)) = from_manager.message().await {}
     Ok(())
+}
+
+async fn connect(credentials: &Credentials, manager: &str) -> Result<Channel, ConnectError> {
+    let attempt =
+        || runtime::net::connect(manager, Expect::Manager, Some(credentials), CONNECT_LIMIT);
+
+    for _ in 1..CONNECT_ATTEMPTS_MAX {
+        if let Ok(channel) = attempt().await {
+            return Ok(channel);
+        }
+        tokio::time::sleep(CONNECT_PAUSE).await;
+    }
+    attempt().await
 }
 
 /// Does what the manager has requested, and sends the result as the last frame.

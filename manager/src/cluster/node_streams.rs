@@ -23,8 +23,8 @@ const STREAMS_MAX: usize = 64;
 const REQUESTS_MAX: usize = 32;
 /// Frames queued for one stream to an agent.
 const FRAMES_MAX: usize = 2;
-/// How long an agent may take to open a stream.
-const OPEN_LIMIT: Duration = Duration::from_secs(6);
+/// How long the agent of a node that is up may take to open a stream.
+const OPEN_LIMIT: Duration = Duration::from_secs(30);
 const RECONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -128,14 +128,21 @@ impl NodeStreams {
         check_node(&self.states.borrow(), node)?;
         let (opened, permit) = self.request(node, request)?;
 
-        let Ok(Ok(exchange)) = tokio::time::timeout(OPEN_LIMIT, opened).await else {
-            return Err(NodeStreamError::NoResponse);
-        };
+        let mut states = self.states.clone();
+        let exchange = tokio::select! {
+            biased;
+            exchange = opened => exchange.map_err(|_| NodeStreamError::NoResponse),
+            _ = states.wait_for(|it| check_node(it, node).is_err()) => {
+                Err(NodeStreamError::Unavailable)
+            }
+            () = tokio::time::sleep(OPEN_LIMIT) => Err(NodeStreamError::NoResponse),
+        }?;
+
         Ok(NodeStream {
             to_node: exchange.to_node,
             from_node: exchange.from_node,
             node,
-            states: self.states.clone(),
+            states,
             _permit: permit,
         })
     }
