@@ -322,7 +322,7 @@ impl NetworkWaits {
         while !self.tasks.is_empty() {
             if let Some(task) = self.first_ready() {
                 self.tasks.remove(&task);
-                let message = "waiting for Docker Engine: its networks are ready".to_owned();
+                let message = "waiting for Docker Engine to create the container".to_owned();
                 return Some(Input::Progress { task, message });
             }
             self.ready.changed().await.ok()?;

@@ -145,7 +145,7 @@ fn an_agent_adopts_the_network_of_an_earlier_attempt() {
     let why = skep(&lab, "why web").stdout;
     assert!(why.contains(reason), "{why}");
 
-    wait_error(&lab, "web", "its networks are ready");
+    wait_error(&lab, "web", "to create the container");
     wait_running(&lab, manager, "web", 1);
     assert_eq!(tasks(manager, "web").len(), 1);
     assert_eq!(engine.received(EngineCall::CreateNetwork), 2);
