@@ -19,24 +19,33 @@ const KINDS: [&str; 7] = [
 ];
 
 pub(super) fn leave(lab: &Lab<'_>) {
-    let worker = worker(lab);
-    assert_is_in_use(lab, worker);
+    let members = [
+        (worker(lab), "skep-agent", "leave"),
+        (manager(lab), "skep", "leave --force"),
+    ];
+    for (machine, package, command) in members {
+        assert_is_in_use(lab, machine);
 
-    let report = worker.type_command("sudo skep-agent leave").ok();
+        let leave = format!("sudo {package} {command}");
+        let report = machine.type_command(&leave).ok();
 
-    assert_volume_stays(worker, &report);
-    assert_has_no_secret(lab, worker);
-    let package = worker.shell("dpkg --listfiles skep-agent").ok();
-    let mut left = differences(lab, worker);
-    left.retain(|line| !belongs_to_installation(line, &package));
-    assert!(left.is_empty(), "{left:#?}");
-
-    forget_worker(lab);
+        if machine.name() == worker(lab).name() {
+            assert_volume_stays(machine, &report);
+            forget_worker(lab);
+        }
+        assert_has_no_secret(lab, machine);
+        let package_files = machine.shell(&format!("dpkg --listfiles {package}")).ok();
+        let mut left = differences(lab, machine);
+        left.retain(|line| !belongs_to_installation(line, &package_files));
+        assert!(left.is_empty(), "{left:#?}");
+    }
 }
 
 pub(super) fn purge(lab: &Lab<'_>) {
     for (machine, package) in [(worker(lab), "skep-agent"), (manager(lab), "skep")] {
         assert_is_in_use(lab, machine);
+        let open_ports = "ufw allow from 192.168.1.0/24 to any app skep";
+        machine.shell(open_ports).ok();
 
         let purge = format!("sudo apt purge {package}");
         let report = machine.type_command(&purge).ok();
@@ -65,10 +74,20 @@ fn differences(lab: &Lab<'_>, machine: &Machine) -> Vec<String> {
 
 fn belongs_to_installation(difference: &str, package_files: &str) -> bool {
     let Some(path) = difference.strip_prefix("+ file: ") else {
-        return matches!(difference, "+ process: skep-agent" | "+ group: skep");
+        return matches!(
+            difference,
+            "+ process: skep" | "+ process: skep-agent" | "+ group: skep"
+        );
     };
 
-    let of_daemon = ["/run/skep", "/run/skep/skep.sock", "/var/lib/skep"];
+    // The folder of the identity is empty, or else its files would be differences of their own.
+    let of_daemon = [
+        "/run/skep",
+        "/run/skep/skep.sock",
+        "/var/lib/skep",
+        "/var/lib/skep/identity",
+        "/var/lib/skep/images",
+    ];
     let is_bookkeeping = ["/systemd", "/dpkg/"].iter().any(|it| path.contains(it));
     package_files.lines().any(|it| it == path) || of_daemon.contains(&path) || is_bookkeeping
 }
