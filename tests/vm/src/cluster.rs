@@ -20,6 +20,12 @@ COPY busybox-$TARGETARCH /bin/busybox
 RUN ["/bin/busybox", "sh", "-c", "/bin/busybox --install -s /bin && uname -m >/built-on"]
 "#;
 
+/// A board with a worn card needs this long for the modules of skep's first network.
+const SLOW_MODULES: &str = "\
+install vxlan /bin/sleep 15; /sbin/modprobe --ignore-install vxlan
+install wireguard /bin/sleep 15; /sbin/modprobe --ignore-install wireguard
+";
+
 pub(crate) fn manager<'a>(lab: &'a Lab<'_>) -> &'a Machine {
     &lab.machines[0]
 }
@@ -49,6 +55,7 @@ pub(crate) fn ensure(lab: &Lab<'_>) {
     let worker = worker(lab);
     for (machine, options) in [(manager, ""), (worker, "--agent")] {
         first_inventory(lab, machine);
+        machine.write_file("/run/modprobe.d/slow.conf", SLOW_MODULES);
         if !machine.shell("command -v skep skep-agent").is_ok() {
             machine.shell(&install_command(options)).ok();
         }
@@ -67,6 +74,7 @@ pub(crate) fn ensure(lab: &Lab<'_>) {
     if !manager.shell("skep service inspect shop_web").is_ok() {
         build_box(lab);
         deploy_shop(lab);
+        assert_no_node_was_down(lab);
     }
     wait_working(lab);
 }
@@ -101,6 +109,11 @@ fn deploy_shop(lab: &Lab<'_>) {
     manager.write_file("shop/password.txt", &secret(lab));
     manager.shell("cd shop; skep stack deploy").ok();
     manager.shell("rm shop/password.txt").ok();
+}
+
+fn assert_no_node_was_down(lab: &Lab<'_>) {
+    let list = "skep events --filter type=node --filter event=down --format '{{.Name}}'";
+    assert_eq!(manager(lab).shell(list).ok(), "");
 }
 
 /// An emulated machine is often `Ready (overloaded)`, which counts too.
