@@ -216,8 +216,8 @@ async fn examination(socket: &std::path::Path) -> anyhow::Result<Examination> {
     judge_links(&mut reports);
 
     Ok(Examination {
+        own_name: Some(reports[0].name.clone()),
         reports,
-        is_local: true,
         notes: Vec::new(),
     })
 }

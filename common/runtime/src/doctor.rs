@@ -43,8 +43,8 @@ enum Format {
 #[derive(Debug)]
 pub struct Examination {
     pub reports: Vec<MachineReport>,
-    /// Whether the reports were obtained on this machine, and not through SSH or TLS.
-    pub is_local: bool,
+    /// The name of the report about this machine. It is `None` for a connection through SSH or TLS.
+    pub own_name: Option<String>,
     /// Paragraphs that follow the reports.
     pub notes: Vec<String>,
 }
@@ -99,22 +99,24 @@ pub async fn warn<E: std::fmt::Display>(
 }
 
 impl Examination {
-    /// Returns the commands that `--fix` runs. Those for other machines never run here.
-    fn automatic_commands(&self) -> Vec<String> {
-        if !self.is_local {
-            return Vec::new();
-        }
+    /// Returns the only report whose commands may run here. An address does not identify it:
+    /// another node can advertise one that all machines have, such as that of `docker0`.
+    fn own_report(&self) -> Option<&MachineReport> {
+        let name = self.own_name.as_ref()?;
+        let report = self.reports.iter().find(|it| it.name == *name)?;
 
-        let own = self.reports.iter().find(|it| is_about_this_machine(it));
+        // The daemon's socket may have been forwarded from another machine.
+        let is_own_address = |address| UdpSocket::bind((address, 0)).is_ok();
+        report.address.is_none_or(is_own_address).then_some(report)
+    }
+
+    /// Returns the commands that `--fix` runs.
+    fn automatic_commands(&self) -> Vec<String> {
+        let own = self.own_report();
         let fixes = own.iter().flat_map(|it| it.faults()).map(|it| &it.fix);
         let automatic = fixes.filter(|it| it.is_automatic);
         automatic.flat_map(|it| it.commands.clone()).collect()
     }
-}
-
-fn is_about_this_machine(report: &MachineReport) -> bool {
-    let is_own_address = |address| UdpSocket::bind((address, 0)).is_ok();
-    report.address.is_none_or(is_own_address)
 }
 
 async fn with_progress<T>(work: impl Future<Output = T>) -> T {
@@ -196,4 +198,44 @@ async fn run_commands(commands: &[String]) -> Result<(), DoctorError> {
         }
     }
     Ok(terminal.write_line("")?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::doctor::{Check, Fix, Topic};
+    use common::node::NodeKind;
+
+    /// The report has an address that each machine can bind.
+    fn report(name: &str, faults: &[(Topic, Fix)]) -> MachineReport {
+        let check = |(topic, fix): &(Topic, Fix)| Check {
+            outcome: Outcome::Problem,
+            fix: fix.clone(),
+            ..Check::passed(*topic, "")
+        };
+        let address = Some([0, 0, 0, 0].into());
+        MachineReport {
+            checks: faults.iter().map(check).collect(),
+            ..MachineReport::new(name.to_owned(), address, NodeKind::Full)
+        }
+    }
+
+    #[test]
+    fn the_commands_of_another_node_never_run_here() {
+        for (own_name, expected) in [
+            (Some("rasp1"), &["own"][..]),
+            (Some("rasp2"), &[]),
+            (None, &[]),
+        ] {
+            let examination = Examination {
+                reports: vec![
+                    report("intruder", &[(Topic::Firewall, Fix::automatic(["other"]))]),
+                    report("rasp1", &[(Topic::Firewall, Fix::automatic(["own"]))]),
+                ],
+                own_name: own_name.map(str::to_owned),
+                notes: Vec::new(),
+            };
+            assert_eq!(examination.automatic_commands(), expected, "{own_name:?}");
+        }
+    }
 }

@@ -54,6 +54,8 @@ pub struct DaemonStatus {
     pub is_locked: bool,
     /// This is `None` outside a cluster, and while the daemon is locked.
     pub role: Option<Role>,
+    /// This is empty outside a cluster.
+    pub node_name: String,
 }
 
 /// What stays on a machine that has left its cluster.
@@ -152,6 +154,7 @@ impl Client {
             role: Role::try_from(answer.role()).ok(),
             program_version: answer.program_version,
             is_locked: answer.locked,
+            node_name: answer.name,
         })
     }
 }

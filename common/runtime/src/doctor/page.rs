@@ -275,7 +275,7 @@ mod tests {
 
         Examination {
             reports: vec![healthy, faulty],
-            is_local: true,
+            own_name: None,
             notes: Vec::new(),
         }
     }

@@ -69,20 +69,30 @@ async fn of_cluster(client: &Client) -> Result<Examination, client::Error> {
 
     Ok(Examination {
         reports,
-        is_local: is_local(client),
+        own_name: own_node_name(client).await?,
         notes: Vec::from_iter(open_ports(services.iter().map(|it| &it.service))),
     })
 }
 
 fn of_machine(client: &Client, report: MachineReport, note: Option<String>) -> Examination {
+    let own_name = is_local(client).then(|| report.name.clone());
     let mut reports = vec![report];
     judge_links(&mut reports);
 
     Examination {
         reports,
-        is_local: is_local(client),
+        own_name,
         notes: Vec::from_iter(note),
     }
+}
+
+async fn own_node_name(client: &Client) -> Result<Option<String>, client::Error> {
+    if !is_local(client) {
+        return Ok(None);
+    }
+
+    let status = client.daemon_status().await?;
+    Ok(Some(status.node_name))
 }
 
 fn is_local(client: &Client) -> bool {
