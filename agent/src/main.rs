@@ -10,7 +10,7 @@ use common::doctor::{Depth, MachineReport, judge_links};
 use common::{node::NodeKind, secret::Secret};
 use proto::v1;
 use runtime::command_line::{DaemonOptions, PurgeOptions, RejoinOptions};
-use runtime::doctor::{DoctorOptions, Examination};
+use runtime::doctor::{DoctorOptions, Examination, Offer};
 use runtime::net::ConnectError;
 use runtime::{autolock::KeyFiles, manager_files::ManagerFiles};
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
@@ -140,8 +140,11 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             ))?;
 
             if !no_doctor {
-                let reports = async { anyhow::Ok(vec![examine(client, Depth::Machine).await?]) };
-                runtime::doctor::warn(reports).await;
+                let examination = async {
+                    let report = examine(client, Depth::Machine).await;
+                    report.map(of_this_machine)
+                };
+                Box::pin(runtime::doctor::warn(examination, Offer::OnTerminal)).await;
             }
             Ok(())
         }
@@ -208,18 +211,24 @@ async fn connect(socket: &std::path::Path) -> anyhow::Result<Local> {
 }
 
 async fn examination(socket: &std::path::Path) -> anyhow::Result<Examination> {
-    let mut reports = match runtime::net::connect_local(socket).await {
-        Ok(channel) => vec![examine(Local::new(channel), Depth::WithLinks).await?],
-        Err(ConnectError::NoDaemon(_)) => vec![examine_without_daemon(NodeKind::AgentOnly).await],
+    let report = match runtime::net::connect_local(socket).await {
+        Ok(channel) => examine(Local::new(channel), Depth::WithLinks).await?,
+        Err(ConnectError::NoDaemon(_)) => examine_without_daemon(NodeKind::AgentOnly).await,
         Err(error) => return Err(error.into()),
     };
+    Ok(of_this_machine(report))
+}
+
+fn of_this_machine(report: MachineReport) -> Examination {
+    let own_name = Some(report.name.clone());
+    let mut reports = vec![report];
     judge_links(&mut reports);
 
-    Ok(Examination {
-        own_name: Some(reports[0].name.clone()),
+    Examination {
         reports,
+        own_name,
         notes: Vec::new(),
-    })
+    }
 }
 
 async fn examine(mut client: Local, depth: Depth) -> anyhow::Result<MachineReport> {

@@ -5,7 +5,8 @@ mod json;
 mod page;
 
 use clap::{Args, ValueEnum};
-use common::doctor::{MachineReport, Outcome};
+use common::doctor::{Check, MachineReport, Outcome, Topic};
+use common::formats::text::one_line;
 use console::Term;
 use page::{Detail, Style};
 use std::io::{self, IsTerminal as _, Write as _};
@@ -16,7 +17,8 @@ use tokio::process::Command;
 /// A daemon that a remedy has started needs a moment to listen, and heartbeats one to arrive.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Root needs no sudo, which may not be installed.
-const WITHOUT_SUDO: &str = r#"sudo() { "$@"; }; "#;
+pub const WITHOUT_SUDO: &str = r#"sudo() { "$@"; }; "#;
+const THIS_MACHINE: &str = "this machine";
 
 // Options of `skep doctor` and `skep-agent doctor`.
 #[derive(Debug, Args)]
@@ -38,6 +40,13 @@ pub struct DoctorOptions {
 enum Format {
     Table,
     Json,
+}
+
+/// Whether `init`, `join` and `add` offer to run the commands that open a firewall.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Offer {
+    OnTerminal,
+    Never,
 }
 
 #[derive(Debug)]
@@ -70,7 +79,7 @@ where
 
     let commands = examination.automatic_commands();
     if !commands.is_empty() && is_fix_wanted(options, &commands)? {
-        run_commands(&commands).await?;
+        run_commands(&Term::stdout(), &commands).await?;
 
         tokio::time::sleep(SETTLE_TIME).await;
         examination = with_progress(examine()).await?;
@@ -83,19 +92,52 @@ where
     }
 }
 
-/// Prints only the faults, on standard error. This is for commands whose own work is done, so an
-/// error of the check is a warning.
+/// Prints only the faults, on standard error, and offers to open this machine's firewall. Returns
+/// the reports. This is for commands whose own work is done, so an error is only a warning.
 pub async fn warn<E: std::fmt::Display>(
-    examine: impl Future<Output = Result<Vec<MachineReport>, E>>,
-) {
-    let terminal = Term::stderr();
-    let text = match with_progress(examine).await {
-        Ok(reports) => page::faults(&reports, style(&terminal)),
-        Err(error) => format!("warning: cannot check for problems: {error}\n"),
-    };
-
+    examine: impl Future<Output = Result<Examination, E>>,
+    offer: Offer,
+) -> Vec<MachineReport> {
     // If standard error is closed, there is nowhere to report the error.
-    drop(terminal.write_str(&text));
+    let terminal = Term::stderr();
+    let note = |text: &str| drop(terminal.write_str(text));
+
+    let examination = match with_progress(examine).await {
+        Ok(examination) => examination,
+        Err(error) => {
+            note(&format!("warning: cannot check for problems: {error}\n"));
+            return Vec::new();
+        }
+    };
+    note(&page::faults(&examination.reports, style(&terminal)));
+
+    if let Some(report) = examination.own_report()
+        && let Some(commands) = offer_to_open_firewall(report, THIS_MACHINE, offer)
+        && let Err(error) = run_commands(&terminal, &commands).await
+    {
+        note(&format!("warning: {error}\n"));
+    }
+    examination.reports
+}
+
+/// Returns the commands that open the firewall of `machine`, if the user agrees to run them.
+pub fn offer_to_open_firewall(
+    report: &MachineReport,
+    machine: &str,
+    offer: Offer,
+) -> Option<Vec<String>> {
+    let can_ask = match offer {
+        Offer::OnTerminal => io::stdin().is_terminal() && io::stderr().is_terminal(),
+        Offer::Never => false,
+    };
+    let commands = firewall_commands(report);
+    if !can_ask || commands.is_empty() {
+        return None;
+    }
+
+    // A terminal that fails gives no consent.
+    let is_agreed = ask_to_run(&Term::stderr(), machine, &commands).unwrap_or(false);
+    is_agreed.then_some(commands)
 }
 
 impl Examination {
@@ -113,10 +155,17 @@ impl Examination {
     /// Returns the commands that `--fix` runs.
     fn automatic_commands(&self) -> Vec<String> {
         let own = self.own_report();
-        let fixes = own.iter().flat_map(|it| it.faults()).map(|it| &it.fix);
-        let automatic = fixes.filter(|it| it.is_automatic);
-        automatic.flat_map(|it| it.commands.clone()).collect()
+        automatic_commands(own.iter().flat_map(|it| it.faults()))
     }
+}
+
+fn automatic_commands<'a>(faults: impl Iterator<Item = &'a Check>) -> Vec<String> {
+    let automatic = faults.filter(|it| it.fix.is_automatic);
+    automatic.flat_map(|it| it.fix.commands.clone()).collect()
+}
+
+fn firewall_commands(report: &MachineReport) -> Vec<String> {
+    automatic_commands(report.faults().filter(|it| it.topic == Topic::Firewall))
 }
 
 async fn with_progress<T>(work: impl Future<Output = T>) -> T {
@@ -170,10 +219,13 @@ fn is_fix_wanted(options: &DoctorOptions, commands: &[String]) -> Result<bool, D
         return Ok(false);
     }
 
-    let terminal = Term::stdout();
-    terminal.write_line("\nskep can run these commands on this machine:")?;
+    Ok(ask_to_run(&Term::stdout(), THIS_MACHINE, commands)?)
+}
+
+fn ask_to_run(terminal: &Term, machine: &str, commands: &[String]) -> io::Result<bool> {
+    terminal.write_line(&format!("\nskep can run these commands on {machine}:"))?;
     for command in commands {
-        terminal.write_line(&format!("  {command}"))?;
+        terminal.write_line(&format!("  {}", one_line(command)))?;
     }
     terminal.write_str("Run them? [y/N] ")?;
 
@@ -182,11 +234,10 @@ fn is_fix_wanted(options: &DoctorOptions, commands: &[String]) -> Result<bool, D
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
-async fn run_commands(commands: &[String]) -> Result<(), DoctorError> {
+async fn run_commands(terminal: &Term, commands: &[String]) -> Result<(), DoctorError> {
     let is_root = nix::unistd::geteuid().is_root();
     let prelude = if is_root { WITHOUT_SUDO } else { "" };
 
-    let terminal = Term::stdout();
     terminal.write_line("")?;
     for command in commands {
         terminal.write_line(&format!("$ {command}"))?;
@@ -203,7 +254,7 @@ async fn run_commands(commands: &[String]) -> Result<(), DoctorError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::doctor::{Check, Fix, Topic};
+    use common::doctor::Fix;
     use common::node::NodeKind;
 
     /// The report has an address that each machine can bind.
@@ -218,6 +269,17 @@ mod tests {
             checks: faults.iter().map(check).collect(),
             ..MachineReport::new(name.to_owned(), address, NodeKind::Full)
         }
+    }
+
+    #[test]
+    fn other_commands_offer_only_the_automatic_remedies_of_the_firewall() {
+        let faults = [
+            (Topic::Clock, Fix::automatic(["clock"])),
+            (Topic::Firewall, Fix::automatic(["ports", "reload"])),
+            (Topic::Firewall, Fix::manual(["risky"])),
+        ];
+        let commands = firewall_commands(&report("rasp1", &faults));
+        assert_eq!(commands, ["ports", "reload"]);
     }
 
     #[test]

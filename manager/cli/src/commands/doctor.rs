@@ -6,7 +6,7 @@ use crate::render::open_ports::open_ports;
 use client::{Address, Client};
 use common::doctor::{Depth, MachineReport, judge_links};
 use common::node::Role;
-use runtime::doctor::{DoctorOptions, Examination};
+use runtime::doctor::{DoctorOptions, Examination, Offer};
 use runtime::net::ConnectError;
 
 const ON_WORKER: &str = "This node is a worker. On a manager, `skep doctor` checks all nodes.";
@@ -21,16 +21,16 @@ pub(super) async fn run(
 
 /// Prints the faults of the daemon's machine, if it has any.
 pub(super) async fn warn_about_machine(client: &Client) {
-    let reports = async {
+    let examination = async {
         let report = client.examine_machine(Depth::Machine).await;
-        report.map(|it| vec![it])
+        report.map(|it| of_machine(client, it, None))
     };
-    runtime::doctor::warn(reports).await;
+    Box::pin(runtime::doctor::warn(examination, Offer::OnTerminal)).await;
 }
 
-/// Prints the faults of all nodes, if they have any.
-pub(super) async fn warn_about_cluster(client: &Client) {
-    runtime::doctor::warn(client.examine_nodes()).await;
+/// Prints the faults of all nodes, if they have any, and returns the reports.
+pub(super) async fn warn_about_cluster(client: &Client, offer: Offer) -> Vec<MachineReport> {
+    Box::pin(runtime::doctor::warn(of_cluster(client), offer)).await
 }
 
 async fn examine(

@@ -7,14 +7,16 @@ use super::package::{
     NoPackage, Package, Program, Source, choose_package, own_program, parse_package,
 };
 use super::release::Release;
-use super::remote::Remote;
+use super::remote::{Echo, Remote};
 use crate::args::choices::{ROLES, choice};
 use crate::commands::doctor;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
 use client::{Client, Destination, Invitation};
+use common::doctor::MachineReport;
 use common::node::Role;
+use runtime::doctor::{Offer, WITHOUT_SUDO, offer_to_open_firewall};
 
 #[derive(Debug, Args)]
 pub(crate) struct Add {
@@ -49,25 +51,66 @@ struct Step {
     /// The host name of the machine.
     name: String,
     source: Source,
+    /// The name that the machine has in the cluster, once it has joined.
+    node_name: Option<String>,
 }
 
 pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
     let invitation = client.join_token(given.role).await?;
 
-    let steps = plan(client, &given).await?;
+    let mut steps = plan(client, &given).await?;
     out::confirm(given.yes)?;
 
     let mut added = Ok(());
-    for step in steps {
+    for step in &mut steps {
         added = add(client, step, &invitation).await;
         if added.is_err() {
             break;
         }
     }
 
+    // `--yes` stands for no questions, and does not cover a change of a firewall.
+    let offer = if given.yes {
+        Offer::Never
+    } else {
+        Offer::OnTerminal
+    };
+
     // This also explains a join that a manager's firewall has blocked.
-    doctor::warn_about_cluster(client).await;
+    let reports = doctor::warn_about_cluster(client, offer).await;
+    for step in &mut steps {
+        if let Err(error) = open_firewall(step, &reports, offer).await {
+            out::warning(&error.to_string());
+        }
+    }
     added
+}
+
+/// Offers to run on a new node the commands that this node itself has reported.
+async fn open_firewall(
+    step: &mut Step,
+    reports: &[MachineReport],
+    offer: Offer,
+) -> Result<(), CliError> {
+    let is_own = |it: &&MachineReport| Some(&it.name) == step.node_name.as_ref();
+    let Some(report) = reports.iter().find(is_own) else {
+        return Ok(());
+    };
+    let Some(commands) = offer_to_open_firewall(report, &report.name, offer) else {
+        return Ok(());
+    };
+
+    for command in commands {
+        let script = format!("PATH=$PATH:/usr/sbin:/sbin; {WITHOUT_SUDO}{command}");
+        let output = step.remote.run(&script, &[], Echo::As(&step.name)).await?;
+        if !output.is_success {
+            return Err(CliError::Failed(format!(
+                "cannot open the firewall of {}: the lines above have the cause",
+                step.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Looks at all machines, and prints what would change on each.
@@ -120,6 +163,7 @@ async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
             remote,
             name,
             source,
+            node_name: None,
         });
     }
 
@@ -147,7 +191,7 @@ async fn choose_source(
     }
 }
 
-async fn add(client: &Client, mut step: Step, invitation: &Invitation) -> Result<(), CliError> {
+async fn add(client: &Client, step: &mut Step, invitation: &Invitation) -> Result<(), CliError> {
     out::line(&format!("{}: installing and joining", step.name))?;
     let before = client.nodes(&[]).await?.value;
 
@@ -159,6 +203,12 @@ async fn add(client: &Client, mut step: Step, invitation: &Invitation) -> Result
 
     let mut joined = client.nodes(&[]).await?.value;
     joined.retain(|node| before.iter().all(|old| old.id != node.id));
+
+    // If another machine has joined at the same time, it is not certain which node is this one.
+    if let [node] = &joined[..] {
+        step.node_name = Some(node.name.to_string());
+    }
+
     for node in &joined {
         wait_until_healthy(client, node, None).await?;
         out::line(&format!("{}: ready", node.name))?;
