@@ -21,6 +21,7 @@ use common::doctor::NodePort;
 use common::network::{Protocol, Subnet, ports};
 use rules::{BaseChain, Device, Packet};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 const FIREWALLD_TABLE: &str = "inet firewalld";
 /// ufw has rules in this chain while it is enabled.
@@ -42,6 +43,8 @@ pub struct ClosedPorts {
     pub ports: Vec<NodePort>,
     /// The networks and addresses for which the ports must be opened.
     pub sources: BTreeSet<Subnet>,
+    /// Whether the source only stands for the addresses of future nodes, which the user must enter.
+    pub is_source_placeholder: bool,
     pub manager_port: u16,
     pub urgency: Urgency,
 }
@@ -121,6 +124,7 @@ impl Firewall {
             urgency: Urgency::now_if(closed.iter().any(|it| is_used(*it, cluster))),
             ports: closed.into_iter().collect(),
             sources,
+            is_source_placeholder: cluster.peers.is_empty() && !is_private_network(uplink.subnet),
             manager_port: cluster.manager_port.unwrap_or(ports::MANAGER),
         })
     }
@@ -224,11 +228,21 @@ fn is_used(port: NodePort, cluster: &Cluster) -> bool {
 
 /// Returns the whole local network for a node in it, so that the next node needs no new rule.
 fn widened(sender: Subnet, uplink: &Uplink) -> Subnet {
-    if uplink.subnet.covers(sender) {
+    if is_private_network(uplink.subnet) && uplink.subnet.covers(sender) {
         uplink.subnet
     } else {
         sender
     }
+}
+
+/// Whether the subnet has room for other nodes, and only for the user's machines. That of a rented
+/// server has the provider's other customers, and that of a VPN may be a single address.
+fn is_private_network(subnet: Subnet) -> bool {
+    let is_private = match subnet.first() {
+        IpAddr::V4(first) => first.is_private() || first.is_link_local(),
+        IpAddr::V6(_) => false,
+    };
+    is_private && subnet.host_bits() > 0
 }
 
 fn from_node(sender: Subnet, port: NodePort, uplink: &Uplink) -> Packet<'_> {

@@ -139,6 +139,21 @@ impl Program {
 
 impl ClosedPorts {
     pub(crate) fn fix(&self) -> Fix {
+        let fix = self.open_for_sources();
+        if !self.is_source_placeholder || fix.commands.is_empty() {
+            return fix;
+        }
+
+        let mut advice = "this machine is in no private network, so replace the address in these \
+            commands with that of each machine that will join"
+            .to_owned();
+        if !fix.advice.is_empty() {
+            advice += &format!("; {}", fix.advice);
+        }
+        Fix::manual(fix.commands).and_then(advice)
+    }
+
+    fn open_for_sources(&self) -> Fix {
         let openings = self.openings().into_iter();
 
         match &self.program {

@@ -242,3 +242,31 @@ fn the_tables_of_iptables_docker_and_skep_are_not_read_with_nft() {
     let tables = filtering_tables(&listing.to_string()).unwrap();
     assert_eq!(Vec::from_iter(tables), ["inet filter"]);
 }
+
+#[test]
+fn only_a_private_network_is_admitted_as_a_whole() {
+    let firewall = Firewall {
+        has_ufw_profile: true,
+        ..iptables(UFW)
+    };
+
+    for (subnet, peers, source, is_automatic) in [
+        ("192.168.1.0/24", &[][..], "192.168.1.0/24", true),
+        ("192.168.1.0/24", &["192.168.1.7"], "192.168.1.0/24", true),
+        ("203.0.112.0/20", &["203.0.113.7"], "203.0.113.7/32", true),
+        ("203.0.112.0/20", &[], "203.0.112.0/20", false),
+        ("10.8.0.1/32", &[], "10.8.0.1/32", false),
+    ] {
+        let uplink = Uplink {
+            subnet: subnet.parse().unwrap(),
+            ..uplink()
+        };
+        let fix = firewall.findings(&uplink, &manager_with(peers))[0]
+            .check()
+            .fix;
+
+        let command = format!("sudo ufw prepend allow from {source} to any app skep");
+        assert_eq!(fix.commands, [command]);
+        assert_eq!(fix.is_automatic, is_automatic, "{subnet}");
+    }
+}
