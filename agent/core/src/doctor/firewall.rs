@@ -17,6 +17,7 @@ pub use rules::{Hook, Table};
 use super::facts::{Cluster, Uplink};
 use super::finding::{Finding, Urgency};
 use crate::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
+use commands::is_plain_name;
 use common::doctor::NodePort;
 use common::network::{Protocol, Subnet, ports};
 use rules::{BaseChain, Device, Packet};
@@ -140,7 +141,7 @@ impl Firewall {
                 let target = packet.and_then(|it| table.goto_target("filter_INPUT_ZONES", it));
                 let zone = target.and_then(|it| it.strip_prefix("filter_IN_"));
                 Program::Firewalld {
-                    zone: zone.map(str::to_owned),
+                    zone: zone.filter(|it| is_plain_name(it)).map(str::to_owned),
                 }
             }
             Some(name) => Program::Nftables {

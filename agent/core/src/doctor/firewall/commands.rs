@@ -127,6 +127,13 @@ impl Program {
             return Fix::automatic(commands).and_then(NOT_SAVED);
         };
 
+        let mut names = table.splitn(2, ' ').chain([chain.as_str()]);
+        if !names.all(is_plain_name) {
+            return Fix::advice(format!(
+                "accept these packets in the chain {chain:?} of the table {table:?}"
+            ));
+        }
+
         let rules = tests.map(|it| format!("insert rule {table} {chain} {it} accept"));
         if *is_in_conf {
             let save_and_load = format!("sudo tee -a {NFTABLES_CONF} | sudo nft -f -");
@@ -196,6 +203,13 @@ impl ClosedPorts {
         }
         openings
     }
+}
+
+/// Whether a name from the rules is safe in a command for root. The kernel allows any character,
+/// and a container on the host's network may have chosen it.
+pub(super) fn is_plain_name(name: &str) -> bool {
+    name.chars()
+        .all(|it| it.is_ascii_alphanumeric() || "_-./+".contains(it))
 }
 
 fn ufw_command(opening: &Opening) -> String {

@@ -270,3 +270,23 @@ fn only_a_private_network_is_admitted_as_a_whole() {
         assert_eq!(fix.is_automatic, is_automatic, "{subnet}");
     }
 }
+
+#[test]
+fn names_from_the_rules_cannot_add_commands() {
+    let plain = include_str!("samples/nftables.json");
+    let odd_chain = plain.replace(r#""name": "input""#, r#""name": "a';reboot;'""#);
+    let odd_zone = include_str!("samples/firewalld.json").replace("_home", "_a;reboot");
+
+    for firewall in [
+        nftables("inet a';reboot;'", plain),
+        nftables("inet filter", &odd_chain),
+        nftables(FIREWALLD_TABLE, &odd_zone),
+    ] {
+        let findings = firewall.findings(&uplink(), &before_joining());
+        assert!(!findings.is_empty());
+
+        for command in findings.iter().flat_map(|it| it.check().fix.commands) {
+            assert!(!command.contains("reboot"), "{command}");
+        }
+    }
+}
