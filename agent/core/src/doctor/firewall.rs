@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 const FIREWALLD_TABLE: &str = "inet firewalld";
+/// The chain that chooses the zone, in firewalld 1 and in firewalld 2.
+const FIREWALLD_ZONE_CHAINS: [&str; 2] = ["filter_INPUT_ZONES", "filter_INPUT_POLICIES"];
 /// ufw has rules in this chain while it is enabled.
 const UFW_CHAIN: &str = "ufw-before-input";
 
@@ -137,13 +139,9 @@ impl Firewall {
                 has_profile: self.has_ufw_profile,
             },
             None => Program::Iptables,
-            Some(FIREWALLD_TABLE) => {
-                let target = packet.and_then(|it| table.goto_target("filter_INPUT_ZONES", it));
-                let zone = target.and_then(|it| it.strip_prefix("filter_IN_"));
-                Program::Firewalld {
-                    zone: zone.filter(|it| is_plain_name(it)).map(str::to_owned),
-                }
-            }
+            Some(FIREWALLD_TABLE) => Program::Firewalld {
+                zone: packet.and_then(|it| firewalld_zone(table, it)),
+            },
             Some(name) => Program::Nftables {
                 table: name.to_owned(),
                 chain: chain.name.clone(),
@@ -164,6 +162,15 @@ impl Firewall {
             defines(format!("table {table} {{")) && defines(format!("chain {chain} {{"));
         has_chain && self.nftables_conf.ends_with('\n')
     }
+}
+
+fn firewalld_zone(table: &Table, packet: &Packet<'_>) -> Option<String> {
+    let chains = FIREWALLD_ZONE_CHAINS.into_iter();
+    let targets = chains.flat_map(|it| table.targets(it, packet));
+    let mut names = targets.filter_map(|it| it.strip_prefix("filter_IN_"));
+
+    let zone = names.find(|it| !it.starts_with("policy_"))?;
+    is_plain_name(zone).then(|| zone.to_owned())
 }
 
 /// Returns `None` if the chain lets all packets of containers pass.

@@ -112,17 +112,17 @@ impl Table {
         }
     }
 
-    /// Returns the chain to which `chain` certainly passes the packet with `goto`.
-    pub(super) fn goto_target(&self, chain: &str, packet: &Packet<'_>) -> Option<&str> {
-        let rules = self.chains.get(chain)?;
-        let mut matching = rules.iter().filter(|it| it.matches(packet) == Match::Yes);
-
-        matching.find_map(|rule| {
-            let Action::Goto(target) = &rule.action else {
-                return None;
-            };
-            Some(target.as_str())
-        })
+    /// Returns the chains to which `chain` certainly passes the packet, in the order of its rules.
+    pub(super) fn targets(&self, chain: &str, packet: &Packet<'_>) -> Vec<&str> {
+        let mut targets = Vec::new();
+        for rule in self.chains.get(chain).into_iter().flatten() {
+            if let Action::Goto(target) | Action::Jump(target) = &rule.action
+                && rule.matches(packet) == Match::Yes
+            {
+                targets.push(target.as_str());
+            }
+        }
+        targets
     }
 
     fn fate(&self, chain: &str, packet: &Packet<'_>, depth: usize) -> Fate {

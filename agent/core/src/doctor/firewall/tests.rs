@@ -290,3 +290,21 @@ fn names_from_the_rules_cannot_add_commands() {
         }
     }
 }
+
+/// firewalld 2 jumps to the policies and then to the zone, all from one chain.
+#[test]
+fn the_zone_is_found_in_the_rules_of_firewalld_2() {
+    let jump = |chain: &str, target: &str| serde_json::json!({ "rule": { "chain": chain, "expr": [{ "jump": { "target": target }}]}});
+    let listing = serde_json::json!({ "nftables": [
+        { "chain": { "name": "filter_INPUT", "type": "filter", "hook": "input" }},
+        jump("filter_INPUT", "filter_INPUT_POLICIES"),
+        jump("filter_INPUT_POLICIES", "filter_IN_policy_allow-host-ipv6"),
+        jump("filter_INPUT_POLICIES", "filter_IN_home"),
+        { "rule": { "chain": "filter_INPUT_POLICIES", "expr": [{ "reject": null }]}},
+        jump("filter_INPUT_POLICIES", "filter_IN_public"),
+    ]});
+
+    let firewall = nftables(FIREWALLD_TABLE, &listing.to_string());
+    let text = found(&firewall, &before_joining());
+    assert!(text.contains("--zone=home --add-rich-rule"), "{text}");
+}
