@@ -9,7 +9,8 @@ use std::ops::RangeInclusive;
 
 /// The tables of skep and of Docker Engine are not the user's firewall.
 const OWN_TABLE_PREFIXES: [&str; 2] = ["skep-", "docker-"];
-/// iptables stores its rules in chains with these names. `nft` cannot show all of their tests.
+/// iptables stores its rules in these tables and chains. `nft` cannot show all of their tests.
+const IPTABLES_TABLES: [&str; 3] = ["filter", "mangle", "security"];
 const IPTABLES_CHAINS: [&str; 2] = ["INPUT", "FORWARD"];
 
 /// Returns the tables that can drop skep's packets, such as `inet filter`. The argument is the
@@ -25,7 +26,9 @@ pub fn filtering_tables(output: &str) -> Option<BTreeSet<String>> {
         let family = chain["family"].as_str()?;
         let table = chain["table"].as_str()?;
 
-        let is_of_iptables = family == "ip" && IPTABLES_CHAINS.contains(&base_chain.name.as_str());
+        let is_of_iptables = family == "ip"
+            && IPTABLES_TABLES.contains(&table)
+            && IPTABLES_CHAINS.contains(&base_chain.name.as_str());
         let is_own = OWN_TABLE_PREFIXES.iter().any(|it| table.starts_with(it));
         if matches!(family, "ip" | "inet") && !is_of_iptables && !is_own {
             tables.insert(format!("{family} {table}"));

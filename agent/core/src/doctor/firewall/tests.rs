@@ -237,10 +237,12 @@ fn the_tables_of_iptables_docker_and_skep_are_not_read_with_nft() {
         chain("ip6", "own", "input", "input"),
         chain("ip", "own", "output", "output"),
         chain("inet", "filter", "INPUT", "input"),
+        chain("ip", "mangle", "FORWARD", "forward"),
+        chain("ip", "firewall", "INPUT", "input"),
     ]});
 
     let tables = filtering_tables(&listing.to_string()).unwrap();
-    assert_eq!(Vec::from_iter(tables), ["inet filter"]);
+    assert_eq!(Vec::from_iter(tables), ["inet filter", "ip firewall"]);
 }
 
 #[test]
