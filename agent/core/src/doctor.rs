@@ -12,6 +12,7 @@ use common::formats::units::display_bytes;
 use common::node::load::{is_clock_wrong, is_disk_almost_full};
 use facts::{Daemon, Engine, Facts, Kernel, Modules, Route, TimeService, Voltage, WiFi};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 /// The kernel modules that skep uses. It needs all, except [`WIREGUARD`].
@@ -200,8 +201,11 @@ fn of_subnets(facts: &Facts) -> Vec<Finding> {
         }
     }
 
-    let (bridges, others): (Vec<&Route>, Vec<&Route>) =
-        facts.routes.iter().partition(|it| it.is_of_engine());
+    // dhcpcd and Avahi add the same link-local route to each device that gets no lease.
+    let is_link_local =
+        |it: &Route| matches!(it.subnet.first(), IpAddr::V4(first) if first.is_link_local());
+    let routes = facts.routes.iter().filter(|it| !is_link_local(it));
+    let (bridges, others): (Vec<&Route>, Vec<&Route>) = routes.partition(|it| it.is_of_engine());
     for bridge in bridges {
         if let Some(route) = others
             .iter()

@@ -362,3 +362,12 @@ fn faults_of_the_hardware() {
         |it| it.disks[0].free_bytes = 1 << 30,
     ]));
 }
+
+#[test]
+fn link_local_routes_are_no_overlap() {
+    let mut facts = healthy();
+    for device in ["docker0", "br-5f0e3c1a9b7d", "veth1a2b3c4"] {
+        facts.routes.push(route(device, "169.254.0.0/16"));
+    }
+    assert_eq!(judge(&facts), judge(&healthy()));
+}
