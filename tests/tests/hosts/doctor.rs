@@ -250,9 +250,9 @@ fn missing_module(lab: &Lab) {
         .filter(|it| **it != "vxlan");
     let lines: String = others.map(|it| format!("kernel/{it}.ko.zst:\n")).collect();
     host.write_file(&list, lines.as_bytes());
-    let install = format!(
-        r#"[ "$*" != "install -y linux-modules-extra-{RELEASE}" ] || echo net/vxlan.ko: >>{list}"#
-    );
+    let package = format!("linux-modules-extra-{RELEASE}");
+    let install =
+        format!(r#"[ "$*" != "install -y --no-remove {package}" ] || echo net/vxlan.ko: >>{list}"#);
     stand_in(host, "apt-get", &install);
 
     Fault::of(lab, 1, "lacks modules that networks need: vxlan").mend();

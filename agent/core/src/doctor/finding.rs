@@ -309,8 +309,9 @@ impl Route {
     }
 }
 
+/// Without `--no-remove`, apt would remove a conflicting package, such as another time service.
 fn install(package: &str) -> String {
-    format!("sudo apt-get update && sudo apt-get install -y {package}")
+    format!("sudo apt-get update && sudo apt-get install -y --no-remove {package}")
 }
 
 fn install_modules(release: &str) -> Fix {

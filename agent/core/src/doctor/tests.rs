@@ -178,7 +178,7 @@ fn faults_of_the_daemon_and_the_engine() {
         problem daemon: this manager waits for its unlock key
           # sudo skep unlock
         problem engine: Docker Engine is not installed
-          $ sudo apt-get update && sudo apt-get install -y docker.io
+          $ sudo apt-get update && sudo apt-get install -y --no-remove docker.io
         problem engine: Docker Engine is not running
           $ sudo systemctl start docker
         warning engine: Docker Engine is slow, so tasks start late
@@ -243,10 +243,10 @@ fn faults_of_the_kernel() {
         warning kernel: the kernel has no WireGuard, so encrypted networks are slow
           - use a kernel with CONFIG_WIREGUARD
         problem kernel: Linux 6.6.31+rpt-rpi-v8 lacks modules that networks need: nft_hash, wireguard
-          # sudo apt-get update && sudo apt-get install -y --reinstall linux-image-6.6.31+rpt-rpi-v8
+          # sudo apt-get update && sudo apt-get install -y --no-remove --reinstall linux-image-6.6.31+rpt-rpi-v8
           - a kernel that is not from your distribution must be built with these modules
         problem kernel: Linux 5.15.0-1049-raspi lacks modules that networks need: vxlan
-          $ sudo apt-get update && sudo apt-get install -y linux-modules-extra-5.15.0-1049-raspi
+          $ sudo apt-get update && sudo apt-get install -y --no-remove linux-modules-extra-5.15.0-1049-raspi
         problem kernel: an upgrade has removed the modules of the running Linux 6.6.31+rpt-rpi-v8, so networks may not start
           # sudo reboot
         problem kernel: the kernel has no VXLAN support
@@ -294,7 +294,7 @@ fn faults_of_the_kernel() {
 fn faults_of_the_clock() {
     expect![[r#"
         warning clock: the clock is not synchronized: certificates, schedules and the times of logs depend on it
-          $ sudo apt-get update && sudo apt-get install -y systemd-timesyncd
+          $ sudo apt-get update && sudo apt-get install -y --no-remove systemd-timesyncd
         warning clock: the clock is not synchronized: certificates, schedules and the times of logs depend on it
           - no time server has answered yet: check the internet connection, and port 123/udp
         problem clock: the clock differs from the leader's by 61 s
