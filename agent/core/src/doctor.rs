@@ -254,7 +254,11 @@ fn without_fault(topic: Topic, facts: &Facts) -> Option<Check> {
             (None, None) => skipped("`timedatectl` does not answer"),
         },
         Topic::Firewall => match (&facts.firewall, &facts.uplink) {
-            (None, _) => skipped("cannot read its rules: run with sudo"),
+            // Only without a daemon can the check lack the permission.
+            (None, _) if facts.daemon == Daemon::Stopped => {
+                skipped("cannot read its rules: run with sudo")
+            }
+            (None, _) => skipped("`iptables -S` or `nft list ruleset` fails, or takes too long"),
             (Some(_), None) => skipped("this machine has no IPv4 address"),
             (Some(firewall), Some(_)) => passed(&open_firewall(&firewall.active_programs())),
         },

@@ -20,6 +20,8 @@ const NFTABLES_CONF: &str = "/etc/nftables.conf";
 const POLL_EVERY: Duration = Duration::from_secs(10);
 /// The kernel does not count changes in the legacy backend of iptables.
 const READ_AT_LEAST_EVERY: Duration = Duration::from_secs(600);
+/// This applies instead while `skep status` shows a problem, or may show an outdated result.
+const READ_AGAIN_SOON: Duration = Duration::from_secs(60);
 
 /// Returns `None` if the rules cannot be read, which needs root.
 pub(super) async fn read() -> Option<Firewall> {
@@ -64,8 +66,8 @@ pub(crate) async fn watch(
 
         if current != last_read || Instant::now() >= read_again_at {
             last_read = current;
-            read_again_at = Instant::now() + READ_AT_LEAST_EVERY;
 
+            let mut found = None;
             if let Some(firewall) = Box::pin(read()).await {
                 // A new firewall does not have skep's rules for DNS and the tunnels yet.
                 let programs = firewall.active_programs();
@@ -74,11 +76,24 @@ pub(crate) async fn watch(
                 }
                 active_programs = Some(programs);
 
-                send_if_new(&problems, find_problems(&firewall, &member, &cluster));
+                found = Some(find_problems(&firewall, &member, &cluster));
+            }
+
+            read_again_at = Instant::now() + time_until_next_read(found.as_deref());
+            if let Some(found) = found {
+                send_if_new(&problems, found);
             }
         }
 
         sleep_until(nearest_timer_tick(Instant::now() + POLL_EVERY)).await;
+    }
+}
+
+/// `problems` is `None` if the rules could not be read, as when a busy board exceeds the limit.
+fn time_until_next_read(problems: Option<&[Check]>) -> Duration {
+    match problems {
+        Some([]) => READ_AT_LEAST_EVERY,
+        Some(_) | None => READ_AGAIN_SOON,
     }
 }
 
@@ -90,4 +105,26 @@ fn find_problems(firewall: &Firewall, member: &Member, cluster: &Cluster) -> Vec
     let findings = firewall.findings(&uplink, cluster);
     let checks = findings.iter().map(Finding::check);
     checks.filter(|it| it.outcome == Outcome::Problem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::doctor::Topic;
+
+    #[test]
+    fn only_a_clean_result_lasts_long() {
+        let problem = [Check {
+            outcome: Outcome::Problem,
+            ..Check::passed(Topic::Firewall, "")
+        }];
+
+        for (problems, expected) in [
+            (Some(&[][..]), READ_AT_LEAST_EVERY),
+            (Some(&problem[..]), READ_AGAIN_SOON),
+            (None, READ_AGAIN_SOON),
+        ] {
+            assert_eq!(time_until_next_read(problems), expected, "{problems:?}");
+        }
+    }
 }

@@ -157,7 +157,7 @@ fn a_fact_that_is_not_available_is_neither_a_fault_nor_a_success() {
         skipped engine: cannot use the socket of Docker Engine: run with sudo
         skipped kernel: Linux 6.6.31+rpt-rpi-v8 has no list of its modules
         skipped clock: `timedatectl` does not answer
-        skipped firewall: cannot read its rules: run with sudo
+        skipped firewall: `iptables -S` or `nft list ruleset` fails, or takes too long
         skipped wi-fi: cannot read the power saving mode: install `iw`
     "#]]
     .assert_eq(&verdicts(&[
