@@ -258,7 +258,7 @@ fn missing_module(lab: &Lab) {
     Fault::of(lab, 1, "lacks modules that networks need: vxlan").mend();
 }
 
-/// `init` shows only the fault, and on a terminal `doctor` offers to mend it.
+/// `init` shows only the fault, and on a terminal both `doctor` and `init` offer to mend it.
 fn ufw_before_init(lab: &Lab) {
     let host = lab.host(1);
     host.shell("ufw --force enable").ok();
@@ -278,6 +278,16 @@ fn ufw_before_init(lab: &Lab) {
         terminal.enter(answer);
         terminal.expect("client>");
     }
+    fault.wait_until_gone();
+
+    host.skep(&["leave", "--force"]).ok();
+    host.shell("ufw --force reset; ufw --force enable").ok();
+    terminal.enter(&format!(
+        "clear; skep init --advertise-addr {}",
+        host.address()
+    ));
+    terminal.expect("Run them? [y/N]");
+    terminal.enter("y");
     fault.wait_until_gone();
 }
 
