@@ -1,0 +1,26 @@
+//! Copies a group of volumes to another node while their tasks run.
+//!
+//! A *point* is the state that `kill -9` of all writers would leave in all volumes of the group. A
+//! [`Sender`] copies changed blocks in rounds, and reads the last changes in a short [`Pause`]. A
+//! [`Replica`] receives them, and always has one complete point, also after a power cut.
+//!
+//! All IO blocks, so a copier needs a thread or a process of its own. The stream between the two
+//! sides must provide authentication, integrity and timeouts. Closing it cancels a copy.
+
+mod format;
+mod pause;
+mod replica;
+mod sender;
+mod xattrs;
+
+pub use format::FormatError;
+pub use format::connection::ConnectionError;
+pub use format::entry::Point;
+pub use pause::cgroup::{CgroupFreezer, thaw_after_crash};
+pub use pause::{Pause, PauseError};
+pub use replica::Replica;
+pub use replica::disk::DiskOperation;
+pub use replica::error::ReplicaError;
+pub use sender::error::SendError;
+pub use sender::source::Volume;
+pub use sender::{Options, Outcome, Progress, Report, Sender};

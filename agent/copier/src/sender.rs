@@ -1,0 +1,411 @@
+//! The sender brings a replica to a consistent point, while the tasks of the volumes run.
+//!
+//! 1. It checks the volumes without a pause. If nothing has changed, it is done.
+//! 2. It freezes the writers, and lists all files. If it can read the changed ones in a short time,
+//!    it keeps their changed blocks, thaws, sends them and commits.
+//! 3. Otherwise it thaws, copies the changed files while the writers run, and returns to step 2.
+//! 4. The last round may read for the whole `max_pause`. If that is not enough, the replica keeps
+//!    its previous point.
+//!
+//! So a commit always follows one scan in which no writer ran, and which read every file that was
+//! not clean. [`stamp`] explains when a file is clean.
+
+mod erasure;
+pub(crate) mod error;
+mod hashes;
+mod inventory;
+mod mirror;
+mod scan;
+mod scratch;
+pub(crate) mod source;
+mod spool;
+mod stamp;
+
+use crate::format::block::Hasher;
+use crate::format::connection::{Connection, ConnectionError};
+use crate::format::entry::{self, Manifest, Point, Root};
+use crate::format::messages::{Reply, Request};
+use crate::pause::{self, Pause, PauseError};
+use error::SendError;
+use mirror::Mirror;
+use scan::{Pass, Scan, Summary};
+use source::{Source, Volume};
+use spool::Spool;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io::{ErrorKind, Read, Write};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// This many rounds try to get by with a short pause, before one may use `max_pause`.
+const SHORT_ROUNDS: u32 = 4;
+/// A short pause reads for about this long.
+const SHORT_READ_TIME: Duration = Duration::from_millis(50);
+/// This is the budget of a short pause until the speed is measured.
+const FIRST_BUDGET_BYTES: u64 = 32 << 20;
+/// For less than this, the time to open files would distort the measured speed.
+const MEASURED_BYTES_MIN: u64 = 4 << 20;
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The volumes of the group. They get one point in common.
+    pub volumes: Vec<Volume>,
+    /// No pause is longer than this.
+    pub max_pause: Duration,
+    /// Hashes and changed blocks that do not fit into memory go to nameless files in this folder.
+    pub scratch_folder: PathBuf,
+}
+
+/// How far a round is with the files that it copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// The first round is 1.
+    pub round: u32,
+    pub read_bytes: u64,
+    pub total_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The replica has this new point on its disk.
+    Committed(Point),
+    /// The replica's point still equals the volumes.
+    Unchanged(Point),
+    /// `max_pause` was too short, and the replica keeps its previous point, if it has one.
+    TooBusy,
+}
+
+#[derive(Clone, Debug)]
+pub struct Report {
+    pub outcome: Outcome,
+    pub pauses: Vec<Duration>,
+    pub read_bytes: u64,
+    pub sent_bytes: u64,
+}
+
+/// The sending side of one connection. Connecting makes both sides read all data once, so a sender
+/// should be kept for many points.
+pub struct Sender<S> {
+    options: Options,
+    connection: Connection<S>,
+    mirror: Mirror,
+    spool: Spool,
+    /// The replica's point.
+    manifest: Option<Manifest>,
+    /// The volumes that the next point must not erase.
+    protected: Vec<Root>,
+    budget_bytes: u64,
+    has_ended: bool,
+    /// These two are for the report of the current call.
+    pauses: Vec<Duration>,
+    read_bytes: u64,
+}
+
+impl<S: Read + Write> Sender<S> {
+    /// Connects to [`Replica::receive`](crate::Replica::receive) at the other end of the stream.
+    pub fn connect(stream: S, options: Options) -> Result<Self, SendError> {
+        check_names(&options.volumes)?;
+        let sources = Source::open_all(&options.volumes)?;
+        let hasher = Hasher::random().map_err(SendError::Random)?;
+
+        let mut connection = Connection::open(stream)?;
+        connection.send(&Request::Hello(Box::new(hasher.clone())))?;
+        connection.flush()?;
+
+        let reply = connection.receive()?;
+        let Reply::Welcome {
+            manifest,
+            next_object,
+        } = reply
+        else {
+            return Err(inventory::refusal(reply));
+        };
+
+        let mut mirror = Mirror::new(hasher, next_object, &options.scratch_folder);
+        let mut spool = Spool::new(&options.scratch_folder);
+        inventory::receive(&mut connection, &sources, &mut mirror, &mut |it| {
+            spool.push(it)
+        })?;
+        spool.drain(&mut connection)?;
+
+        Ok(Self {
+            options,
+            connection,
+            mirror,
+            spool,
+            protected: manifest.iter().flat_map(|it| it.roots.clone()).collect(),
+            manifest,
+            budget_bytes: FIRST_BUDGET_BYTES,
+            has_ended: false,
+            pauses: Vec::new(),
+            read_bytes: 0,
+        })
+    }
+
+    /// Brings the replica to a new point while the tasks run. The replica stores `time_ms` with it.
+    /// `on_progress` is never called in a pause.
+    pub fn sync(
+        &mut self,
+        pause: &mut dyn Pause,
+        time_ms: u64,
+        mut on_progress: impl FnMut(Progress),
+    ) -> Result<Report, SendError> {
+        self.with_report(|sender| sender.run_rounds(pause, time_ms, &mut on_progress))
+    }
+
+    /// Brings the replica to the final state of stopped tasks, as the last step of a move. This has
+    /// no time limit, so the outcome is never [`Outcome::TooBusy`].
+    pub fn sync_stopped(
+        &mut self,
+        time_ms: u64,
+        mut on_progress: impl FnMut(Progress),
+    ) -> Result<Report, SendError> {
+        self.with_report(|sender| sender.run_final_round(time_ms, &mut on_progress))
+    }
+
+    /// Allows the next point to replace volumes that were emptied, replaced or omitted. This is for
+    /// a user's confirmation, and for a replica whose volumes have got a new home.
+    pub fn confirm_source(&mut self) {
+        self.protected.clear();
+    }
+
+    fn with_report(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> Result<Outcome, SendError>,
+    ) -> Result<Report, SendError> {
+        // The flag stays set after a panic, which may have come between a hash and its message.
+        if std::mem::replace(&mut self.has_ended, true) {
+            return Err(SendError::Ended);
+        }
+        self.pauses.clear();
+        self.read_bytes = 0;
+        let sent_bytes_before = self.connection.sent_bytes();
+
+        let result = run(self);
+        self.has_ended = result.as_ref().is_err_and(SendError::ends_connection);
+        let outcome = result.map_err(|it| self.explain(it))?;
+
+        Ok(Report {
+            outcome,
+            pauses: self.pauses.clone(),
+            read_bytes: self.read_bytes,
+            sent_bytes: self.connection.sent_bytes() - sent_bytes_before,
+        })
+    }
+
+    fn run_rounds(
+        &mut self,
+        pause: &mut dyn Pause,
+        time_ms: u64,
+        on_progress: &mut dyn FnMut(Progress),
+    ) -> Result<Outcome, SendError> {
+        // This also loads all inodes into the kernel's cache, which shortens the pause.
+        let checked = self.scan(Pass::Check, &mut |_| {})?;
+        if !checked.is_incomplete
+            && let Some(point) = self.unchanged_point(&checked.roots)
+        {
+            return Ok(self.unchanged(point, checked.roots));
+        }
+
+        for round in 1..=SHORT_ROUNDS + 1 {
+            let is_short = round <= SHORT_ROUNDS;
+            let budget_bytes = if is_short {
+                self.budget_bytes
+            } else {
+                u64::MAX
+            };
+
+            let Some(paused) = self.scan_in_pause(pause, budget_bytes)? else {
+                // Further pauses would fail too. Copying still shortens the last round of a move.
+                self.copy(Pass::Copy, round, checked.dirty_bytes, on_progress)?;
+                break;
+            };
+            self.remove_deleted(&paused.roots)?;
+
+            if !paused.is_incomplete {
+                return self.commit(paused.roots, time_ms);
+            }
+            self.copy(Pass::Copy, round, paused.dirty_bytes, on_progress)?;
+        }
+        Ok(Outcome::TooBusy)
+    }
+
+    fn run_final_round(
+        &mut self,
+        time_ms: u64,
+        on_progress: &mut dyn FnMut(Progress),
+    ) -> Result<Outcome, SendError> {
+        let listed = self.scan(Pass::List, &mut |_| {})?;
+        let copied = self.copy(Pass::Stopped, 1, listed.dirty_bytes, on_progress)?;
+
+        // Nothing enforces that the writers have ended, so two scans must agree.
+        for (index, volume) in self.options.volumes.iter().enumerate() {
+            if listed.fingerprints[index] != copied.fingerprints[index] {
+                return Err(SendError::OtherWriter(volume.path.clone()));
+            }
+        }
+
+        self.remove_deleted(&copied.roots)?;
+        self.commit(copied.roots, time_ms)
+    }
+
+    fn copy(
+        &mut self,
+        pass: Pass,
+        round: u32,
+        expected_bytes: u64,
+        on_progress: &mut dyn FnMut(Progress),
+    ) -> Result<Summary, SendError> {
+        self.scan(pass, &mut |read_bytes| {
+            on_progress(Progress {
+                round,
+                read_bytes,
+                total_bytes: expected_bytes.max(read_bytes),
+            });
+        })
+    }
+
+    /// Scans outside a pause, and sends each block at once.
+    fn scan(&mut self, pass: Pass, on_read: &mut dyn FnMut(u64)) -> Result<Summary, SendError> {
+        let sources = Source::open_all(&self.options.volumes)?;
+        erasure::check_origins(&self.protected, &sources)?;
+
+        let mut send = |it: &Request<'_>| Ok(self.connection.send(it)?);
+        let summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(&sources)?;
+        self.connection.flush()?;
+
+        self.read_bytes += summary.read_bytes;
+        Ok(summary)
+    }
+
+    /// Returns `None` if the pause has ended before the scan.
+    fn scan_in_pause(
+        &mut self,
+        pause: &mut dyn Pause,
+        budget_bytes: u64,
+    ) -> Result<Option<Summary>, SendError> {
+        let sources = Source::open_all(&self.options.volumes)?;
+        erasure::check_origins(&self.protected, &sources)?;
+
+        let started_at = Instant::now();
+        let deadline = started_at + self.options.max_pause;
+        let mut scanned = None;
+        let held = pause::while_frozen(pause, deadline, || {
+            let pass = Pass::Paused {
+                deadline,
+                budget_bytes,
+                file_clock: stamp::file_clock(),
+            };
+            let mut keep = |it: &Request<'_>| self.spool.push(it);
+            scanned = Some(Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(&sources));
+        });
+        self.pauses.push(started_at.elapsed());
+
+        // After such an error the mirror is wrong, and a failed pause must not hide that.
+        let scanned = match scanned.transpose() {
+            Err(error) if error.ends_connection() => return Err(error),
+            other => other,
+        };
+
+        // The mirror includes these blocks even if the scan has failed.
+        self.spool.drain(&mut self.connection)?;
+
+        match held.map_err(SendError::Pause).and(scanned) {
+            Ok(summary) => Ok(summary.inspect(|it| self.measure(it))),
+            Err(error) => {
+                self.mirror.discard_listed();
+                match error {
+                    SendError::Pause(PauseError::Expired) => Ok(None),
+                    other => Err(other),
+                }
+            }
+        }
+    }
+
+    /// Adapts the budget of short pauses to the speed of this one.
+    fn measure(&mut self, paused: &Summary) {
+        self.read_bytes += paused.read_bytes;
+
+        if paused.read_bytes >= MEASURED_BYTES_MIN {
+            let factor = SHORT_READ_TIME.div_duration_f64(paused.read_time);
+            let budget_bytes = (paused.read_bytes as f64 * factor) as u64;
+            // With a smaller budget, no short pause would measure the speed again.
+            self.budget_bytes = budget_bytes.max(2 * MEASURED_BYTES_MIN);
+        }
+    }
+
+    /// This must follow a scan without writers, because other scans can miss a renamed file.
+    fn remove_deleted(&mut self, roots: &[Root]) -> Result<(), SendError> {
+        erasure::check_not_emptied(&self.protected, roots)?;
+        self.mirror
+            .remove_unseen(&mut |it| Ok(self.connection.send(it)?))
+    }
+
+    fn commit(&mut self, roots: Vec<Root>, time_ms: u64) -> Result<Outcome, SendError> {
+        if let Some(point) = self.unchanged_point(&roots) {
+            return Ok(self.unchanged(point, roots));
+        }
+
+        self.connection.send(&Request::Commit {
+            time_ms,
+            roots: roots.clone(),
+        })?;
+        self.connection.flush()?;
+
+        let reply = self.connection.receive()?;
+        let Reply::Committed(point) = reply else {
+            return Err(inventory::refusal(reply));
+        };
+
+        self.mirror.has_changes = false;
+        self.protected.clone_from(&roots);
+        self.manifest = Some(Manifest { point, roots });
+        Ok(Outcome::Committed(point))
+    }
+
+    /// Returns the replica's point if a commit of these roots would not change it.
+    fn unchanged_point(&self, roots: &[Root]) -> Option<Point> {
+        let manifest = self.manifest.as_ref()?;
+        (!self.mirror.has_changes && manifest.roots == roots).then_some(manifest.point)
+    }
+
+    /// A confirmation that was not needed must not cover a later accident.
+    fn unchanged(&mut self, point: Point, roots: Vec<Root>) -> Outcome {
+        self.protected = roots;
+        Outcome::Unchanged(point)
+    }
+
+    /// A replica that fails sends the reason and closes the stream, usually while the sender is
+    /// still writing. The reason is more useful than the broken pipe.
+    fn explain(&mut self, error: SendError) -> SendError {
+        if let SendError::Connection(ConnectionError::Io(cause)) = &error
+            && matches!(
+                cause.kind(),
+                ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+            )
+            && let Ok(reply) = self.connection.receive()
+        {
+            return inventory::refusal(reply);
+        }
+        error
+    }
+}
+
+impl<S> fmt::Debug for Sender<S> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Sender")
+            .field("options", &self.options)
+            .finish_non_exhaustive()
+    }
+}
+
+fn check_names(volumes: &[Volume]) -> Result<(), SendError> {
+    let mut names = BTreeSet::new();
+    for Volume { name, .. } in volumes {
+        if entry::validate_name(name.as_bytes()).is_err() || !names.insert(name) {
+            return Err(SendError::VolumeName(name.clone()));
+        }
+    }
+    Ok(())
+}

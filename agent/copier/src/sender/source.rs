@@ -1,0 +1,179 @@
+//! Opens the files of a volume.
+//!
+//! The sender is root, and a container can replace any name by a symlink, a FIFO or a device at any
+//! time. So each function here takes an open folder, follows no symlink, and opens a file for
+//! reading only once it is certain to be a regular one.
+
+use super::error::SendError;
+use crate::format::entry::{Origin, Timestamp};
+use crate::xattrs;
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags};
+use rustix::fs::{Statx, StatxFlags, StatxTimestamp};
+use rustix::io::Errno;
+use std::ffi::OsStr;
+use std::fs::File;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::PathBuf;
+
+/// On ext4, XFS, Btrfs and F2FS, the first write through `mmap` after a flush changes the ctime. On
+/// tmpfs it does not, and FAT has no ctime. On such file systems, each pause reads all files.
+const FILE_SYSTEMS_WITH_STAMPS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
+
+/// A folder to copy.
+#[derive(Clone, Debug)]
+pub struct Volume {
+    /// This becomes the name of the folder in a checkout of the replica.
+    pub name: String,
+    /// The path must contain no symlink, because a container may be able to change that.
+    pub path: PathBuf,
+}
+
+/// A volume that is open for one scan. Keeping it open for longer would hide an unmount.
+pub(super) struct Source<'a> {
+    pub(super) volume: &'a Volume,
+    pub(super) folder: OwnedFd,
+    pub(super) status: Statx,
+    pub(super) has_reliable_stamps: bool,
+    index: u32,
+}
+
+/// Identifies a file or a folder across renames.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Inode {
+    volume: u32,
+    number: u64,
+    /// With a part of the creation time, a new file that reuses a number gets a new object, which
+    /// the replica writes only once. Correctness does not depend on it.
+    generation: u32,
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn open_all(volumes: &'a [Volume]) -> Result<Vec<Self>, SendError> {
+        let mut sources = Vec::new();
+        for (index, volume) in (0..).zip(volumes) {
+            let source = Self::open(volume, index).map_err(|error| match error {
+                Errno::LOOP => SendError::SymlinkInPath(volume.path.clone()),
+                _ => volume.error(error),
+            })?;
+            sources.push(source);
+        }
+        Ok(sources)
+    }
+
+    fn open(volume: &'a Volume, index: u32) -> Result<Self, Errno> {
+        let folder = rustix::fs::openat2(
+            CWD,
+            &volume.path,
+            OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC,
+            Mode::empty(),
+            ResolveFlags::NO_SYMLINKS,
+        )?;
+        let file_system = rustix::fs::fstatfs(&folder)?.f_type as u32;
+
+        Ok(Self {
+            volume,
+            status: status_of(folder.as_fd())?,
+            folder,
+            has_reliable_stamps: FILE_SYSTEMS_WITH_STAMPS.contains(&file_system),
+            index,
+        })
+    }
+
+    pub(super) fn origin(&self) -> Origin {
+        Origin {
+            inode: self.status.stx_ino,
+            created: created(&self.status),
+        }
+    }
+
+    pub(super) fn inode(&self, status: &Statx) -> Inode {
+        let created = created(status);
+        Inode {
+            volume: self.index,
+            number: status.stx_ino,
+            generation: created.nanoseconds ^ created.seconds as u32,
+        }
+    }
+
+    /// Whether the file is on the volume's own mount. Only there are inode numbers unique.
+    pub(super) fn contains(&self, status: &Statx) -> bool {
+        status.stx_mnt_id == self.status.stx_mnt_id
+            && status.stx_dev_major == self.status.stx_dev_major
+            && status.stx_dev_minor == self.status.stx_dev_minor
+    }
+
+    /// Returns the status of a path that the replica has sent, if that is within the volume.
+    pub(super) fn find(&self, path: &[u8]) -> Option<Statx> {
+        let flags = OFlags::PATH | OFlags::CLOEXEC;
+        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
+        let file = rustix::fs::openat2(&self.folder, path, flags, Mode::empty(), resolve).ok()?;
+        status_of(file.as_fd()).ok()
+    }
+}
+
+impl Volume {
+    pub(super) fn error(&self, error: Errno) -> SendError {
+        SendError::Source {
+            path: self.path.clone(),
+            source: error.into(),
+        }
+    }
+}
+
+pub(super) fn status_at(folder: BorrowedFd<'_>, name: &OsStr) -> Result<Statx, Errno> {
+    let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT | AtFlags::EMPTY_PATH;
+    let fields = StatxFlags::BASIC_STATS | StatxFlags::BTIME | StatxFlags::MNT_ID;
+    rustix::fs::statx(folder, name, flags, fields)
+}
+
+pub(super) fn status_of(file: BorrowedFd<'_>) -> Result<Statx, Errno> {
+    status_at(file, OsStr::new(""))
+}
+
+pub(super) fn file_type(status: &Statx) -> FileType {
+    FileType::from_raw_mode(status.stx_mode.into())
+}
+
+pub(super) fn timestamp(time: &StatxTimestamp) -> Timestamp {
+    Timestamp {
+        seconds: time.tv_sec,
+        nanoseconds: time.tv_nsec,
+    }
+}
+
+/// Opens the regular file or the folder that had the status `listed`. If the name now belongs to
+/// another inode, that counts as a missing file.
+pub(super) fn open_listed(
+    folder: BorrowedFd<'_>,
+    name: &OsStr,
+    listed: &Statx,
+) -> Result<File, Errno> {
+    // With `O_PATH`, a FIFO does not block and the driver of a device does not run.
+    let handle_flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let handle = rustix::fs::openat(folder, name, handle_flags, Mode::empty())?;
+
+    let found = status_of(handle.as_fd())?;
+    let is_same = found.stx_ino == listed.stx_ino
+        && found.stx_mnt_id == listed.stx_mnt_id
+        && file_type(&found) == file_type(listed);
+    if !is_same {
+        return Err(Errno::NOENT);
+    }
+
+    // Without `O_NONBLOCK`, this would wait for a frozen process that has a lease on the file.
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let path = xattrs::proc_path(handle.as_fd());
+    let opened = match rustix::fs::open(&path, flags | OFlags::NOATIME, Mode::empty()) {
+        // Only root and the owner may leave the access time as it is.
+        Err(Errno::PERM) => rustix::fs::open(&path, flags, Mode::empty()),
+        result => result,
+    };
+    opened.map(File::from)
+}
+
+fn created(status: &Statx) -> Timestamp {
+    if status.stx_mask & StatxFlags::BTIME.bits() == 0 {
+        return Timestamp::default();
+    }
+    timestamp(&status.stx_btime)
+}
