@@ -35,8 +35,8 @@ const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
 /// The interval of HTTP/2 keepalive pings on idle connections. A machine that has failed does not
 /// acknowledge the ping, so its connections end after `UNACKNOWLEDGED_LIMIT`.
 const KEEPALIVE: Duration = Duration::from_secs(5);
-/// How long the other process may take to answer a ping. It may be busy or swapped out. This is also
-/// longer than the 30 s after which SSH gives up, so a call survives every pause of its tunnel.
+/// How long the other process may take to answer a ping. It may be busy or swapped out. SSH gives
+/// up after 30 s, so a call also survives every pause that its tunnel survives.
 const PING_TIMEOUT: Duration = Duration::from_secs(40);
 /// Flow control windows. They limit the memory per stream and per connection if a reader is slow.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
