@@ -20,6 +20,13 @@ fn update(host: &Host, flags: &[&str]) -> Output {
     host.skep(&[&["service", "update", "-q"], flags, &["web"]].concat())
 }
 
+/// Starts an update that is meant to fail. A failure counts only within the monitor time, and a
+/// busy machine reports it late. A long time costs nothing, because the first failure ends it.
+fn update_with_rollback(host: &Host, flags: &[&str]) -> Output {
+    let policy = ["--update-failure-action=rollback", "--update-monitor=1m"];
+    update(host, &[&policy, flags].concat())
+}
+
 /// Creates the service with short monitor times, to keep the test short.
 fn deploy(lab: &Lab) {
     let monitors = ["--update-monitor", "1s", "--rollback-monitor", "1s"];
@@ -157,8 +164,7 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
     );
 
     let since = wall();
-    let flags = ["--image", "bad:1", "--update-failure-action", "rollback"];
-    let refused = update(manager, &flags).refused();
+    let refused = update_with_rollback(manager, &["--image", "bad:1"]).refused();
     assert!(refused.contains("update rolled back:"), "{refused}");
     assert!(refused.contains("of 6 tasks failed"), "{refused}");
     assert!(all_run(manager, "box:1"), "{:?}", tasks(manager, "web"));
@@ -174,17 +180,7 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
         "too many tasks were updated"
     );
 
-    update(
-        manager,
-        &[
-            "-d",
-            "--image",
-            "bad:2",
-            "--update-failure-action",
-            "rollback",
-        ],
-    )
-    .ok();
+    update_with_rollback(manager, &["-d", "--image", "bad:2"]).ok();
     let begins = || tasks(manager, "web").iter().any(|it| image(it) == "bad:2");
     lab.wait_for("the update starts", WAIT_LIMIT, begins);
     let first = leader(manager).expect("there is a leader");
