@@ -18,44 +18,53 @@ const KINDS: [&str; 7] = [
     "file",
 ];
 
+#[derive(Clone, Copy, Debug)]
+enum Removal {
+    Leave,
+    Purge,
+}
+
 pub(super) fn leave(lab: &Lab<'_>) {
+    remove_members(lab, Removal::Leave);
+}
+
+pub(super) fn purge(lab: &Lab<'_>) {
+    let open_ports = "ufw allow from 192.168.1.0/24 to any app skep";
+    for machine in &lab.machines {
+        machine.shell(open_ports).ok();
+    }
+
+    remove_members(lab, Removal::Purge);
+}
+
+fn remove_members(lab: &Lab<'_>, removal: Removal) {
     let members = [
         (worker(lab), "skep-agent", "leave"),
         (manager(lab), "skep", "leave --force"),
     ];
-    for (machine, package, command) in members {
+    for (machine, package, leave) in members {
         assert_is_in_use(lab, machine);
 
-        let leave = format!("sudo {package} {command}");
-        let report = machine.type_command(&leave).ok();
+        let command = match removal {
+            Removal::Leave => format!("sudo {package} {leave}"),
+            Removal::Purge => format!("sudo apt purge {package}"),
+        };
+        let report = machine.type_command(&command).ok();
 
         if machine.name() == worker(lab).name() {
             assert_volume_stays(machine, &report);
             forget_worker(lab);
         }
         assert_has_no_secret(lab, machine);
-        let package_files = machine.shell(&format!("dpkg --listfiles {package}")).ok();
+
         let mut left = differences(lab, machine);
-        left.retain(|line| !belongs_to_installation(line, &package_files));
-        assert!(left.is_empty(), "{left:#?}");
-    }
-}
-
-pub(super) fn purge(lab: &Lab<'_>) {
-    for (machine, package) in [(worker(lab), "skep-agent"), (manager(lab), "skep")] {
-        assert_is_in_use(lab, machine);
-        let open_ports = "ufw allow from 192.168.1.0/24 to any app skep";
-        machine.shell(open_ports).ok();
-
-        let purge = format!("sudo apt purge {package}");
-        let report = machine.type_command(&purge).ok();
-
-        if machine.name() == worker(lab).name() {
-            assert_volume_stays(machine, &report);
-            forget_worker(lab);
+        match removal {
+            Removal::Leave => {
+                let package_files = machine.shell(&format!("dpkg --listfiles {package}")).ok();
+                left.retain(|line| !belongs_to_installation(line, &package_files));
+            }
+            Removal::Purge => {}
         }
-        assert_has_no_secret(lab, machine);
-        let left = differences(lab, machine);
         assert!(left.is_empty(), "{left:#?}");
     }
 }
