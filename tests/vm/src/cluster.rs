@@ -74,7 +74,7 @@ pub(crate) fn ensure(lab: &Lab<'_>) {
     if !manager.shell("skep service inspect shop_web").is_ok() {
         build_box(lab);
         deploy_shop(lab);
-        assert_no_node_was_down(lab);
+        assert_eq!(nodes_that_were_down(lab), "");
     }
     wait_working(lab);
 }
@@ -111,9 +111,9 @@ fn deploy_shop(lab: &Lab<'_>) {
     manager.shell("rm shop/password.txt").ok();
 }
 
-fn assert_no_node_was_down(lab: &Lab<'_>) {
+pub(crate) fn nodes_that_were_down(lab: &Lab<'_>) -> String {
     let list = "skep events --filter type=node --filter event=down --format '{{.Name}}'";
-    assert_eq!(manager(lab).shell(list).ok(), "");
+    manager(lab).shell(list).ok()
 }
 
 /// An emulated machine is often `Ready (overloaded)`, which counts too.

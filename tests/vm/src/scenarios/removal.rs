@@ -32,6 +32,7 @@ pub(super) fn purge(lab: &Lab<'_>) {
     let open_ports = "ufw allow from 192.168.1.0/24 to any app skep";
     for machine in &lab.machines {
         machine.shell(open_ports).ok();
+        assert_contains(&inventory(machine), "ufw: ");
     }
 
     remove_members(lab, Removal::Purge);

@@ -1,6 +1,6 @@
 //! Restarts of the daemons, of Docker Engine and of whole machines.
 
-use crate::cluster::{containers, manager, wait_working, worker};
+use crate::cluster::{containers, manager, nodes_that_were_down, wait_working, worker};
 use crate::command::assert_contains;
 use crate::lab::{Lab, random_text, wait_for};
 
@@ -40,6 +40,7 @@ pub(super) fn reboot(lab: &Lab<'_>) {
                 let node = manager(lab).shell("skep node inspect --pretty rasp2");
                 node.stdout.contains("its machine was shut down")
             });
+            assert_contains(&nodes_that_were_down(lab), "rasp2");
         }
         machine.wait_rebooted(&boot_id);
         wait_working(lab);
