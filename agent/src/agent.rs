@@ -39,7 +39,7 @@ use handle::Done;
 use proto::{v1, v1::open_stream::Request};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 use tokio::sync::{mpsc, watch};
 
 /// At most this many pending events are handled before their results are reported in one message.
@@ -325,6 +325,10 @@ impl<C: ContainerEngine> Agent<C> {
             SessionEvent::Opened => {
                 self.outbox.resync(self.worker.task_reports());
                 self.sampled.send_modify(|it| it.scaled.clear());
+
+                // A session begins without removals. One from an earlier session would delete a
+                // volume that the node has got again since.
+                send_if_new(&self.engine.volumes_to_remove, BTreeSet::new());
             }
             SessionEvent::ScaledServices(all) => self.sampled.send_modify(|it| it.scaled = all),
             SessionEvent::ReportsAcknowledged(number) => self.outbox.acknowledged(number),
