@@ -8,6 +8,7 @@
 //! sides must provide authentication, integrity and timeouts. Closing it cancels a copy.
 
 mod format;
+mod install;
 mod pause;
 mod replica;
 mod sender;
@@ -16,6 +17,7 @@ mod xattrs;
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
 pub use format::entry::Point;
+pub use install::{InstallError, Place, install, is_installed, is_occupied, mount_point};
 pub use pause::cgroup::{CgroupFreezer, thaw_after_crash};
 pub use pause::{Pause, PauseError};
 pub use replica::Replica;

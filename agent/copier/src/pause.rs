@@ -8,6 +8,12 @@ use std::time::Instant;
 
 /// Stops and continues all processes that write to the volumes of a group.
 pub trait Pause {
+    /// Does the slow work before a pause, such as finding the writers. It does not count as a part
+    /// of the pause.
+    fn prepare(&mut self) -> Result<(), PauseError> {
+        Ok(())
+    }
+
     /// Returns once no writer runs and none is within a write. The writers should continue at the
     /// deadline even without a call of `thaw`, because a slow disk can block the caller.
     fn freeze(&mut self, deadline: Instant) -> Result<(), PauseError>;
@@ -15,6 +21,12 @@ pub trait Pause {
     /// Lets the writers continue. It follows each `freeze`, also a failed one. It must fail if a
     /// writer may have run since `freeze`, because the copy would then be torn.
     fn thaw(&mut self) -> Result<(), PauseError>;
+
+    /// Does the slow work after a pause. It must fail if there was a writer that `prepare` has not
+    /// found.
+    fn verify(&mut self) -> Result<(), PauseError> {
+        Ok(())
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -33,6 +45,8 @@ pub enum PauseError {
         #[source]
         source: io::Error,
     },
+    #[error("cannot find the containers that write to the volumes")]
+    Writers(#[source] io::Error),
     #[error("cannot start the thread that limits the pause (raise the limit on processes)")]
     Timer(#[source] io::Error),
 }

@@ -79,6 +79,8 @@ pub enum Outcome {
 pub struct Report {
     pub outcome: Outcome,
     pub pauses: Vec<Duration>,
+    /// The space that the files of the volumes take.
+    pub size_bytes: u64,
     pub read_bytes: u64,
     pub sent_bytes: u64,
 }
@@ -92,12 +94,11 @@ pub struct Sender<S> {
     spool: Spool,
     /// The replica's point.
     manifest: Option<Manifest>,
-    /// The volumes that the next point must not erase.
-    protected: Vec<Root>,
     budget_bytes: u64,
     has_ended: bool,
-    /// These two are for the report of the current call.
+    /// These three are for the report of the current call.
     pauses: Vec<Duration>,
+    size_bytes: u64,
     read_bytes: u64,
 }
 
@@ -133,11 +134,11 @@ impl<S: Read + Write> Sender<S> {
             connection,
             mirror,
             spool,
-            protected: manifest.iter().flat_map(|it| it.roots.clone()).collect(),
             manifest,
             budget_bytes: FIRST_BUDGET_BYTES,
             has_ended: false,
             pauses: Vec::new(),
+            size_bytes: 0,
             read_bytes: 0,
         })
     }
@@ -163,10 +164,8 @@ impl<S: Read + Write> Sender<S> {
         self.with_report(|sender| sender.run_final_round(time_ms, &mut on_progress))
     }
 
-    /// Allows the next point to replace volumes that were emptied, replaced or omitted. This is for
-    /// a user's confirmation, and for a replica whose volumes have got a new home.
-    pub fn confirm_source(&mut self) {
-        self.protected.clear();
+    pub fn set_max_pause(&mut self, max_pause: Duration) {
+        self.options.max_pause = max_pause;
     }
 
     fn with_report(
@@ -188,6 +187,7 @@ impl<S: Read + Write> Sender<S> {
         Ok(Report {
             outcome,
             pauses: self.pauses.clone(),
+            size_bytes: self.size_bytes,
             read_bytes: self.read_bytes,
             sent_bytes: self.connection.sent_bytes() - sent_bytes_before,
         })
@@ -204,7 +204,7 @@ impl<S: Read + Write> Sender<S> {
         if !checked.is_incomplete
             && let Some(point) = self.unchanged_point(&checked.roots)
         {
-            return Ok(self.unchanged(point, checked.roots));
+            return Ok(Outcome::Unchanged(point));
         }
 
         for round in 1..=SHORT_ROUNDS + 1 {
@@ -268,13 +268,14 @@ impl<S: Read + Write> Sender<S> {
     /// Scans outside a pause, and sends each block at once.
     fn scan(&mut self, pass: Pass, on_read: &mut dyn FnMut(u64)) -> Result<Summary, SendError> {
         let sources = Source::open_all(&self.options.volumes)?;
-        erasure::check_origins(&self.protected, &sources)?;
+        erasure::check_origins(self.protected(), &sources)?;
 
         let mut send = |it: &Request<'_>| Ok(self.connection.send(it)?);
         let summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(&sources)?;
         self.connection.flush()?;
 
         self.read_bytes += summary.read_bytes;
+        self.size_bytes = summary.size_bytes;
         Ok(summary)
     }
 
@@ -285,8 +286,9 @@ impl<S: Read + Write> Sender<S> {
         budget_bytes: u64,
     ) -> Result<Option<Summary>, SendError> {
         let sources = Source::open_all(&self.options.volumes)?;
-        erasure::check_origins(&self.protected, &sources)?;
+        erasure::check_origins(self.protected(), &sources)?;
 
+        pause.prepare()?;
         let started_at = Instant::now();
         let deadline = started_at + self.options.max_pause;
         let mut scanned = None;
@@ -300,6 +302,7 @@ impl<S: Read + Write> Sender<S> {
             scanned = Some(Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(&sources));
         });
         self.pauses.push(started_at.elapsed());
+        let held = held.and(pause.verify());
 
         // After such an error the mirror is wrong, and a failed pause must not hide that.
         let scanned = match scanned.transpose() {
@@ -336,14 +339,14 @@ impl<S: Read + Write> Sender<S> {
 
     /// This must follow a scan without writers, because other scans can miss a renamed file.
     fn remove_deleted(&mut self, roots: &[Root]) -> Result<(), SendError> {
-        erasure::check_not_emptied(&self.protected, roots)?;
+        erasure::check_not_emptied(self.protected(), roots)?;
         self.mirror
             .remove_unseen(&mut |it| Ok(self.connection.send(it)?))
     }
 
     fn commit(&mut self, roots: Vec<Root>, time_ms: u64) -> Result<Outcome, SendError> {
         if let Some(point) = self.unchanged_point(&roots) {
-            return Ok(self.unchanged(point, roots));
+            return Ok(Outcome::Unchanged(point));
         }
 
         self.connection.send(&Request::Commit {
@@ -358,7 +361,6 @@ impl<S: Read + Write> Sender<S> {
         };
 
         self.mirror.has_changes = false;
-        self.protected.clone_from(&roots);
         self.manifest = Some(Manifest { point, roots });
         Ok(Outcome::Committed(point))
     }
@@ -369,10 +371,9 @@ impl<S: Read + Write> Sender<S> {
         (!self.mirror.has_changes && manifest.roots == roots).then_some(manifest.point)
     }
 
-    /// A confirmation that was not needed must not cover a later accident.
-    fn unchanged(&mut self, point: Point, roots: Vec<Root>) -> Outcome {
-        self.protected = roots;
-        Outcome::Unchanged(point)
+    /// Returns the volumes that the next point must not erase.
+    fn protected(&self) -> &[Root] {
+        self.manifest.as_ref().map_or(&[], |it| &it.roots)
     }
 
     /// A replica that fails sends the reason and closes the stream, usually while the sender is

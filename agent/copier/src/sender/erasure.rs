@@ -4,14 +4,15 @@
 //! have created new files. After a mistaken `rm`, it leads to the same folder without files.
 
 use super::error::SendError;
-use super::source::Source;
+use super::source::{FILE_SUFFIX, Source};
 use crate::format::entry::Root;
 
 /// Checks that each volume of the replica is still the folder from which it was copied.
 pub(super) fn check_origins(protected: &[Root], sources: &[Source<'_>]) -> Result<(), SendError> {
     for root in protected.iter().filter(|it| it.has_files) {
-        let name = root.entry.display_name();
-        let Some(source) = sources.iter().find(|it| it.volume.name == name) else {
+        let name = volume_name(root);
+        let is_its_source = |it: &&Source<'_>| it.name.as_bytes() == *root.entry.name;
+        let Some(source) = sources.iter().find(is_its_source) else {
             return Err(SendError::Omitted(name));
         };
         if source.origin() != root.origin {
@@ -25,8 +26,15 @@ pub(super) fn check_not_emptied(protected: &[Root], scanned: &[Root]) -> Result<
     for root in scanned.iter().filter(|it| !it.has_files) {
         let had_files = |it: &Root| it.entry.name == root.entry.name && it.has_files;
         if protected.iter().any(had_files) {
-            return Err(SendError::Emptied(root.entry.display_name()));
+            return Err(SendError::Emptied(volume_name(root)));
         }
     }
     Ok(())
+}
+
+fn volume_name(root: &Root) -> String {
+    root.entry
+        .display_name()
+        .trim_end_matches(FILE_SUFFIX)
+        .to_owned()
 }

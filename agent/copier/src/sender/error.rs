@@ -27,11 +27,11 @@ pub enum SendError {
     EntryTooLarge(PathBuf),
     #[error("{0} has changed while its tasks did not run (stop other programs that write to it)")]
     OtherWriter(PathBuf),
-    #[error("volume {0} has no files, but its copy has (mount its disk, or confirm the change)")]
+    #[error("volume {0} has no files, but its copy has (mount its disk, or make a new copy)")]
     Emptied(String),
-    #[error("volume {0} is not the folder that was copied (mount its disk, or confirm the change)")]
+    #[error("volume {0} is not the folder that was copied (mount its disk, or make a new copy)")]
     Replaced(String),
-    #[error("volume {0} is in the copy, but not in the group (add it, or confirm the change)")]
+    #[error("volume {0} is in the copy, but not in the group (add it, or make a new copy)")]
     Omitted(String),
     #[error(transparent)]
     Pause(#[from] PauseError),

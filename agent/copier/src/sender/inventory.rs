@@ -35,7 +35,7 @@ pub(super) fn receive(
             } => {
                 adopted = None;
                 let mut candidates = sources.iter();
-                if let Some(source) = candidates.find(|it| it.volume.name.as_bytes() == *volume)
+                if let Some(source) = candidates.find(|it| it.name.as_bytes() == *volume)
                     && let Some(status) = source.find(&path)
                 {
                     adopted = adopt(mirror, source.inode(&status), &status, content, output)?;

@@ -11,7 +11,7 @@ use super::source::{self, Source};
 use super::stamp::{Stamp, State};
 use crate::format::block::{self, BLOCK_BYTES};
 use crate::format::entry::{Content, DEPTH_MAX, Device, Entry, Kind, Metadata};
-use crate::format::entry::{PERMISSION_BITS, Root, Xattr};
+use crate::format::entry::{PERMISSION_BITS, Root, Timestamp, Xattr};
 use crate::format::{self, FormatError};
 use crate::pause::PauseError;
 use crate::xattrs;
@@ -55,6 +55,8 @@ pub(super) struct Summary {
     pub(super) fingerprints: Vec<u64>,
     /// Whether the scan has left out a file that is not clean.
     pub(super) is_incomplete: bool,
+    /// The size of all files.
+    pub(super) size_bytes: u64,
     /// The size of the files that were not clean.
     pub(super) dirty_bytes: u64,
     pub(super) read_bytes: u64,
@@ -129,6 +131,9 @@ impl<'a> Scan<'a> {
 
     fn scan_volume(&mut self, source: &Source<'_>) -> Result<(), SendError> {
         self.path.clone_from(&source.volume.path);
+        if source.file.is_some() {
+            self.path.pop();
+        }
         self.fingerprint = 0;
         self.has_files = false;
 
@@ -136,7 +141,13 @@ impl<'a> Scan<'a> {
         else {
             return Err(self.error(Errno::NOENT));
         };
-        entry.name = ByteBuf::from(source.volume.name.as_bytes());
+        entry.name = ByteBuf::from(source.name.as_bytes());
+
+        // The folder around a single file is no part of the volume, so its changes do not count.
+        if source.file.is_some() {
+            entry.metadata.modified = Timestamp::default();
+            entry.metadata.xattrs.clear();
+        }
 
         self.summary.fingerprints.push(self.fingerprint);
         self.summary.roots.push(Root {
@@ -170,7 +181,9 @@ impl<'a> Scan<'a> {
         };
 
         let stamp = Stamp::of(&status, &self.mirror.hasher);
-        self.fingerprint = self.fingerprint.wrapping_add(stamp.0);
+        if self.depth > 0 || source.file.is_none() {
+            self.fingerprint = self.fingerprint.wrapping_add(stamp.0);
+        }
 
         let Some(xattrs) = self.read_xattrs(found, stamp)? else {
             return Ok(None);
@@ -293,7 +306,8 @@ impl<'a> Scan<'a> {
         while let Some(result) = folder.read() {
             let child = result.map_err(|it| self.error(it))?;
             let name = OsStr::from_bytes(child.file_name().to_bytes());
-            if name == "." || name == ".." {
+            let is_beside_file = self.depth == 0 && source.file.is_some_and(|it| it != name);
+            if name == "." || name == ".." || is_beside_file {
                 continue;
             }
             let descriptor = folder.fd().map_err(|it| self.error(it))?;

@@ -13,13 +13,16 @@ use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// On ext4, XFS, Btrfs and F2FS, the first write through `mmap` after a flush changes the ctime. On
 /// tmpfs it does not, and FAT has no ctime. On such file systems, each pause reads all files.
 const FILE_SYSTEMS_WITH_STAMPS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
 
-/// A folder to copy.
+/// A volume that is a single file is copied as a folder with only that file, and with this suffix.
+pub(crate) const FILE_SUFFIX: &str = ".file";
+
+/// A folder or a single file to copy.
 #[derive(Clone, Debug)]
 pub struct Volume {
     /// This becomes the name of the folder in a checkout of the replica.
@@ -31,7 +34,11 @@ pub struct Volume {
 /// A volume that is open for one scan. Keeping it open for longer would hide an unmount.
 pub(super) struct Source<'a> {
     pub(super) volume: &'a Volume,
+    /// The name of its folder in the replica.
+    pub(super) name: String,
     pub(super) folder: OwnedFd,
+    /// If this is set, the volume is only the file with this name in the folder.
+    pub(super) file: Option<&'a OsStr>,
     pub(super) status: Statx,
     pub(super) has_reliable_stamps: bool,
     index: u32,
@@ -61,17 +68,28 @@ impl<'a> Source<'a> {
     }
 
     fn open(volume: &'a Volume, index: u32) -> Result<Self, Errno> {
-        let folder = rustix::fs::openat2(
-            CWD,
-            &volume.path,
-            OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC,
-            Mode::empty(),
-            ResolveFlags::NO_SYMLINKS,
-        )?;
+        let open = |path: &Path, flags: OFlags| {
+            let flags = flags | OFlags::CLOEXEC;
+            rustix::fs::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)
+        };
+        let found = status_of(open(&volume.path, OFlags::PATH)?.as_fd())?;
+
+        let mut name = volume.name.clone();
+        let mut path = volume.path.as_path();
+        let mut file = None;
+        if file_type(&found) != FileType::Directory {
+            name += FILE_SUFFIX;
+            file = path.file_name();
+            path = path.parent().ok_or(Errno::NOTDIR)?;
+        }
+
+        let folder = open(path, OFlags::RDONLY | OFlags::DIRECTORY)?;
         let file_system = rustix::fs::fstatfs(&folder)?.f_type as u32;
 
         Ok(Self {
             volume,
+            name,
+            file,
             status: status_of(folder.as_fd())?,
             folder,
             has_reliable_stamps: FILE_SYSTEMS_WITH_STAMPS.contains(&file_system),

@@ -47,10 +47,11 @@ fn a_full_disk_keeps_the_previous_point() {
         fs::write(&probe, vec![1; 200 << 10]).unwrap();
         group.stored().assert_equals(&previous);
 
-        fs::remove_dir_all(group.path("a")).unwrap();
+        for entry in fs::read_dir(group.path("a")).unwrap() {
+            fs::remove_file(entry.unwrap().path()).unwrap();
+        }
         group.write("a/small", "content");
         let mut link = group.connect();
-        link.sender.confirm_source();
         link.sync(&group);
         link.close().unwrap();
     }

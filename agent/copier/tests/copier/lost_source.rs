@@ -6,7 +6,7 @@ use copier::SendError;
 use std::fs;
 
 #[test]
-fn a_lost_volume_is_refused_until_a_user_confirms_it() {
+fn a_lost_volume_is_refused() {
     type Case = (fn(&mut Group), fn(&SendError) -> bool);
     let cases: [Case; 3] = [
         (
@@ -46,14 +46,6 @@ fn a_lost_volume_is_refused_until_a_user_confirms_it() {
         ));
         link.close().unwrap();
         group.stored().assert_equals(&previous);
-
-        let mut link = group.connect();
-        link.sender.confirm_source();
-        link.sync(&group);
-
-        // The confirmation was for one point only.
-        fs::remove_file(group.path("a/file")).unwrap();
-        assert!(matches!(link.try_sync(), Err(SendError::Emptied(_))));
     }
 }
 

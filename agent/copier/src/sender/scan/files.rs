@@ -37,7 +37,12 @@ impl Scan<'_> {
         };
 
         let is_further_hard_link = std::mem::replace(&mut object.is_seen, true);
-        if is_further_hard_link || object.state == State::Clean(stamp) {
+        if is_further_hard_link {
+            return Ok(content);
+        }
+
+        self.summary.size_bytes += stored_bytes(found.status);
+        if object.state == State::Clean(stamp) {
             return Ok(content);
         }
 

@@ -1,0 +1,310 @@
+//! Puts the volumes of a promoted replica in their places.
+//!
+//! Nothing here deletes data: what is in the way gets another name. A container may be able to
+//! write to the folders above a place, so no symlink is followed on the way there. After a crash,
+//! call the same function again.
+
+use crate::sender::source::FILE_SUFFIX;
+use crate::{Options, Replica, ReplicaError, SendError, Sender, Volume};
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, RenameFlags, Statx, StatxFlags};
+use rustix::io::Errno;
+use std::ffi::OsStr;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+/// Docker gives this mode to the folders that it creates for a bind mount.
+const PARENT_MODE: Mode = Mode::from_raw_mode(0o755);
+
+#[derive(Debug, thiserror::Error)]
+pub enum InstallError {
+    #[error("{0} is a mount point, which a copy cannot replace (use a folder on that disk)")]
+    MountPoint(PathBuf),
+    #[error("the path {0} contains a symlink or a file (use the path to which it leads)")]
+    NoFolder(PathBuf),
+    #[error("cannot put the data at {path}")]
+    Disk {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+    #[error("cannot copy the data to another disk")]
+    OtherDisk(#[from] SendError),
+}
+
+/// Where a volume belongs.
+#[derive(Clone, Copy, Debug)]
+pub struct Place<'a> {
+    pub path: &'a Path,
+    /// Other data at `path` moves here. This must be on the same mount, and missing or empty.
+    pub aside: &'a Path,
+}
+
+/// The folder of a path, and the last name of the path in it.
+struct Parent<'a> {
+    folder: OwnedFd,
+    name: &'a OsStr,
+    path: &'a Path,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Missing {
+    Create,
+    Stop,
+}
+
+/// Whether there is a file or a folder with entries at the path. Fails if no volume can go there.
+pub fn is_occupied(path: &Path) -> Result<bool, InstallError> {
+    match Parent::open(path, Missing::Stop)? {
+        Some(parent) => parent.is_occupied(),
+        None => Ok(false),
+    }
+}
+
+/// Whether the volume has left the folder that [`Replica::promote`] has returned.
+pub fn is_installed(promoted: &Path, name: &str) -> Result<bool, InstallError> {
+    Ok(staged(promoted, name)?.is_none())
+}
+
+/// Moves a volume from the folder that [`Replica::promote`] has returned to its place.
+pub fn install(promoted: &Path, name: &str, place: Place<'_>) -> Result<(), InstallError> {
+    let parent = Parent::create(place.path)?;
+
+    if let Some(staged) = staged(promoted, name)? {
+        let from = open_folder(CWD, promoted.as_os_str()).map_err(|it| disk(promoted, it))?;
+        if mount_of(from.as_fd(), promoted)? == mount_of(parent.folder.as_fd(), place.path)? {
+            parent.set_aside(place.aside)?;
+            parent.take(CWD, staged.as_os_str())?;
+        } else {
+            install_from_other_disk(promoted, name, &staged, place)?;
+        }
+    }
+
+    // An earlier attempt may have ended before its renames were on the disk.
+    rustix::fs::syncfs(&parent.folder).map_err(|it| disk(place.path, it))?;
+    sync_file_system(promoted)?;
+    remove_folder(&temporary_folder(promoted, name, place.path))
+}
+
+/// Returns the top folder of the mount on which the path is, or would be created.
+pub fn mount_point(path: &Path) -> Result<PathBuf, InstallError> {
+    let mount_at = |it: &Path| status(CWD, it.as_os_str()).map(|it| it.stx_mnt_id).ok();
+    let mut existing = path
+        .ancestors()
+        .skip(1)
+        .filter_map(|it| Some((it, mount_at(it)?)));
+
+    let (nearest, mount) = existing
+        .next()
+        .ok_or_else(|| InstallError::NoFolder(path.to_owned()))?;
+    let above = existing.take_while(|(_, it)| *it == mount);
+    Ok(above.last().map_or(nearest, |(it, _)| it).to_owned())
+}
+
+/// Returns the folder or the single file of the volume, unless it is installed.
+fn staged(promoted: &Path, name: &str) -> Result<Option<PathBuf>, InstallError> {
+    let folder = promoted.join(name);
+    if fs::exists(&folder).map_err(|it| disk(&folder, it))? {
+        return Ok(Some(folder));
+    }
+
+    let around_file = promoted.join(format!("{name}{FILE_SUFFIX}"));
+    let first_entry = match fs::read_dir(&around_file) {
+        Ok(mut entries) => entries.next().transpose(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    };
+    Ok(first_entry
+        .map_err(|it| disk(&around_file, it))?
+        .map(|it| it.path()))
+}
+
+/// A rename cannot leave its mount. So this makes a second replica beside the place.
+fn install_from_other_disk(
+    promoted: &Path,
+    name: &str,
+    staged: &Path,
+    place: Place<'_>,
+) -> Result<(), InstallError> {
+    let temporary = temporary_folder(promoted, name, place.path);
+
+    match Replica::open(&temporary) {
+        Ok(replica) => {
+            let copied = copy_locally(replica, name, staged, promoted);
+            if copied.is_err() {
+                remove_folder(&temporary)?;
+            }
+            copied?;
+        }
+        Err(ReplicaError::Promoted(_)) => {}
+        Err(error) => return Err(error.into()),
+    }
+    install(&Replica::promote(&temporary)?, name, place)?;
+
+    // Until here, the second replica shows that the volume is in its place already.
+    let done = promoted.join(format!("{name}.installed"));
+    fs::rename(staged, &done).map_err(|it| disk(&done, it))
+}
+
+fn copy_locally(
+    replica: Replica,
+    name: &str,
+    from: &Path,
+    scratch: &Path,
+) -> Result<(), InstallError> {
+    let (near, far) = UnixStream::pair().map_err(|it| disk(from, it))?;
+    let options = Options {
+        volumes: vec![Volume {
+            name: name.to_owned(),
+            path: from.to_owned(),
+        }],
+        max_pause: Duration::ZERO,
+        scratch_folder: scratch.to_owned(),
+    };
+
+    thread::scope(|scope| {
+        let receiver = thread::Builder::new().spawn_scoped(scope, || replica.receive(far, |_| {}));
+        let receiver = receiver.map_err(|it| disk(from, it))?;
+
+        let sent = Sender::connect(near, options).and_then(|mut it| it.sync_stopped(0, |_| {}));
+        let received = receiver
+            .join()
+            .unwrap_or_else(|it| std::panic::resume_unwind(it));
+        sent?;
+        Ok(received?)
+    })
+}
+
+/// The name contains that of the replica's folder, so that no other replica uses it.
+fn temporary_folder(promoted: &Path, name: &str, place: &Path) -> PathBuf {
+    let replica = promoted
+        .parent()
+        .and_then(Path::file_name)
+        .unwrap_or_default();
+    place.with_file_name(format!(".skep-{}-{name}", replica.display()))
+}
+
+impl<'a> Parent<'a> {
+    fn create(path: &'a Path) -> Result<Parent<'a>, InstallError> {
+        let parent = Parent::open(path, Missing::Create)?;
+        parent.ok_or_else(|| disk(path, Errno::NOENT))
+    }
+
+    /// Returns `None` if a folder above the path is missing.
+    fn open(path: &'a Path, missing: Missing) -> Result<Option<Parent<'a>>, InstallError> {
+        let no_folder = || InstallError::NoFolder(path.to_owned());
+        let name = path.file_name().ok_or_else(no_folder)?;
+        let mut folder = open_folder(CWD, OsStr::new("/")).map_err(|it| disk(path, it))?;
+
+        for component in path.parent().ok_or_else(no_folder)?.components() {
+            let name = match component {
+                Component::Normal(name) => name,
+                Component::RootDir | Component::CurDir => continue,
+                Component::ParentDir | Component::Prefix(_) => return Err(no_folder()),
+            };
+
+            let mut opened = open_folder(folder.as_fd(), name);
+            if matches!(opened, Err(Errno::NOENT)) && missing == Missing::Create {
+                opened = rustix::fs::mkdirat(&folder, name, PARENT_MODE)
+                    .and_then(|()| open_folder(folder.as_fd(), name));
+            }
+
+            folder = match opened {
+                Ok(next) => next,
+                Err(Errno::NOENT) => return Ok(None),
+                Err(Errno::LOOP | Errno::NOTDIR) => return Err(no_folder()),
+                Err(error) => return Err(disk(path, error)),
+            };
+        }
+        Ok(Some(Parent { folder, name, path }))
+    }
+
+    fn is_occupied(&self) -> Result<bool, InstallError> {
+        let found = match status(self.folder.as_fd(), self.name) {
+            Ok(found) => found,
+            Err(Errno::NOENT) => return Ok(false),
+            Err(error) => return Err(self.error(error)),
+        };
+        if found.stx_mnt_id != mount_of(self.folder.as_fd(), self.path)? {
+            return Err(InstallError::MountPoint(self.path.to_owned()));
+        }
+        if FileType::from_raw_mode(found.stx_mode.into()) != FileType::Directory {
+            return Ok(true);
+        }
+
+        let opened = open_folder(self.folder.as_fd(), self.name).and_then(rustix::fs::Dir::new);
+        for entry in opened.map_err(|it| self.error(it))? {
+            let entry = entry.map_err(|it| self.error(it))?;
+            if !matches!(entry.file_name().to_bytes(), b"." | b"..") {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn set_aside(&self, aside: &Path) -> Result<(), InstallError> {
+        if self.is_occupied()? {
+            Parent::create(aside)?.take(self.folder.as_fd(), self.name)?;
+        }
+        Ok(())
+    }
+
+    /// Moves an entry to this path, where it may replace an empty folder and nothing else.
+    fn take(&self, folder: BorrowedFd<'_>, name: &OsStr) -> Result<(), InstallError> {
+        match rustix::fs::unlinkat(&self.folder, self.name, AtFlags::REMOVEDIR) {
+            Ok(()) | Err(Errno::NOENT) => {}
+            Err(error) => return Err(self.error(error)),
+        }
+
+        rustix::fs::renameat_with(
+            folder,
+            name,
+            &self.folder,
+            self.name,
+            RenameFlags::NOREPLACE,
+        )
+        .map_err(|it| self.error(it))
+    }
+
+    fn error(&self, error: Errno) -> InstallError {
+        disk(self.path, error)
+    }
+}
+
+fn open_folder(parent: BorrowedFd<'_>, name: &OsStr) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    rustix::fs::openat(parent, name, flags, Mode::empty())
+}
+
+fn status(folder: BorrowedFd<'_>, name: &OsStr) -> Result<Statx, Errno> {
+    let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH;
+    rustix::fs::statx(folder, name, flags, StatxFlags::TYPE | StatxFlags::MNT_ID)
+}
+
+fn mount_of(folder: BorrowedFd<'_>, path: &Path) -> Result<u64, InstallError> {
+    let found = status(folder, OsStr::new("")).map_err(|it| disk(path, it))?;
+    Ok(found.stx_mnt_id)
+}
+
+fn sync_file_system(path: &Path) -> Result<(), InstallError> {
+    let synced = open_folder(CWD, path.as_os_str()).and_then(rustix::fs::syncfs);
+    synced.map_err(|it| disk(path, it))
+}
+
+fn remove_folder(path: &Path) -> Result<(), InstallError> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(disk(path, error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+fn disk(path: &Path, error: impl Into<io::Error>) -> InstallError {
+    InstallError::Disk {
+        path: path.to_owned(),
+        source: error.into(),
+    }
+}
