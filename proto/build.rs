@@ -4,9 +4,10 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 20] = [
+const FILES: [&str; 21] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
+    "skep/v1/replications.proto",
     "skep/v1/volumes.proto",
     "skep/v1/networks.proto",
     "skep/v1/map.proto",

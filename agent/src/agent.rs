@@ -16,7 +16,7 @@ pub use crate::membership::Membership;
 pub use handle::{AgentHandle, DisconnectReason};
 pub use settings::AgentConfig;
 
-use crate::agent::session::{SessionEvent, SessionHandle};
+use crate::agent::session::{NodeReports, SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
 use crate::agent::task_io::TaskIo;
 use crate::doctor::{self, Doctor};
@@ -27,6 +27,7 @@ use crate::engine::watch::{
 use crate::engine::{ContainerEngine, Owner, host, own_images::OwnImages};
 use crate::images::Images;
 use crate::network::{self, Networks};
+use crate::replication::{self, Replications};
 use crate::transfer::{Bandwidth, Peers};
 use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
@@ -35,6 +36,7 @@ use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
 use common::doctor::Check;
 use common::task::assignment::AssignmentSet;
+use common::volume::replication::ReplicationOrder;
 use handle::Done;
 use proto::{v1, v1::open_stream::Request};
 use runtime::supervisor::{OnFailure, Scope};
@@ -85,19 +87,36 @@ pub fn start<C: ContainerEngine>(
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
     let membership = watch::Sender::new(session::membership(&config, &credentials));
     let firewall_problems = watch_firewall(scope, containers.docker(), &membership, &networks);
+    let (replication_reports, reports_for_leader) = watch::channel(Default::default());
     let session = session::start(
         scope,
         &config,
         &credentials,
         &engine,
-        loads,
-        firewall_problems,
+        NodeReports {
+            loads,
+            firewall_problems,
+            replications: reports_for_leader,
+        },
         received_disconnects,
     );
     let is_removed = watch::Sender::new(false);
 
+    let peers = Peers::new(credentials.clone(), networks.clone());
+    let replications = containers.docker().map(|docker| {
+        // The previous agent may have been killed together with the process that reads volumes.
+        replication::thaw_after_crash(run_dir);
+
+        let context = replication::Context {
+            docker: docker.clone(),
+            peers: peers.clone(),
+            data_dir: config.data_dir.clone(),
+            run_dir: run_dir.clone(),
+        };
+        Replications::new(scope.clone(), context, replication_reports)
+    });
+
     let images = containers.docker().map(|docker| {
-        let peers = Peers::new(credentials.clone(), networks.clone());
         let images = Images::new(
             docker.clone(),
             peers.clone(),
@@ -107,7 +126,11 @@ pub fn start<C: ContainerEngine>(
         );
 
         let bandwidth = Bandwidth::new(config.images.image_bandwidth);
-        peers.serve(scope, config.address.ip(), images.routes(scope, bandwidth));
+        let mut routes = images.routes(scope, bandwidth);
+        if let Some(replications) = &replications {
+            routes = replications.add_routes(routes);
+        }
+        peers.serve(scope, config.address.ip(), routes);
         scope.spawn_until_cancelled(
             "free space",
             OnFailure::Log,
@@ -124,6 +147,7 @@ pub fn start<C: ContainerEngine>(
         worker: Worker::new(host::boot_mark(run_dir)),
         images,
         task_io,
+        replications,
         executor: TaskExecutor::new(
             &containers,
             extras,
@@ -221,9 +245,10 @@ struct Agent<C> {
     networks: Networks,
     streams: Streams,
     containers: Arc<C>,
-    /// A fake engine has neither `images` nor `task_io`.
+    /// A fake engine has none of these three.
     images: Option<Images>,
     task_io: Option<TaskIo>,
+    replications: Option<Replications>,
     engine: EngineWatchHandle,
     session: SessionHandle,
     stops: mpsc::Receiver<Done>,
@@ -339,6 +364,8 @@ impl<C: ContainerEngine> Agent<C> {
             SessionEvent::VolumesToRemove(names) => {
                 self.engine.volumes_to_remove.send_replace(names);
             }
+            SessionEvent::Replications(_) if self.leaving.is_some() => {}
+            SessionEvent::Replications(orders) => self.set_replications(orders),
             SessionEvent::Lease(heartbeat_sent) => {
                 self.executor.watchdog.renew_lease(heartbeat_sent);
                 self.decide(Input::Lease(self.executor.watchdog.lease_status()));
@@ -358,6 +385,12 @@ impl<C: ContainerEngine> Agent<C> {
         self.decide(Input::Assignments(set));
         for result in self.executor.withdraw_launches(&self.worker) {
             self.decide(result);
+        }
+    }
+
+    fn set_replications(&mut self, orders: Vec<ReplicationOrder>) {
+        if let Some(replications) = &mut self.replications {
+            replications.set_orders(orders);
         }
     }
 
@@ -427,6 +460,7 @@ impl<C: ContainerEngine> Agent<C> {
 
         if self.leaving.is_none() {
             self.assign(AssignmentSet::Complete(Vec::new()));
+            self.set_replications(Vec::new());
         }
         self.leaving.get_or_insert_default().extend(done);
     }

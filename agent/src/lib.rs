@@ -9,7 +9,14 @@ mod images;
 mod membership;
 mod network;
 pub mod node;
+mod replication;
 mod transfer;
 pub mod usage;
 mod waiting;
-pub mod watchdog;
+mod watchdog;
+
+/// Runs the watchdog or the sender of volumes, if the agent has started the program as one of them.
+/// Call this before anything else is initialized, so that these processes stay small.
+pub fn run_helper_if_requested() -> Option<std::process::ExitCode> {
+    watchdog::run_if_requested().or_else(replication::run_if_requested)
+}

@@ -82,7 +82,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    if let Some(code) = agent::watchdog::run_if_requested() {
+    if let Some(code) = agent::run_helper_if_requested() {
         return code;
     }
 

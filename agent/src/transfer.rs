@@ -1,7 +1,7 @@
 //! Transfers data between nodes, with gRPC and mutual TLS on a port of its own.
 //!
 //! This module provides the connections and does not depend on what they carry. A feature gives
-//! its gRPC service to [`Peers::serve`], checks each call with [`Peers::is_from_member`], and waits
+//! its gRPC service to [`Peers::serve`], checks each call with [`Peers::member`], and waits
 //! for the [`Bandwidth`] before it sends. It reaches other nodes with [`Peers::connect`].
 
 mod bandwidth;
@@ -69,12 +69,21 @@ impl Peers {
         scope.spawn_until_cancelled("transfer server", OnFailure::Log, server);
     }
 
-    /// A valid certificate is not enough: the node may have been removed, or have a newer one.
-    pub(crate) fn is_from_member<T>(&self, request: &Request<T>) -> bool {
+    /// Returns the calling node. A valid certificate is not enough: the node may have been removed,
+    /// or have a newer one.
+    pub(crate) fn member<T>(&self, request: &Request<T>) -> Option<NodeId> {
         match &Client::of(request.extensions()).caller {
-            Caller::Member(member) => self.networks.is_member(member),
-            Caller::Local | Caller::Unknown | Caller::Expired(_) | Caller::Operator(_) => false,
+            Caller::Member(member) => self.networks.is_member(member).then_some(member.node),
+            Caller::Local | Caller::Unknown | Caller::Expired(_) | Caller::Operator(_) => None,
         }
+    }
+
+    /// Returns the address of a member's transfer server.
+    pub(crate) fn address_of(&self, node: NodeId) -> Option<String> {
+        let address = self
+            .networks
+            .read_map(|it| Some(it.peers.get(&node)?.address))?;
+        Some(SocketAddr::new(address, PORT).to_string())
     }
 
     async fn run_server(self, scope: Scope, address: SocketAddr, routes: Routes) {

@@ -8,7 +8,7 @@ mod process;
 mod register;
 mod shutdown;
 
-pub use process::run_if_requested;
+pub(crate) use process::run_if_requested;
 pub(crate) use shutdown::{WatchdogError, end_all};
 
 use crate::engine::{ContainerEngine, OperationResult, host};

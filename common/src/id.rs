@@ -98,6 +98,8 @@ id! {
     NetworkId network
     /// Identifies an operator in its certificate.
     OperatorId operator
+    /// Identifies the copy of a group of volumes from one home on one other node.
+    ReplicationId replication
 }
 
 impl TaskId {

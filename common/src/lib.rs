@@ -28,7 +28,8 @@ pub mod time;
 pub mod volume;
 
 pub use id::{
-    ClusterId, ConfigId, IdGen, NetworkId, NodeId, OperatorId, ServiceId, TaskId, Version,
+    ClusterId, ConfigId, IdGen, NetworkId, NodeId, OperatorId, ReplicationId, ServiceId, TaskId,
+    Version,
 };
 pub use name::Name;
 pub use time::{Stamp, Timestamp, WallTime};

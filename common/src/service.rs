@@ -24,6 +24,7 @@ use crate::service::update::{Update, UpdateOrder, UpdatePolicy};
 use crate::time::Stamp;
 use crate::time::cron::TimeZone;
 use crate::volume::VolumePolicy;
+use crate::volume::standby::StandbyPolicy;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -116,13 +117,17 @@ impl ServiceSpec {
     }
 
     /// Whether the service is at-most-one unless the user says otherwise. Its replacement can start
-    /// on any node, and would write to the same files as a task that is only disconnected.
+    /// on another node, and would write to the same data as a task that is only disconnected.
     pub fn is_at_most_one_by_default(&self) -> bool {
         let Mode::Replicated { replicas } = self.mode else {
             return false;
         };
         if self.starts_first() {
             return false;
+        }
+
+        if self.task.writes_with_automatic_failover() {
+            return true;
         }
 
         // Replicas that write to the same storage already expect other writers.
@@ -232,6 +237,9 @@ pub struct TaskSpec {
     /// policy depends on the number of tasks.
     #[serde(default)]
     pub volume_policies: BTreeMap<String, VolumePolicy>,
+    /// The standbys that the service asks for, with the same keys as `volume_policies`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub standby_policies: BTreeMap<String, StandbyPolicy>,
     /// Ports in host mode. The managers copy them from the service, because containers are created
     /// with them.
     #[serde(default)]
@@ -257,6 +265,7 @@ impl TaskSpec {
             at_most_one: false,
             networks: BTreeMap::new(),
             volume_policies: BTreeMap::new(),
+            standby_policies: BTreeMap::new(),
             host_ports: Vec::new(),
             force: 0,
         }
@@ -303,6 +312,19 @@ impl TaskSpec {
             attachment.ipv6_address = None;
         }
         task
+    }
+
+    /// Whether a standby may take over from a task's data without a user's command.
+    fn writes_with_automatic_failover(&self) -> bool {
+        let mounts = &self.container.mounts;
+        let is_writer = mounts.iter().any(|mount| {
+            mount.access == Access::ReadWrite && !matches!(mount.source, MountSource::Tmpfs(_))
+        });
+        is_writer
+            && self
+                .standby_policies
+                .values()
+                .any(StandbyPolicy::is_automatic)
     }
 
     /// Returns the names and paths of the writable mounts whose data is the same on all nodes.

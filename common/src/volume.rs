@@ -4,6 +4,8 @@
 //! Devices belong to a node in the same way, so they are recorded as volumes too.
 
 mod paths;
+pub mod replication;
+pub mod standby;
 
 pub use paths::{PathState, is_system_path, parent_paths};
 
@@ -12,7 +14,12 @@ use crate::id::NodeId;
 use crate::name::Name;
 use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
+use standby::StandbyPolicy;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// For how long the former home keeps a named volume after a move.
+pub const OLD_COPY_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// These values of a volume's option `type` mean storage on the network.
 const NETWORK_FILE_SYSTEMS: &[&str] = &[
@@ -116,13 +123,18 @@ pub struct Volume {
     pub name: VolumeName,
     pub options: VolumeOptions,
     pub created: Stamp,
-    /// Where the data is. Only a user's command changes it once a task may have written there.
+    /// Where the data is. Once a task may have written there, only a user's command or a failover
+    /// changes it.
     pub home: Option<Home>,
     /// The services that keep their data in it, each with the path in its containers. They stay
     /// listed after they were scaled up or removed, so that they keep their home.
     pub owners: BTreeMap<Name, String>,
     /// The home and all other nodes with a volume of this name.
     pub holders: BTreeMap<NodeId, VolumeHolder>,
+    /// The policy from `skep volume update`. That of a service overrides it.
+    pub standby: Option<StandbyPolicy>,
+    /// Why the last move or failover was aborted.
+    pub move_failure: Option<String>,
 }
 
 /// The settings of a named volume.
@@ -147,6 +159,8 @@ string_enum! {
         ExistingData = "where it existed before its first task",
         RelativePath = "where the Compose file with the relative path was deployed",
         Command = "which a user has chosen",
+        Move = "to which it was moved",
+        Failover = "whose standby has taken over",
     }
 }
 
@@ -156,6 +170,17 @@ pub struct VolumeHolder {
     pub phase: VolumeHolderPhase,
     /// This is set after `skep node rm`. The data is still on the machine's disk.
     pub removed_node: Option<NodeIdentity>,
+    /// This is set while the node has a copy that it had as the home, until `since`.
+    pub retirement: Option<Retirement>,
+}
+
+/// Why a node is no longer the home of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retirement {
+    /// The new home has got all of its data. See [`OLD_COPY_KEPT_FOR`].
+    Moved,
+    /// A standby has taken over, which lacks the last changes. Only a user removes this copy.
+    Diverged,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,6 +211,8 @@ impl Volume {
             home: None,
             owners: BTreeMap::new(),
             holders: BTreeMap::new(),
+            standby: None,
+            move_failure: None,
         }
     }
 

@@ -128,7 +128,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["engine"],
             &["network", "watchdog", "usage"],
             &["transfer", "doctor"],
-            &["images"],
+            &["images", "replication"],
             &["agent"],
             &["node"],
         ],

@@ -6,6 +6,7 @@ use crate::agent::paths::{self, PathStates};
 use crate::agent::settings::AgentConfig;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::membership::Membership;
+use crate::replication;
 use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
@@ -13,6 +14,7 @@ use common::doctor::Check;
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{NodeKind, Role};
+use common::volume::replication::ReplicationOrder;
 use common::{
     IdGen, NodeId,
     config::ConfigSet,
@@ -51,6 +53,8 @@ pub(crate) enum SessionEvent {
     Assignments(AssignmentSet),
     /// All volumes that this node must remove.
     VolumesToRemove(BTreeSet<String>),
+    /// All replications in which this node takes part.
+    Replications(Vec<ReplicationOrder>),
     /// Renews the lease for at-most-one tasks, counted from when this heartbeat was sent.
     Lease(BootTime),
     /// The managers have committed the task reports of the message with this number.
@@ -87,6 +91,7 @@ pub(crate) struct Session {
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
     pub(crate) loads: watch::Receiver<v1::Loads>,
     firewall_problems: watch::Receiver<Vec<Check>>,
+    replications: watch::Receiver<replication::Reports>,
     answers: mpsc::Receiver<v1::SessionAnswer>,
     /// The paths that the leader asks for, and what this node has there.
     inspected_paths: watch::Sender<BTreeSet<String>>,
@@ -119,13 +124,20 @@ pub(crate) struct SessionHandle {
     pub(crate) answers: mpsc::Sender<v1::SessionAnswer>,
 }
 
+/// What other parts of the agent report to the leader, whenever it changes.
+#[derive(Debug)]
+pub(crate) struct NodeReports {
+    pub(crate) loads: watch::Receiver<v1::Loads>,
+    pub(crate) firewall_problems: watch::Receiver<Vec<Check>>,
+    pub(crate) replications: watch::Receiver<replication::Reports>,
+}
+
 pub(crate) fn start(
     scope: &Scope,
     config: &AgentConfig,
     credentials: &Credentials,
     engine: &EngineWatchHandle,
-    loads: watch::Receiver<v1::Loads>,
-    firewall_problems: watch::Receiver<Vec<Check>>,
+    node_reports: NodeReports,
     disconnects: mpsc::Receiver<Disconnect>,
 ) -> SessionHandle {
     let (events, received_events) = mpsc::channel(EVENTS_MAX);
@@ -153,8 +165,9 @@ pub(crate) fn start(
         health: engine.health.clone(),
         overload: engine.overload.clone(),
         unresponsive_peers: config.unresponsive_peers.subscribe(),
-        loads,
-        firewall_problems,
+        loads: node_reports.loads,
+        firewall_problems: node_reports.firewall_problems,
+        replications: node_reports.replications,
         answers: received_answers,
         inspected_paths,
         path_states,

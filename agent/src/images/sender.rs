@@ -188,7 +188,7 @@ impl Source {
 }
 
 fn check_caller<T>(request: &Request<T>, peers: &Peers) -> Result<(), Status> {
-    if !peers.is_from_member(request) {
+    if peers.member(request).is_none() {
         return Err(Status::unauthenticated(
             "only nodes of the cluster can copy images",
         ));

@@ -23,9 +23,8 @@ const KILL_RETRY: Duration = Duration::from_millis(150);
 /// without an agent notices that a newer one has taken over.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
-/// Runs the watchdog if the program was started as one. Called before anything else is
-/// initialized, so that the watchdog process stays small.
-pub fn run_if_requested() -> Option<ExitCode> {
+/// Runs the watchdog if the program was started as one.
+pub(crate) fn run_if_requested() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != SUBCOMMAND {
         return None;

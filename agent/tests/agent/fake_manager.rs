@@ -142,6 +142,7 @@ pub(crate) enum Received {
     Disconnect(v1::disconnect::Reason),
     Answer(Box<v1::SessionAnswer>),
     FirewallProblems,
+    Replications,
     Closed,
     Stream(AgentStream),
 }
@@ -434,6 +435,7 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
         }
         agent_message::Of::Loads(_) => (Received::Loads, None),
         agent_message::Of::Answer(answer) => (Received::Answer(Box::new(answer)), None),
+        agent_message::Of::Replications(_) => (Received::Replications, None),
         agent_message::Of::FirewallProblems(_) => (Received::FirewallProblems, None),
         agent_message::Of::Paths(_) => panic!("this manager asks for no paths"),
         agent_message::Of::Volumes(volumes) => (Received::Volumes(volumes.names), None),

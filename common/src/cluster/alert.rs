@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// The name of the node or service. It is empty if the problem concerns the whole cluster.
+    /// The name of the node, service or volume. It is empty for a problem of the whole cluster.
     pub subject: String,
     /// What is wrong, in skep's own words. Alerts send it out of the cluster.
     pub summary: String,
@@ -36,6 +36,8 @@ string_enum! {
         Quorum = "quorum",
         /// The tasks of unreachable nodes wait for the end of a network outage.
         FailoverDelayed = "failover-delayed",
+        /// The home of a volume is down, and a standby could take over.
+        FailoverPossible = "volume-failover",
         NodeDown = "node-down",
         /// The firewall of a node drops packets that the cluster needs.
         Firewall = "firewall",
@@ -43,6 +45,9 @@ string_enum! {
         UpdateFailed = "update-failed",
         JobFailed = "job-failed",
         ReplicasMissing = "replicas-missing",
+        /// A standby is missing, too old, or could not take over by itself.
+        Standby = "standby",
+        VolumeMoving = "volume-moving",
         /// A job runs, or a service changes although it has its replicas.
         Progressing = "progressing",
         Unbalanced = "unbalanced",
@@ -65,6 +70,7 @@ enum ProblemOrigin {
     Node,
     NodeLoad,
     Service,
+    Volume,
 }
 
 /// Where alerts are sent.
@@ -116,6 +122,10 @@ impl ProblemKind {
         self.origin() == ProblemOrigin::Service
     }
 
+    pub fn is_of_volume(self) -> bool {
+        self.origin() == ProblemOrigin::Volume
+    }
+
     /// Whether the problem is derived from the load that a node reports. A new leader cannot see
     /// such a problem until the node has reported again.
     pub fn is_measured(self) -> bool {
@@ -128,6 +138,7 @@ impl ProblemKind {
         match self {
             Kind::Quorum | Kind::FailoverDelayed | Kind::Versions => ProblemOrigin::Cluster,
             Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
+            Kind::FailoverPossible | Kind::Standby | Kind::VolumeMoving => ProblemOrigin::Volume,
             Kind::Firewall
             | Kind::DiskFull
             | Kind::TooHot

@@ -31,3 +31,16 @@ pub fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
 
     result + "\n"
 }
+
+/// Quotes a word for a shell.
+pub fn quoted(word: impl ToString) -> String {
+    let word = word.to_string();
+    let is_plain = word
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "-_.,:/=@".contains(it));
+    if is_plain {
+        word
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}

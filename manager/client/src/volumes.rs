@@ -3,6 +3,7 @@
 use crate::connection::{Client, Risks};
 use crate::error::Error;
 use common::Name;
+use common::volume::standby::StandbyPolicyUpdate;
 use proto::v1;
 use std::collections::BTreeMap;
 
@@ -34,6 +35,89 @@ impl Client {
         let response = self.control().await?.list_volumes(request).await?;
 
         Ok(self.read(response).volumes)
+    }
+
+    /// Like [`Client::volumes`], but returns `None` instead of a state that may be outdated.
+    pub async fn current_volumes(
+        &self,
+        names: &[String],
+    ) -> Result<Option<Vec<v1::VolumeView>>, Error> {
+        let request = v1::ListVolumesRequest {
+            volumes: names.to_vec(),
+        };
+        let response = self.control().await?.list_volumes(request).await?;
+
+        let is_stale = response.metadata().contains_key(proto::metadata::STALE);
+        Ok((!is_stale).then(|| response.into_inner().volumes))
+    }
+
+    /// Starts to move the volume, with all that share a task with it.
+    pub async fn move_volume(&self, volume: &str, node: &str, risks: Risks) -> Result<(), Error> {
+        let request = v1::MoveVolumeRequest {
+            volume: volume.to_owned(),
+            node: node.to_owned(),
+            is_confirmed: risks.are_accepted(),
+        };
+        let response = self.control().await?.move_volume(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    /// Starts to make a standby the home: the newest one, or that on `node`.
+    pub async fn fail_over_volume(
+        &self,
+        volume: &str,
+        node: Option<&str>,
+        risks: Risks,
+    ) -> Result<(), Error> {
+        let request = v1::MoveVolumeRequest {
+            volume: volume.to_owned(),
+            node: node.unwrap_or_default().to_owned(),
+            is_confirmed: risks.are_accepted(),
+        };
+        let response = self.control().await?.fail_over_volume(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    /// Starts to move all volumes that services use on the node. The managers drain it afterwards.
+    pub async fn empty_node(&self, node: &str, risks: Risks) -> Result<(), Error> {
+        let request = v1::EmptyNodeRequest {
+            node: node.to_owned(),
+            is_confirmed: risks.are_accepted(),
+        };
+        let response = self.control().await?.empty_node(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    pub async fn cancel_volume_move(&self, volume: &str) -> Result<(), Error> {
+        let request = v1::CancelVolumeMoveRequest {
+            volume: volume.to_owned(),
+        };
+        let response = self.control().await?.cancel_volume_move(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    /// Without a volume, this sets the cluster's default. Without an update, it removes the policy.
+    pub async fn set_standby_policy(
+        &self,
+        volume: Option<&str>,
+        update: Option<StandbyPolicyUpdate>,
+    ) -> Result<(), Error> {
+        let request = v1::SetStandbyPolicyRequest {
+            volume: volume.map(str::to_owned),
+            update: update.as_ref().map(Into::into),
+        };
+        let response = self.control().await?.set_standby_policy(request).await?;
+
+        self.read(response);
+        Ok(())
     }
 
     pub async fn create_volume(&self, volume: &NewVolume) -> Result<(), Error> {

@@ -58,6 +58,15 @@ impl Watched {
         })
     }
 
+    /// Like [`Watched::replicas`], for services by their names. The list must not be empty.
+    pub fn replicas_of(services: &[String]) -> Watched {
+        Watched(v1::WatchRequest {
+            services: services.to_vec(),
+            only_replicas: true,
+            ..Default::default()
+        })
+    }
+
     /// The list must not be empty, because the managers would then watch all services.
     pub(crate) fn revisions(revisions: Vec<v1::ServiceRevision>) -> Watched {
         Watched(v1::WatchRequest {

@@ -15,6 +15,7 @@ use common::service::schedule::Schedule;
 use common::service::update::UpdatePolicy;
 use common::service::{DependencyCondition, Mode, TaskSpec};
 use common::volume::VolumePolicy;
+use common::volume::standby::StandbyPolicy;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -85,6 +86,7 @@ pub struct Volume {
     pub driver_options: Pairs,
     pub labels: Pairs,
     pub policy: Option<VolumePolicy>,
+    pub standby: Option<StandbyPolicy>,
 }
 
 /// A secret or a config.

@@ -222,6 +222,13 @@ services:
           propagation: rshared
           x-this-node: false
           x-volume-policy: shared
+          x-standby:
+            copies: 2
+            every: 11s
+            max_pause: 300ms
+            failover: auto
+            failover_after: 3m
+            max_loss: 7m
       - type: volume
         source: data
         target: /b
@@ -322,6 +329,13 @@ volumes:
     labels:
       a: b
     x-volume-policy: strict
+    x-standby:
+      copies: 3
+      every: 11s
+      max_pause: 300ms
+      failover: auto
+      failover_after: 3m
+      max_loss: 7m
   outside:
     external:
       name: other-data

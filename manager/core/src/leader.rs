@@ -40,7 +40,8 @@ use common::node::{DownReason, NodeDescription, NodeKind, NodeState};
 use common::task::Observation;
 use common::task::lease::QUORUM_ACK_AGE_MAX;
 use common::volume::PathState;
-use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, Version};
+use common::volume::replication::ReplicationReport;
+use common::{IdGen, NodeId, ReplicationId, Stamp, TaskId, Timestamp, Version};
 use network_faults::{ELECTION_MAX, NetworkObservations};
 use pending_reports::PendingReports;
 use proposal::ProposalState;
@@ -121,6 +122,11 @@ pub enum Input {
     Paths {
         session: SessionId,
         paths: BTreeMap<String, PathState>,
+    },
+    /// The reports on all replications whose target the node is.
+    Replications {
+        session: SessionId,
+        reports: BTreeMap<ReplicationId, ReplicationReport>,
     },
     /// All that the node's firewall blocks. A session begins without such problems.
     FirewallProblems {
@@ -294,6 +300,14 @@ impl Leader {
                 if let Some(node) = self.sessions.node(session) {
                     self.reported.set_paths(node, paths);
                     self.planner.on_volumes_reported(node);
+                    self.plan_due = true;
+                }
+            }
+            Input::Replications { session, reports } => {
+                if let Some(node) = self.sessions.node(session) {
+                    self.reported
+                        .set_replications(&self.state, node, reports, now);
+                    self.planner.on_replications_reported();
                     self.plan_due = true;
                 }
             }

@@ -23,6 +23,7 @@ mod reaper;
 pub(crate) mod rebalance;
 mod reconcile_outcome;
 mod replacements;
+pub(crate) mod replications;
 pub mod reported_state;
 pub(crate) mod restart;
 pub(crate) mod rolling_update;
@@ -77,6 +78,7 @@ pub struct Planner {
     autoscaler: autoscaler::Autoscaler,
     outage: outage::Outage,
     rebalancer: rebalance::Rebalancer,
+    replicator: replications::Replicator,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +114,15 @@ impl Planner {
 
     pub fn on_event(&mut self, state: &State, event: Event) {
         self.mark_moves_due(state, event);
+        if matches!(
+            event,
+            Event::ServiceChanged(_)
+                | Event::NodeChanged(_)
+                | Event::VolumesChanged
+                | Event::Resync
+        ) {
+            self.replicator.mark_due();
+        }
 
         match event {
             Event::ServiceChanged(service) => {
@@ -133,6 +144,7 @@ impl Planner {
                     && mounts_volumes(state, task)
                 {
                     self.volumes_due.insert(node);
+                    self.replicator.mark_due();
                 }
             }
             // A changed node affects the services that run on it, and every global service.
@@ -231,6 +243,12 @@ impl Planner {
     /// Call this when a node has reported its volumes.
     pub fn on_volumes_reported(&mut self, node: NodeId) {
         self.volumes_due.insert(node);
+        self.replicator.mark_due();
+    }
+
+    /// Call this when a node has reported on its replications.
+    pub fn on_replications_reported(&mut self) {
+        self.replicator.mark_due();
     }
 
     /// Call this when a node has reported the load of one of the service's tasks.
@@ -282,6 +300,8 @@ impl Planner {
         }
         waiting.extend(prepared);
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
+
+        self.replicator.plan(&mut draft);
 
         // Only services that this plan has reconciled may be rebalanced.
         if !unfinished {

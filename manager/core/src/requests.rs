@@ -14,6 +14,7 @@ pub mod networks;
 mod nodes;
 pub mod rebalancing;
 pub mod recovery;
+pub mod replications;
 pub mod risks;
 pub mod schedule;
 mod services;

@@ -21,10 +21,12 @@ pub mod outcome;
 pub(crate) mod ports;
 pub mod rebalancing;
 pub mod registries;
+pub mod replications;
 pub mod schedule;
 mod shared_map;
 pub mod stack_history;
 mod task_table;
+pub mod volume_groups;
 pub mod volumes;
 
 use crate::state::addresses::Addresses;
@@ -78,6 +80,7 @@ pub struct Tables {
     pub(crate) removed_nodes: BTreeSet<NodeId>,
     pub(crate) configs: BTreeMap<ConfigId, Arc<ConfigObject>>,
     pub(crate) volumes: BTreeMap<VolumeName, Arc<Volume>>,
+    pub(crate) replications: Arc<replications::Replications>,
     pub(crate) networks: BTreeMap<NetworkId, Arc<Network>>,
     pub(crate) addresses: Addresses,
     pub(crate) logins: BTreeMap<Registry, Arc<RegistryLogin>>,
@@ -398,6 +401,7 @@ impl State {
             self.tables.removed_nodes.insert(id);
             self.tables.certificate_serials.remove(&id);
             self.record_removed_node(&node);
+            self.drop_replications_to(id);
             self.release_node_addresses(id);
         }
     }

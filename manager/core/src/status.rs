@@ -8,6 +8,7 @@ mod failover;
 mod node;
 mod problems;
 mod rebalancing;
+mod replications;
 mod service;
 mod stall_reason;
 mod task;
@@ -18,6 +19,7 @@ pub use drain::drain;
 pub use node::{NodeView, node};
 pub use problems::{Quorum, problems};
 pub use rebalancing::{MoveView, current_move, planned_moves};
+pub use replications::{CopyView, Protection, protections, unprotected_volumes};
 pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;
 pub use task::task;
@@ -43,7 +45,7 @@ pub struct ClusterView<'a> {
 
 impl ClusterView<'_> {
     /// Calls `read` with a draft without changes, which shows the cluster as the planner sees it.
-    fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+    pub fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
         let mut ids = IdGen::from_seed(0);
         read(&Draft::new(self.state, self.reported, self.now, &mut ids))
     }

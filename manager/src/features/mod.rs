@@ -26,6 +26,7 @@ pub(crate) mod nodes;
 pub(crate) mod operators;
 pub(crate) mod rebalancing;
 pub(crate) mod registries;
+pub(crate) mod replications;
 mod retry;
 pub(crate) mod risks;
 pub(crate) mod schedule;

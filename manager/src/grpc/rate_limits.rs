@@ -118,6 +118,7 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
             | Of::Images(_)
             | Of::Volumes(_)
             | Of::Paths(_)
+            | Of::Replications(_)
             | Of::Answer(_)
             | Of::FirewallProblems(_)
             | Of::Loads(_),

@@ -17,6 +17,7 @@ impl From<Problem> for v1::Problem {
             subject: problem.subject,
             command: problem.command,
             is_of_service: problem.kind.is_of_service(),
+            is_of_volume: problem.kind.is_of_volume(),
         }
     }
 }

@@ -41,7 +41,10 @@ use common::service::constraint::Constraint;
 use common::service::update::Ratio;
 use common::time::cron::Cron;
 use common::time::millis;
-use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, TaskId, Timestamp, Version, WallTime};
+use common::{
+    ConfigId, Name, NetworkId, NodeId, ReplicationId, ServiceId, TaskId, Timestamp, Version,
+    WallTime,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -91,6 +94,7 @@ numbers! {
     NetworkId as u64,
     NodeId as u64,
     Ratio as u32,
+    ReplicationId as u64,
     ServiceId as u64,
     TaskId as u64,
     Timestamp as u64,

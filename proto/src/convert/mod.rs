@@ -15,6 +15,7 @@ mod map;
 mod network;
 mod node;
 mod rebalancing;
+mod replication;
 mod schedule;
 mod service;
 mod stack;

@@ -27,6 +27,7 @@ use common::status::{Progress, ServiceStatus, TaskView};
 use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
 use common::volume::VolumePolicy;
+use common::volume::standby::{FailoverMode, StandbyPolicy};
 use common::{NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTime};
 use container::full_container;
 use std::collections::BTreeMap;
@@ -91,6 +92,15 @@ fn full_task_spec() -> TaskSpec {
         pids_max: Some(100),
         at_most_one: true,
         networks: full_networks(),
+        standby_policies: [(
+            "data".to_owned(),
+            StandbyPolicy {
+                failover: FailoverMode::Auto,
+                max_loss: Some(Duration::from_secs(90)),
+                ..StandbyPolicy::default()
+            },
+        )]
+        .into(),
         volume_policies: [
             ("data".to_owned(), VolumePolicy::Strict),
             ("cache".to_owned(), VolumePolicy::Preferred),

@@ -40,6 +40,7 @@ mod registry;
 mod release;
 mod remote;
 mod removal;
+mod replications;
 mod sandbox;
 mod schedules;
 mod secrets;

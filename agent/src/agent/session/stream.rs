@@ -1,6 +1,7 @@
 //! One session with one leader, from the hello message to its end.
 
 use super::{ASSIGNMENTS_BYTES_MAX, Disconnect, Session, SessionEnd, SessionEvent};
+use crate::replication;
 use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeReport};
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
@@ -165,6 +166,10 @@ impl Session {
             self.send_firewall_problems(&stream);
         }
 
+        if !self.replications.borrow_and_update().is_empty() {
+            self.send_replications(&stream);
+        }
+
         // A new leader needs the load of the node now.
         let node = self.loads.borrow_and_update().node;
         if node.is_some() {
@@ -218,6 +223,9 @@ impl Session {
                 Ok(()) = self.firewall_problems.changed(), if stream.has_room() => {
                     self.send_firewall_problems(&stream);
                 }
+                Ok(()) = self.replications.changed(), if stream.has_room() => {
+                    self.send_replications(&stream);
+                }
                 Some(answer) = self.answers.recv(), if stream.has_room() => {
                     stream.send(agent_message::Of::Answer(answer));
                 }
@@ -266,6 +274,11 @@ impl Session {
         let problems = self.firewall_problems.borrow_and_update();
         let checks = limits::problems(problems.iter().map(v1::Check::from).collect());
         stream.send(agent_message::Of::FirewallProblems(v1::Checks { checks }));
+    }
+
+    fn send_replications(&mut self, stream: &Stream) {
+        let reports = replication::with_ages(&self.replications.borrow_and_update());
+        stream.send(agent_message::Of::Replications((&reports).into()));
     }
 
     fn send_heartbeat(&mut self, stream: &Stream, heartbeat: &mut Heartbeat) {
@@ -370,6 +383,7 @@ impl Session {
             Of::RemoveVolumes(volumes) => {
                 SessionEvent::VolumesToRemove(volumes.names.into_iter().collect())
             }
+            Of::Replications(orders) => SessionEvent::Replications(orders.try_into()?),
             Of::InspectPaths(paths) => {
                 self.inspected_paths
                     .send_replace(paths.words.into_iter().collect());

@@ -25,6 +25,7 @@ mod processes;
 mod pull;
 mod readiness;
 mod removal;
+mod volume_files;
 
 use crate::engine::{
     ContainerEngine, EngineError, EngineEvent, EngineResult, LogLine, LogQuery, NetworkAttachments,
@@ -53,6 +54,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{path::Path, sync::Arc, sync::OnceLock, time::Duration};
 use tokio::sync::{Mutex, mpsc};
+pub(crate) use volume_files::Writer;
 
 /// Docker Engine 19.03, the oldest one that supports our requests to create containers.
 const API_VERSION_MIN: ClientVersion = ClientVersion {

@@ -25,6 +25,7 @@ mod random_name;
 pub(super) mod scale;
 pub(super) mod service;
 pub(super) mod service_update;
+pub(super) mod standby;
 pub(super) mod template;
 pub(super) mod unsupported_flags;
 mod values;

@@ -3,6 +3,7 @@
 use super::confirmation::ConfirmFlag;
 use super::recovery;
 use super::tasks::TaskListFlags;
+use super::volume::moves;
 use super::waiting::{WaitFlags, WaitTarget};
 use crate::args::choices::{AVAILABILITIES, ROLES, choice};
 use crate::args::filter::NodeFilter;
@@ -46,6 +47,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   skep node update --availability drain rasp2
+  skep node update --availability drain --move-volumes rasp2
   skep node update --label-add zone=west rasp2
   skep node update --down-after 10s rasp2")]
     Update(Update),
@@ -80,6 +82,10 @@ pub(super) struct Update {
     /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
     #[arg(long, value_parser = choice(AVAILABILITIES))]
     availability: Option<Availability>,
+    /// Before a drain, move the data of the node's tasks to other nodes
+    #[arg(long, requires = "availability")]
+    #[arg(conflicts_with_all = ["role", "labels_put", "labels_remove", "down_after"])]
+    move_volumes: bool,
     /// Role of the node: worker or manager
     #[arg(long, value_parser = choice(ROLES))]
     role: Option<Role>,
@@ -145,6 +151,18 @@ async fn update(client: &Client, given: Update) -> Result<(), CliError> {
     let node = &given.node;
     if let Some(address) = given.advertise_addr {
         return advertise(client, node, address).await;
+    }
+
+    if given.move_volumes {
+        if given.availability != Some(Availability::Drain) {
+            return Err(CliError::usage(
+                "--move-volumes requires --availability drain",
+            ));
+        }
+        // The managers drain the node in any case. The rest of this function waits for that.
+        if !moves::empty_node(client, node, given.confirm, &given.waiting).await? {
+            return out::line(node);
+        }
     }
 
     let change = NodeChange {

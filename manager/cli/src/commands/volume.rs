@@ -1,9 +1,12 @@
 //! `skep volume …`: volumes, and the nodes that store their data.
 
+pub(super) mod moves;
+
 use super::confirmation::ConfirmFlag;
 use crate::args::filter::VolumeFilter;
 use crate::args::objects::{InspectJson, Ls};
 use crate::args::pairs::parse_label;
+use crate::args::standby::StandbyFlags;
 use crate::args::unsupported_flags::UnsupportedVolumeFlags;
 use crate::error::CliError;
 use crate::render::volumes;
@@ -11,6 +14,7 @@ use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Client, NewVolume, POLL_INTERVAL, VolumeRemoval};
 use common::Name;
+use common::volume::standby::FailoverMode;
 use common::volume::{VolumeKind, VolumeName};
 use proto::v1::volume_holder::State;
 use proto::v1::{VolumeHolder, VolumeView};
@@ -41,25 +45,37 @@ pub(super) enum VolumeCommand {
     Ls(Ls<VolumeFilter>),
     /// Show detailed information about volumes
     Inspect(InspectJson),
-    /// Change the node whose copy of a volume the tasks use; this copies no data
+    /// Move a volume to another node, with its tasks and their other volumes
+    #[command(
+        alias = "move",
+        after_help = "\
+Examples:
+  skep volume mv shop_data rasp3
+  skep volume mv /srv/photos rasp3
+  skep volume mv --cancel shop_data
+
+The tasks run while the data is copied, and stop only for the last changes. If anything fails, they
+run on their previous node again."
+    )]
+    Mv(moves::Move),
+    /// Make a standby the home of a volume; this loses the changes since its last sync
     #[command(after_help = "\
 Examples:
-  skep volume update --home rasp3 shop_data    # after you have copied the data to rasp3
+  skep volume failover shop_data    # says what will be lost, and asks")]
+    Failover(moves::Failover),
+    /// Set the standbys of a volume, or the node whose copy its tasks use
+    #[command(after_help = "\
+Examples:
+  skep volume update --standby 1 shop_data
+  skep volume update --standby-every 10s --failover auto shop_data
+  skep volume update --standby 1 --default     # all data of the cluster, also future data
   skep volume update --home rasp3 /srv/photos  # after you have moved the disk")]
-    Update {
-        /// Node on which the tasks that mount the volume run from now on
-        #[arg(long, value_name = "NODE")]
-        home: String,
-        #[command(flatten)]
-        confirm: ConfirmFlag,
-        /// Name of the volume, as listed by `skep volume ls`
-        #[arg(value_name = "VOLUME")]
-        name: String,
-    },
+    Update(Update),
     /// Remove volumes and their data, unless a service uses them
     #[command(alias = "remove")]
     Rm {
-        /// Only remove the copy on this node; a stray copy can be removed while services run
+        /// Only remove the copy on this node; a standby or an old copy can be removed while
+        /// services run
         #[arg(long = "node", value_name = "NODE")]
         nodes: Vec<String>,
         /// Do not wait until the nodes have deleted the data
@@ -98,6 +114,23 @@ pub(super) struct Create {
     name: Name,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct Update {
+    /// Node on which the tasks that mount the volume run from now on; this copies no data
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["StandbyFlags", "default"])]
+    home: Option<String>,
+    #[command(flatten)]
+    standby: StandbyFlags,
+    /// Change the cluster's default, which applies to all data without settings of its own
+    #[arg(long, conflicts_with = "name")]
+    default: bool,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    /// Name of the volume, as listed by `skep volume ls`
+    #[arg(value_name = "VOLUME", required_unless_present = "default")]
+    name: Option<String>,
+}
+
 pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), CliError> {
     match command {
         VolumeCommand::Create(given) => create(client, given).await,
@@ -111,11 +144,9 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
             let found = client.volumes(&given.names).await?;
             out::write(volumes::inspect(&found).render(&given.format)?)
         }
-        VolumeCommand::Update {
-            home,
-            confirm,
-            name,
-        } => set_home(client, &name, &home, confirm).await,
+        VolumeCommand::Mv(given) => moves::move_volume(client, given).await,
+        VolumeCommand::Failover(given) => moves::fail_over(client, given).await,
+        VolumeCommand::Update(given) => update(client, given).await,
         VolumeCommand::Rm {
             nodes,
             detach,
@@ -162,16 +193,27 @@ async fn list(client: &Client, given: &Ls<VolumeFilter>) -> Result<(), CliError>
     out::write(volumes::list(&found).render(&given.format)?)
 }
 
-async fn set_home(
-    client: &Client,
-    volume: &str,
-    home: &str,
-    confirm: ConfirmFlag,
-) -> Result<(), CliError> {
-    let send = async |risks| client.set_volume_home(volume, home, risks).await;
-    confirm.send(send).await?;
+async fn update(client: &Client, given: Update) -> Result<(), CliError> {
+    let volume = given.name.as_deref();
 
-    out::line(volume)
+    if let (Some(home), Some(volume)) = (&given.home, volume) {
+        let send = async |risks| client.set_volume_home(volume, home, risks).await;
+        given.confirm.send(send).await?;
+        return out::line(volume);
+    }
+
+    let update = given.standby.update();
+    if update.is_none() && !given.standby.is_reset {
+        return Err(CliError::usage(
+            "nothing to change: give --home, or a flag such as --standby",
+        ));
+    }
+    client.set_standby_policy(volume, update).await?;
+
+    if update.is_some_and(|it| it.failover == Some(FailoverMode::Auto)) {
+        out::note("An automatic failover needs at-most-one services. `skep status` names others.");
+    }
+    out::line(volume.unwrap_or("default"))
 }
 
 fn print_removed(names: &[String]) -> Result<(), CliError> {

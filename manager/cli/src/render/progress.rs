@@ -18,6 +18,10 @@ pub(crate) struct Line {
 }
 
 impl Line {
+    pub(super) fn new(text: String, detail: String) -> Line {
+        Line { text, detail }
+    }
+
     fn without_detail(text: String) -> Line {
         Line {
             text,

@@ -33,7 +33,22 @@ fn as_text(status: &ListProblemsResponse, columns: Option<usize>) -> String {
     text += &count_line("Managers:", status.managers, "reachable");
     text += &count_line("Nodes:", status.nodes, "ready");
     text += &count_line("Services:", status.services, "in their desired state");
+
+    // With one node, there is no place for a standby.
+    if status.nodes.is_some_and(|it| it.total > 1) {
+        text += &unprotected_line(&status.unprotected_volumes, columns);
+    }
     text
+}
+
+fn unprotected_line(volumes: &[String], columns: Option<usize>) -> String {
+    let what = match volumes {
+        [] => return String::new(),
+        [only] => format!("{only} exists"),
+        [first, others @ ..] => format!("{first} and {} more exist", others.len()),
+    };
+    let text = format!("{what} on one disk only (see `skep volume update --help`)");
+    wrapped("Data:     ", &text, columns)
 }
 
 fn count_line(name: &str, count: Option<Count>, state: &str) -> String {
@@ -60,6 +75,7 @@ fn as_json(status: &ListProblemsResponse) -> String {
         "Managers": count(status.managers),
         "Nodes": count(status.nodes),
         "Services": count(status.services),
+        "UnprotectedVolumes": status.unprotected_volumes,
     });
     format!("{json}\n")
 }

@@ -2,13 +2,19 @@
 
 use super::display_labels;
 use super::output::{Column, Inspected, List};
+use super::progress::Line;
 use crate::args::filter::{VolumeFilter, passes};
 use client::docker_json::{self, VOLUME_SCOPE, holder_state, volume_driver};
 use common::NodeId;
+use common::formats::text::quoted;
+use common::formats::units::{display_age, display_bytes};
 use common::status::VolumeLocation;
+use common::volume::{OLD_COPY_KEPT_FOR, VolumeKind, VolumeName};
+use proto::v1::volume_copy::State as CopyState;
 use proto::v1::volume_holder::State;
-use proto::v1::{VolumeHolder, VolumeView};
+use proto::v1::{VolumeCopy, VolumeHolder, VolumeView};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
     passes(filters, |filter| match filter {
@@ -30,6 +36,8 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
         ("HOME", "Home", &|it| {
             nodes(it, |holder| holder.is_home).into()
         }),
+        ("STANDBY", "Standby", &|it| copies(it).into()),
+        ("", "Size", &|it| size(it).into()),
         ("OTHER COPIES", "Copies", &|it| {
             nodes(it, |holder| !holder.is_home).into()
         }),
@@ -53,11 +61,101 @@ fn node(holder: &VolumeHolder) -> String {
     let remark = match holder.state() {
         _ if holder.node_removed => "on a removed node",
         State::Leaving | State::Lost => holder_state(holder),
+        State::Kept if holder.is_old_copy || holder.is_diverged => holder_state(holder),
         State::Kept | State::Unspecified if holder.is_stray => "stray",
         State::Kept | State::Unspecified if holder.node_down => "down",
         State::Kept | State::Unspecified => return holder.node_name.clone(),
     };
     format!("{} ({remark})", holder.node_name)
+}
+
+fn copies(volume: &VolumeView) -> String {
+    volume
+        .copies
+        .iter()
+        .map(copy)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// Returns the name of the node with the age of its copy: `rasp3 (12 seconds old)`.
+fn copy(copy: &VolumeCopy) -> String {
+    let age = copy
+        .point
+        .and_then(|it| it.age_millis)
+        .map(Duration::from_millis);
+    let age = age.map(|it| format!("{} old", display_age(it).to_lowercase()));
+
+    let remark = match (copy.state(), age) {
+        (CopyState::Moving | CopyState::FailingOver, _) => "becoming the home".to_owned(),
+        _ if copy.node_down => "down".to_owned(),
+        (CopyState::Outdated, Some(age)) => format!("outdated, {age}"),
+        (CopyState::Outdated, None) => "outdated".to_owned(),
+        (CopyState::Standby | CopyState::Unspecified, Some(age)) => age,
+        (CopyState::Standby | CopyState::Unspecified, None) => "incomplete".to_owned(),
+    };
+    format!("{} ({remark})", copy.node_name)
+}
+
+/// Only a copy measures the size, which is that of the whole group.
+fn size(volume: &VolumeView) -> String {
+    let bytes = volume.copies.iter().find_map(|it| it.size_bytes);
+    bytes.map_or("N/A".to_owned(), |it| display_bytes(it).to_string())
+}
+
+pub(crate) fn home(volume: &VolumeView) -> Option<NodeId> {
+    volume
+        .holders
+        .iter()
+        .find(|it| it.is_home)
+        .map(|it| NodeId(it.node))
+}
+
+/// Returns `None` unless the volume is changing its home.
+pub(crate) fn move_line(volume: &VolumeView) -> Option<Line> {
+    let is_moving =
+        |it: &&VolumeCopy| matches!(it.state(), CopyState::Moving | CopyState::FailingOver);
+    let copy = volume.copies.iter().find(is_moving)?;
+
+    let text = format!("{} to {}", volume.name, copy.node_name);
+    Some(Line::new(text, copy.activity.clone()))
+}
+
+/// Says where the volume is now, and what has become of its copy on the `former` home.
+pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
+    let name = &volume.name;
+    let mut text = format!("{name} is on {} now.", nodes(volume, |it| it.is_home));
+
+    let Some(old) = volume
+        .holders
+        .iter()
+        .find(|it| Some(NodeId(it.node)) == former)
+    else {
+        return text;
+    };
+    let node = &old.node_name;
+    let is_named = VolumeName::new(name).kind() == VolumeKind::Named;
+
+    if !is_named {
+        text += &format!(" The old files stay on {node} until you delete them.");
+    } else if old.is_diverged {
+        let command = format!("skep volume rm --node {node} {}", quoted(name));
+        text += &format!(" The old data stays on {node} until `{command}`.");
+    } else {
+        text += &format!(
+            " {node} keeps the old copy for {}.",
+            display_age(OLD_COPY_KEPT_FOR)
+        );
+    }
+    text
+}
+
+pub(crate) fn not_moved(volume: &VolumeView) -> String {
+    let home = nodes(volume, |it| it.is_home);
+    match volume.move_failure.as_str() {
+        "" => format!("{} stays on {home}: skep cannot copy it", volume.name),
+        failure => format!("{} stays on {home}: {failure}", volume.name),
+    }
 }
 
 pub(super) fn locations_as_json(locations: &[VolumeLocation]) -> Value {
@@ -117,7 +215,8 @@ mod tests {
             created: since,
             holders,
             home_reason: "where its first task was placed".to_owned(),
-            services: vec!["shop_store".to_owned()],
+            services: vec!["shop_db".to_owned()],
+            ..VolumeView::default()
         };
         vec![
             volume(
@@ -150,14 +249,18 @@ mod tests {
     #[test]
     fn ls_and_inspect() {
         expect![[r#"
-            DRIVER    VOLUME NAME   HOME                         OTHER COPIES        SERVICES
-            local     shop_data     rasp11 (down)                                    shop_store
-            local     shop_cache    rasp12 (lost)                rasp13 (removing)   shop_store
-            bind      /srv/shop     rasp14 (on a removed node)   rasp11 (stray)      shop_store
+            DRIVER    VOLUME NAME   HOME            STANDBY   OTHER COPIES        SERVICES
+            local     shop_data     rasp11 (down)                                 shop_db
+            local     shop_cache    rasp12 (lost)             rasp13 (removing)   shop_db
         "#]]
-        .assert_eq(&list(&sample()).table());
+        .assert_eq(&list(&sample()[..2]).table());
         expect![[r#"
-            {"Copies":"","Driver":"local","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_store"}
+            DRIVER    VOLUME NAME   HOME                         STANDBY   OTHER COPIES     SERVICES
+            bind      /srv/shop     rasp14 (on a removed node)             rasp11 (stray)   shop_db
+        "#]]
+        .assert_eq(&list(&sample()[2..]).table());
+        expect![[r#"
+            {"Copies":"","Driver":"local","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
         "#]].assert_eq(&list(&sample()[..1]).json());
         expect![[r#"
             [
@@ -184,8 +287,10 @@ mod tests {
                         }
                     ],
                     "Services": [
-                        "shop_store"
-                    ]
+                        "shop_db"
+                    ],
+                    "StandbyPolicy": "",
+                    "MoveFailure": ""
                 }
             ]
         "#]]
@@ -199,7 +304,7 @@ mod tests {
             ("node=rasp1", 0),
             ("name=shop_", 2),
             ("label=keep=yes", 3),
-            ("service=shop_store", 3),
+            ("service=shop_db", 3),
             ("driver=bind", 1),
             ("driver=nfs", 0),
         ] {

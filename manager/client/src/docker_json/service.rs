@@ -141,12 +141,18 @@ fn placement(task: &TaskSpec) -> Object {
         .iter()
         .map(|(name, it)| (name.clone(), it.as_str().to_owned()))
         .collect();
+    let standbys: BTreeMap<String, String> = task
+        .standby_policies
+        .iter()
+        .map(|(name, it)| (name.clone(), it.to_string()))
+        .collect();
 
     object(&[
         ("Constraints", &constraints),
         ("Preferences", &preferences),
         ("MaxReplicas", &task.replicas_max_per_node),
         ("VolumePolicies", &policies),
+        ("Standbys", &standbys),
     ])
 }
 

@@ -1,17 +1,21 @@
 //! A volume as `docker volume inspect` prints it, with the nodes that have its data.
 
 use super::value::{Object, object};
+use common::WallTime;
 use common::time::calendar::rfc3339;
 use common::volume::{VolumeKind, VolumeName};
 use common::{NodeId, Stamp};
+use proto::v1::volume_copy::State as CopyState;
 use proto::v1::volume_holder::State;
 use proto::v1::{self, VolumeHolder, VolumeView};
+use std::time::Duration;
 
 /// Docker's scope for volumes that exist on a single node.
 pub const VOLUME_SCOPE: &str = "local";
 
 pub fn volume(volume: &VolumeView) -> Object {
     let holders: Vec<Object> = volume.holders.iter().map(holder).collect();
+    let copies: Vec<Object> = volume.copies.iter().map(copy).collect();
 
     object(&[
         ("CreatedAt", &time(volume.created)),
@@ -23,6 +27,36 @@ pub fn volume(volume: &VolumeView) -> Object {
         ("HomeReason", &volume.home_reason),
         ("Holders", &Some(holders)),
         ("Services", &Some(volume.services.clone())),
+        ("Group", &volume.group),
+        ("StandbyPolicy", &volume.standby_policy),
+        ("Copies", &copies),
+        ("MoveFailure", &volume.move_failure),
+    ])
+}
+
+fn copy(copy: &v1::VolumeCopy) -> Object {
+    let state = match copy.state() {
+        CopyState::Standby | CopyState::Unspecified => "standby",
+        CopyState::Outdated => "outdated",
+        CopyState::Moving => "moving",
+        CopyState::FailingOver => "failing over",
+    };
+    let complete_until = copy.point.map(|it| rfc3339(WallTime(it.wall_millis)));
+    let age = copy
+        .point
+        .and_then(|it| it.age_millis)
+        .map(Duration::from_millis);
+
+    object(&[
+        ("NodeID", &NodeId(copy.node).to_string()),
+        ("Node", &copy.node_name),
+        ("NodeDown", &Some(copy.node_down)),
+        ("State", &state),
+        ("CompleteUntil", &complete_until),
+        ("Age", &age),
+        ("Size", &copy.size_bytes),
+        ("LastPause", &Duration::from_millis(copy.pause_millis)),
+        ("Activity", &copy.activity),
     ])
 }
 
@@ -53,6 +87,8 @@ pub fn volume_driver(volume: &VolumeView) -> &str {
 
 pub fn holder_state(holder: &VolumeHolder) -> &'static str {
     match holder.state() {
+        State::Kept if holder.is_old_copy => "old copy",
+        State::Kept if holder.is_diverged => "diverged",
         State::Kept | State::Unspecified => "kept",
         State::Leaving => "removing",
         State::Lost => "lost",

@@ -82,6 +82,7 @@ pub(super) fn task(
             .and_then(|it| u64::try_from(it).ok())
             .filter(|it| *it > 0),
         volume_policies: super::mounts::policies_of_paths(service),
+        standby_policies: super::mounts::standbys_of_paths(service),
         ..TaskSpec::of_container(container)
     }
 }

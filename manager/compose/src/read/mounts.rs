@@ -3,11 +3,13 @@
 use super::fields::Fields;
 use super::invalid_value::InvalidValue;
 use crate::problem::{Fault, quote};
+use crate::yaml::node::{Value, parse_bool};
 use common::container::{
     Access, BindMount, MissingPath, Mount, MountSource, Propagation, TmpfsMount, VolumeMount,
 };
 use common::formats::units::parse_bytes;
 use common::volume::VolumePolicy;
+use common::volume::standby::{FailoverMode, StandbyPolicy, StandbyPolicyUpdate};
 use std::collections::BTreeMap;
 
 pub(super) fn mounts(fields: &Fields<'_>) -> Vec<Mount> {
@@ -28,6 +30,42 @@ pub(super) fn policies_of_paths(service: &Fields<'_>) -> BTreeMap<String, Volume
         .filter_map(|it| entry(&it, &it.section("bind")));
     let devices = service.items("devices").filter_map(|it| entry(&it, &it));
     binds.chain(devices).collect()
+}
+
+/// Returns the `x-standby` of bind mounts, by their paths on the node.
+pub(super) fn standbys_of_paths(service: &Fields<'_>) -> BTreeMap<String, StandbyPolicy> {
+    let entry = |mount: Fields<'_>| {
+        let policy = standby(&mount.section("bind"))?;
+        Some((mount.non_empty_text("source")?, policy))
+    };
+    service.items("volumes").filter_map(entry).collect()
+}
+
+/// Reads `x-standby`, which is true, false, or a mapping with the settings.
+pub(super) fn standby(parent: &Fields<'_>) -> Option<StandbyPolicy> {
+    if matches!(parent.node("x-standby")?.value, Value::Text(_)) {
+        let is_on = parent.value("x-standby", "true, false or a mapping", parse_bool)?;
+        return Some(if is_on {
+            StandbyPolicy::default()
+        } else {
+            StandbyPolicy::off()
+        });
+    }
+
+    let fields = parent.object("x-standby")?;
+    let given = StandbyPolicyUpdate {
+        copies: fields.number("copies"),
+        every: fields.duration("every"),
+        max_pause: fields.duration("max_pause"),
+        failover: fields.choice("failover", FailoverMode::VALUES),
+        failover_after: fields.duration("failover_after"),
+        max_loss: fields.duration("max_loss"),
+    };
+
+    let policy = given.apply_to(StandbyPolicy::default());
+    fields
+        .report
+        .ok(policy.map_err(|error| Fault::new(fields.at, error.to_string())))
 }
 
 /// Reads the source of a mount of one `type`.

@@ -52,6 +52,7 @@ pub(super) fn volume(stack: &str, key: &str, fields: &Fields<'_>) -> Volume {
         driver_options: fields.pairs("driver_opts"),
         labels: fields.pairs("labels"),
         policy: fields.choice("x-volume-policy", VolumePolicy::VALUES),
+        standby: super::mounts::standby(fields),
     }
 }
 

@@ -54,7 +54,13 @@ static POOL: Object =
 static VOLUME: Object = object("a volume").with(&[
     ("name driver driver_opts labels x-volume-policy", Value),
     ("external", Mapping(&EXTERNAL)),
+    ("x-standby", Mapping(&STANDBY)),
 ]);
+
+static STANDBY: Object = object("`x-standby`").with(&[(
+    "copies every max_pause failover failover_after max_loss",
+    Value,
+)]);
 
 static CONFIG: Object = object("a config").with(&[
     ("name file environment content labels", Value),
@@ -272,6 +278,7 @@ static MOUNT: Object = object("a mount").with(&[
 static BIND: Object = object("`bind`").with(&[
     ("propagation x-volume-policy", Value),
     ("create_host_path x-this-node", Flag),
+    ("x-standby", Mapping(&STANDBY)),
     (
         "recursive",
         Ignored("mounts below the directory are always included"),

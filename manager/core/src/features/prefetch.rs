@@ -1,5 +1,7 @@
 //! Decides which nodes copy the image of a rolling update before their turn. Nodes that copy at the
 //! same time share one export, so the source does not write the image to its disk for each of them.
+//!
+//! The target of a move or a standby copies the images of the volumes' services in the same way.
 
 use super::spare_copies::ImageCopy;
 use crate::planner::reported_state::ReportedState;
@@ -8,34 +10,50 @@ use common::container::ImageShare;
 use common::service::Service;
 use common::service::update::UpdateState;
 use common::task::Task;
-use common::{NodeId, ServiceId, Version};
+use common::{NodeId, ReplicationId, ServiceId, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// For each service, the task template whose image was requested.
+/// What was requested already.
 #[derive(Debug, Clone, Default)]
-pub struct Prefetches(BTreeMap<ServiceId, Version>);
+pub struct Prefetches {
+    /// For each service, the task template.
+    templates: BTreeMap<ServiceId, Version>,
+    replications: BTreeSet<ReplicationId>,
+}
 
 impl Prefetches {
     pub fn is_due(&self, state: &State) -> bool {
         state.active_services().any(|it| self.is_due_for(state, it))
+            || state
+                .replications()
+                .any(|it| !self.replications.contains(&it.id))
     }
 
     /// Returns the copies to request now, once for each update. An update stays due while no node
     /// has its image, because the first one still pulls it.
     pub fn next(&mut self, state: &State, reported: &ReportedState) -> Vec<ImageCopy> {
-        self.0.retain(|id, _| state.service(*id).is_some());
+        self.templates.retain(|id, _| state.service(*id).is_some());
         let mut copies = Vec::new();
         for service in state.active_services() {
             let image = &service.spec.task.container.image;
             let mut sources = reported.image_sources(state.nodes().map(|it| &**it), image);
             if self.is_due_for(state, service) && sources.next().is_some() {
-                self.0.insert(service.id, service.template);
+                self.templates.insert(service.id, service.template);
                 let nodes = waiting_nodes(state, service);
-                copies.extend(nodes.filter_map(|it| copy(state, reported, service, it)));
+                copies.extend(
+                    nodes.filter_map(|it| ImageCopy::for_service(state, reported, service, it)),
+                );
             }
         }
 
+        if state
+            .replications()
+            .any(|it| !self.replications.contains(&it.id))
+        {
+            self.replications = state.replications().map(|it| it.id).collect();
+            copies.extend(ImageCopy::for_replications(state, reported));
+        }
         copies
     }
 
@@ -45,7 +63,7 @@ impl Prefetches {
             .as_ref()
             .is_some_and(|it| it.state == UpdateState::Updating)
             && service.spec.task.container.image_share != ImageShare::Never
-            && self.0.get(&service.id) != Some(&service.template)
+            && self.templates.get(&service.id) != Some(&service.template)
             && !nodes_with(state, service, |it| it.template == service.template).is_empty()
     }
 }
@@ -78,27 +96,4 @@ fn nodes_with(
         .filter_map(|it| it.placement.node())
         .filter(|it| state.is_up(*it))
         .collect()
-}
-
-/// Returns `None` if the node has the image, or if no node has it for this processor.
-fn copy(
-    state: &State,
-    reported: &ReportedState,
-    service: &Service,
-    node: NodeId,
-) -> Option<ImageCopy> {
-    let container = &service.spec.task.container;
-    let wanted = container
-        .platform
-        .as_ref()
-        .unwrap_or(&state.node(node)?.description.platform);
-    let mut sources = reported.image_sources(state.nodes().map(|it| &**it), &container.image);
-    let is_available =
-        sources.any(|(_, it)| it.platform.arch == wanted.arch && wanted.runs(&it.platform));
-    let is_missing = reported.has_image(node, &container.image) == Some(false);
-    (is_available && is_missing).then(|| ImageCopy {
-        node,
-        image: container.image.clone(),
-        platform: wanted.clone(),
-    })
 }

@@ -2,7 +2,7 @@
 //! that node was lost.
 
 use crate::planner::reported_state::ReportedState;
-use crate::state::State;
+use crate::state::{State, volume_groups};
 use common::container::ImageShare;
 use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
@@ -10,6 +10,7 @@ use common::node::Node;
 use common::service::Service;
 use common::task::TaskState;
 use common::time::backoff::doubled;
+use common::volume::replication::ReplicationStep;
 use common::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,6 +31,47 @@ pub struct ImageCopy {
     pub node: NodeId,
     pub image: ImageRef,
     pub platform: Platform,
+}
+
+impl ImageCopy {
+    /// Returns `None` if the node has the image, or if no node can send it.
+    pub(super) fn for_service(
+        state: &State,
+        reported: &ReportedState,
+        service: &Service,
+        node: NodeId,
+    ) -> Option<ImageCopy> {
+        let container = &service.spec.task.container;
+        let platform = reported.copyable_platform(state, container, node)?;
+        Some(ImageCopy {
+            node,
+            image: container.image.clone(),
+            platform: platform.clone(),
+        })
+    }
+
+    /// Returns the images that nodes lack to run the tasks of the volumes that they are copying.
+    pub(super) fn for_replications(state: &State, reported: &ReportedState) -> Vec<ImageCopy> {
+        if state.replications().next().is_none() {
+            return Vec::new();
+        }
+
+        let mut copies = Vec::new();
+        for group in volume_groups::groups(state) {
+            let targets = group
+                .replications(state)
+                .filter(|it| matches!(it.step, ReplicationStep::Standby | ReplicationStep::Copying))
+                .map(|it| it.target);
+
+            for target in targets.filter(|it| state.is_up(*it)) {
+                let services = group.services.iter().filter_map(|it| state.service(*it));
+                copies.extend(
+                    services.filter_map(|it| ImageCopy::for_service(state, reported, it, target)),
+                );
+            }
+        }
+        copies
+    }
 }
 
 /// The latest attempts, by node and full name of the image.
@@ -54,18 +96,11 @@ impl SpareCopies {
         self.0
             .retain(|_, it| now.since(it.latest) < 2 * BACKOFF_MAX);
 
-        let mut checked = BTreeSet::new();
-        let copy = state.active_services().find_map(|service| {
-            let container = &service.spec.task.container;
-            let is_due = container.image_share != ImageShare::Never
-                && (now.since(service.updated.at) >= DEPLOYMENT_TIME
-                    || is_deployed(state, service, now))
-                && checked.insert(container.image.full());
-            if !is_due {
-                return None;
-            }
-            self.copy_of(&container.image, state, reported, now)
-        })?;
+        // A standby is of little use if its image was only on the home.
+        let mut for_standbys = ImageCopy::for_replications(state, reported).into_iter();
+        let copy = for_standbys
+            .find(|it| self.may_try(it.node, &it.image, now))
+            .or_else(|| self.copy_of_any_service(state, reported, now))?;
 
         // This check comes last, because it reads all tasks.
         if is_task_waiting(state, reported) {
@@ -79,6 +114,26 @@ impl SpareCopies {
         attempts.count += 1;
         attempts.latest = now;
         Some(copy)
+    }
+
+    fn copy_of_any_service(
+        &self,
+        state: &State,
+        reported: &ReportedState,
+        now: Timestamp,
+    ) -> Option<ImageCopy> {
+        let mut checked = BTreeSet::new();
+        state.active_services().find_map(|service| {
+            let container = &service.spec.task.container;
+            let is_due = container.image_share != ImageShare::Never
+                && (now.since(service.updated.at) >= DEPLOYMENT_TIME
+                    || is_deployed(state, service, now))
+                && checked.insert(container.image.full());
+            if !is_due {
+                return None;
+            }
+            self.copy_of(&container.image, state, reported, now)
+        })
     }
 
     /// Returns a copy if only one node has a version of the image, and it cannot be pulled again.

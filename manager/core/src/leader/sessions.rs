@@ -12,7 +12,7 @@ use crate::leader::config_assignments::{self, SentConfigs};
 use crate::leader::network_map::NetworkMapBuilder;
 use crate::state::State;
 use crate::state::outcome::Event;
-use crate::state::volumes;
+use crate::state::{replications, volumes};
 use common::ServiceId;
 use common::config::ConfigSet;
 use common::image::NodeImage;
@@ -22,6 +22,7 @@ use common::node::overload::Overload;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
 use common::secret::Secret;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
+use common::volume::replication::ReplicationOrder;
 use common::{NodeId, Timestamp, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -96,6 +97,8 @@ pub enum AgentCommand {
     // These are all volumes that the node must remove. The leader sends the list whenever it
     // changes.
     RemoveVolumes(BTreeSet<String>),
+    /// All replications in which the node takes part.
+    Replications(Vec<ReplicationOrder>),
     /// The node reports what it has at these paths, at once and after each change.
     InspectPaths(BTreeSet<String>),
     StatusesCommitted(u64),
@@ -135,6 +138,8 @@ struct Session {
     sent_assignments: AssignedTasks,
     sent_configs: SentConfigs,
     sent_volume_removals: BTreeSet<String>,
+    /// It is `None` until the first round.
+    sent_replications: Option<Vec<ReplicationOrder>>,
     membership: Membership,
     heartbeat_period: Duration,
     /// The number of the last message with task reports that has arrived.
@@ -243,6 +248,7 @@ impl Sessions {
             sent_assignments,
             sent_configs,
             sent_volume_removals: BTreeSet::new(),
+            sent_replications: None,
             membership: membership.clone(),
             heartbeat_period,
             received: 0,
@@ -569,6 +575,13 @@ impl Sessions {
         if removals != session.sent_volume_removals {
             session.sent_volume_removals.clone_from(&removals);
             send(AgentCommand::RemoveVolumes(removals));
+        }
+
+        // These follow the removals, so that the agent does not remove a volume that it installs.
+        let orders = replications::orders(state, node);
+        if session.sent_replications.as_ref() != Some(&orders) {
+            session.sent_replications = Some(orders.clone());
+            send(AgentCommand::Replications(orders));
         }
     }
 

@@ -135,7 +135,7 @@ fn running_migration<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) -
 /// Returns when a task no longer runs: in the past if it has ended, or when the node's leases have
 /// expired. `None` means that only a report can tell, because the node is up or the task runs
 /// without a lease.
-fn end(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
+pub(super) fn end(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
     let Some(node) = task.placement.node() else {
         return Some(Timestamp::default());
     };

@@ -13,7 +13,7 @@ use common::task::{
     DesiredState, Failure, Observation, Placement, Slot, Task, TaskState, TaskStatus,
 };
 use common::volume::VolumeName;
-use common::{IdGen, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
+use common::{IdGen, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -217,6 +217,10 @@ impl<'a> Draft<'a> {
         self.tasks.insert(id, created);
         self.created_of.entry(service.id).or_default().push(id);
         id
+    }
+
+    pub(crate) fn new_replication_id(&mut self) -> ReplicationId {
+        self.ids.replication()
     }
 
     pub fn place(&mut self, task: TaskId, node: NodeId) {

@@ -1,7 +1,14 @@
 //! State reported by the nodes. Only the leader has it, in memory: after an election, the nodes
 //! send it to the new leader.
 
+mod replications;
+
+pub(crate) use replications::Point;
+
+use crate::state::State;
+use common::container::{ContainerSpec, ImageShare};
 use common::doctor::Check;
+use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
 use common::node::Node;
 use common::node::load::{Load, NodeLoad};
@@ -9,7 +16,7 @@ use common::node::overload::Overload;
 use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{Observation, Task, TaskState};
 use common::volume::{PathState, VolumeKind, VolumeName};
-use common::{NodeId, Stamp, TaskId, Timestamp};
+use common::{NodeId, ReplicationId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 #[derive(Debug, Clone, Default)]
@@ -36,6 +43,7 @@ pub struct ReportedState {
     firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     task_loads: BTreeMap<TaskId, Samples>,
     overloads: BTreeMap<NodeId, Overload>,
+    replications: BTreeMap<ReplicationId, replications::Received>,
 }
 
 /// The last two loads of an autoscaled task.
@@ -133,6 +141,25 @@ impl ReportedState {
         nodes
             .filter(|it| !it.status.state.is_down())
             .filter_map(move |node| Some((node, find(node.id)?)))
+    }
+
+    /// Returns the platform for which the node lacks the container's image, if another node can
+    /// send it for that processor.
+    pub(crate) fn copyable_platform<'a>(
+        &self,
+        state: &'a State,
+        container: &'a ContainerSpec,
+        node: NodeId,
+    ) -> Option<&'a Platform> {
+        let own = &state.node(node)?.description.platform;
+        let wanted = container.platform.as_ref().unwrap_or(own);
+
+        let mut sources = self.image_sources(state.nodes().map(|it| &**it), &container.image);
+        let is_available = container.image_share != ImageShare::Never
+            && sources.any(|(_, it)| it.platform.arch == wanted.arch && wanted.runs(&it.platform));
+        let is_missing = self.has_image(node, &container.image) == Some(false);
+
+        (is_available && is_missing).then_some(wanted)
     }
 
     pub fn images(&self, node: NodeId) -> impl Iterator<Item = &NodeImage> {

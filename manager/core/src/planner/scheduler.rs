@@ -17,7 +17,7 @@ mod zones;
 pub(crate) use task_group::TaskGroup;
 
 use crate::planner::draft::Draft;
-use crate::planner::pending_reason::PendingReason;
+use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::replacements::{self, Replacements};
 use crate::planner::{anonymous_volumes, at_most_one, dependencies, memory, update_policy};
 use crate::state::{Load, homes};
@@ -79,6 +79,31 @@ pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
         }
     }
     room
+}
+
+/// Checks that the node can take these numbers of tasks of all the services together, wherever
+/// their data is.
+pub(crate) fn check_room<'a>(
+    draft: &Draft<'_>,
+    tasks: &[(&'a Service, usize)],
+    node: NodeId,
+) -> Result<(), (&'a Service, Refusal)> {
+    let mut loads = draft.loads();
+
+    for &(service, count) in tasks {
+        let group = TaskGroup::of(service, service.template);
+        let mut candidates = candidates(draft, &loads, group);
+        let index = index_of(&candidates, node).ok_or((service, Refusal::Down))?;
+        let candidate = &mut candidates[index];
+
+        for _ in 0..count {
+            filter::check(draft, group.spec, candidate).map_err(|it| (service, it))?;
+            candidate.take(group.spec);
+            candidate.image.is_being_pulled = false;
+        }
+        loads[index] = candidate.load;
+    }
+    Ok(())
 }
 
 /// Returns up to `count` different nodes that can take a task of the group, the best one first.

@@ -453,7 +453,10 @@ fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
         return Some(place);
     };
     if node.spec.availability == Availability::Drain {
-        return Some(format!("{place}, and a drained node runs no tasks"));
+        let remedy = "`--move-volumes` takes the data along";
+        return Some(format!(
+            "{place}, and a drained node runs no tasks ({remedy})"
+        ));
     }
     let unmet = spec
         .constraints

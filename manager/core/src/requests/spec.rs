@@ -19,6 +19,7 @@ use common::service::placeholder::PlaceholderError;
 use common::service::schedule::RUNS_KEPT_MAX;
 use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::volume::standby::BadStandbyPolicy;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -82,6 +83,8 @@ enum SpecError {
     CpuBelowReservation { limit: u64, reserved: u64 },
     #[error("a generic resource has a name of one word and a number above 0, as in gpu=2")]
     GenericResource,
+    #[error(transparent)]
+    Standby(#[from] BadStandbyPolicy),
     #[error("with a limit of 0 processes a task cannot run: leave the limit out")]
     NoProcesses,
     #[error("with at most 0 replicas per node nothing can run: leave it out")]
@@ -148,6 +151,9 @@ fn check_settings(spec: &ServiceSpec) -> Checked {
     check_placement(&spec.task)?;
     check_ports(spec)?;
     check_addresses(spec)?;
+    for policy in spec.task.standby_policies.values() {
+        policy.check()?;
+    }
 
     container::check(&sample.container)?;
     mounts::check(&sample.container.mounts)?;

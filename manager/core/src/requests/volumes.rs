@@ -5,9 +5,11 @@ use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, Tie};
 use crate::state::lookup::{self, NotFound};
+use crate::state::replications::ReplicationChange;
 use common::NodeId;
 use common::container::VolumeMount;
 use common::service::Service;
+use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::{Home, HomeReason, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeSet;
 
@@ -85,7 +87,23 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     let mut changes = Vec::new();
     for given in removal.volumes.iter().filter(|it| seen.insert(it.as_str())) {
         let volume = find(state, given)?;
-        let nodes = holders(state, volume, &removal.nodes)?;
+
+        // On a node with a standby and an old copy, the first command removes only the old copy.
+        let mut of_holders = Vec::new();
+        for node in &removal.nodes {
+            match standby_removals(state, volume, node) {
+                Some(removals) => changes.extend(removals),
+                None => of_holders.push(node.clone()),
+            }
+        }
+        if of_holders.is_empty() && !removal.nodes.is_empty() {
+            continue;
+        }
+
+        let nodes = holders(state, volume, &of_holders)?;
+        if removal.forget && volume.home_node().is_some_and(|it| nodes.contains(&it)) {
+            check_no_standby(state, volume)?;
+        }
         if removal.forget && removal.nodes.is_empty() {
             check_no_stray_copy(state, volume)?;
         }
@@ -100,6 +118,48 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
         }
     }
     Ok(changes)
+}
+
+/// Returns the changes that remove the node's standbys, if it has nothing else of the volume.
+fn standby_removals(state: &State, volume: &Volume, node: &str) -> Option<Vec<Change>> {
+    let node = lookup::node(state, node).ok()?.id;
+    if volume.holders.contains_key(&node) {
+        return None;
+    }
+
+    let on_node = standbys(state, volume).filter(|it| it.target == node);
+    let remove = |standby: &Replication| {
+        Change::Replication(ReplicationChange::SetStep {
+            id: standby.id,
+            base: standby.version,
+            step: ReplicationStep::Removing,
+        })
+    };
+    let removals: Vec<Change> = on_node.map(remove).collect();
+    (!removals.is_empty()).then_some(removals)
+}
+
+fn standbys<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a Replication> {
+    state.replications_of(&volume.name).filter(|it| {
+        matches!(
+            it.step,
+            ReplicationStep::Standby | ReplicationStep::Superseded
+        )
+    })
+}
+
+/// Fails if the data that a user gives up is not lost yet.
+fn check_no_standby(state: &State, volume: &Volume) -> Answer<()> {
+    let Some(standby) = standbys(state, volume).next() else {
+        return Ok(());
+    };
+
+    let name = &volume.name;
+    let node = lookup::node_name(state, standby.target);
+    conflict(format!(
+        "{node} has a standby of {name}: use it with `skep volume failover {name}`, or first remove \
+         it with `skep volume rm --node {node} {name}`"
+    ))
 }
 
 /// Fails if a node has a stray copy. A volume without a home gets the node that has it, so that

@@ -102,6 +102,7 @@ impl State {
             }
             Change::Config(change) => self.change_config(change),
             Change::Volume(change) => self.change_volume(change),
+            Change::Replication(change) => self.change_replication(change),
             Change::Network(change) => self.change_network(change),
             Change::AddNode(node) => self.add_node(node),
             Change::SetNodeSpec { node, spec, .. }
@@ -110,7 +111,12 @@ impl State {
                 Err(Conflict::LastManager)
             }
             Change::SetNodeSpec { node, base, spec } => {
-                self.change_node(*node, Some(*base), |it| it.spec = spec.clone())
+                let previous = self.node(*node).map(|it| it.spec.availability);
+                let event = self.change_node(*node, Some(*base), |it| it.spec = spec.clone())?;
+                if previous != Some(spec.availability) {
+                    self.end_pending_drain(*node);
+                }
+                Ok(event)
             }
             Change::DescribeNode {
                 node,

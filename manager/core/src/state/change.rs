@@ -6,6 +6,7 @@ use crate::state::deployments::DeploymentChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::operators::Operator;
 use crate::state::rebalancing::RebalancingChange;
+use crate::state::replications::ReplicationChange;
 use crate::state::schedule::ScheduleChange;
 use common::cluster::{CertificateAuthority, Cluster};
 use common::config::ConfigObject;
@@ -222,6 +223,8 @@ pub enum Change {
     },
     /// Changes alerts and their receivers.
     Alert(AlertChange),
+    /// Changes standbys, moves and failovers of volumes.
+    Replication(ReplicationChange),
 }
 
 /// Changes to configs and secrets.

@@ -7,7 +7,9 @@ use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
 use crate::state::deployments::DeploymentChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::rebalancing::RebalancingChange;
+use crate::state::replications::ReplicationChange;
 use crate::state::schedule::ScheduleChange;
+use crate::state::volume_groups::main_volume;
 use crate::state::{State, lookup};
 use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::config::{ConfigKind, ConfigObject};
@@ -17,6 +19,8 @@ use common::service::update::{UpdateFailure, UpdateState};
 use common::service::{Mode, ServiceSpec};
 use common::task::Failure;
 use common::time::calendar::rfc3339;
+use common::volume::replication::ReplicationStep;
+use common::volume::standby::StandbyPolicy;
 use common::{Name, NetworkId, NodeId, ServiceId, TaskId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -152,6 +156,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::Config(change) => of_config(state, change)?,
         Change::Network(change) => of_network(state, change)?,
         Change::Volume(change) => of_volume(state, change)?,
+        Change::Replication(change) => of_replication(state, change)?,
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
         Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
         Change::SetNodeState {
@@ -283,6 +288,68 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             entry(ObjectKind::Task, "move", task).with(detail)
         }
         VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
+    })
+}
+
+fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
+    let event = |action, volumes| entry(ObjectKind::Volume, action, main_volume(volumes));
+    let name_of = |node: NodeId| lookup::node_name(state, node);
+    let way = |source, target| format!("from {} to {}", name_of(source), name_of(target));
+    let describe = |policy: &Option<StandbyPolicy>| match policy {
+        Some(policy) => policy.to_string(),
+        None => "no policy for standbys".to_owned(),
+    };
+
+    Some(match change {
+        // A change is described before it is checked, and this one will be refused.
+        ReplicationChange::Create { volumes, .. } if volumes.is_empty() => return None,
+        ReplicationChange::Create {
+            volumes,
+            source,
+            target,
+            standby,
+            ..
+        } => match standby {
+            Some(_) => event("standby", volumes).with(format!("on {}", name_of(*target))),
+            None => event("move", volumes).with(way(*source, *target)),
+        },
+        ReplicationChange::SetStep { id, step, .. } => {
+            let replication = state.replication(*id)?;
+            let event = |action| event(action, &replication.volumes);
+            let way = way(replication.source, replication.target);
+
+            match step {
+                ReplicationStep::Copying => event("move").with(way),
+                ReplicationStep::Fencing(_) => event("failover").with(way),
+                ReplicationStep::Removing => {
+                    event("remove").with(format!("the standby on {}", name_of(replication.target)))
+                }
+                ReplicationStep::Standby
+                | ReplicationStep::Stopping
+                | ReplicationStep::Finishing
+                | ReplicationStep::Promoting(_)
+                | ReplicationStep::Superseded => return None,
+            }
+        }
+        ReplicationChange::Complete { id, .. } => {
+            let replication = state.replication(*id)?;
+            let detail = format!("home {}", name_of(replication.target));
+            event("complete", &replication.volumes).with(detail)
+        }
+        ReplicationChange::Abort { id, reason, .. } => {
+            event("abort", &state.replication(*id)?.volumes).with(reason)
+        }
+        ReplicationChange::SetVolumePolicy { volume, policy } => {
+            entry(ObjectKind::Volume, "update", volume).with(describe(policy))
+        }
+        ReplicationChange::SetDefaultPolicy(policy) => {
+            entry(ObjectKind::Cluster, "update", "volumes").with(describe(policy))
+        }
+        ReplicationChange::GiveUpDrain(node) => entry(ObjectKind::Node, "abort", name_of(*node))
+            .with("the drain: it has got other data"),
+        ReplicationChange::Configure { .. }
+        | ReplicationChange::Drop { .. }
+        | ReplicationChange::RequestDrain(_) => return None,
     })
 }
 

@@ -42,6 +42,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::SetJoinSecret { .. }
         | Change::Config(_)
         | Change::Volume(_)
+        | Change::Replication(_)
         | Change::Network(_)
         | Change::AddNode(_)
         | Change::SetNodeSpec { .. }

@@ -57,6 +57,13 @@ pub struct Source<'a> {
     pub named: Option<&'a VolumeMount>,
 }
 
+impl TaskVolume<'_> {
+    /// Whether the task must not run, because the volume is changing its home.
+    pub(crate) fn is_stopped_for_move(&self, state: &State) -> bool {
+        self.tie.sets_home() && state.stopping_replication(&self.name).is_some()
+    }
+}
+
 impl Source<'_> {
     pub(crate) fn is_per_slot(&self) -> bool {
         depends_on_slot(self.text)
@@ -130,14 +137,14 @@ pub fn pinning_volume(state: &State, task: &Task, node: NodeId) -> Option<Volume
     pinning.map(|it| it.name)
 }
 
-/// The volume whose home forbids this node to the task.
+/// The volume whose home forbids this node to the task, or that is changing its home.
 pub(crate) fn forbidding_volume<'a>(
     state: &'a State,
     task: &Task,
     node: NodeId,
 ) -> Option<TaskVolume<'a>> {
     let mut volumes = volumes_of_task(state, task).into_iter();
-    volumes.find(|it| !it.tie.allows(node, state.home(&it.name)))
+    volumes.find(|it| !it.tie.allows(node, state.home(&it.name)) || it.is_stopped_for_move(state))
 }
 
 /// The directories with a home that Docker would create for these mounts if they were missing.
@@ -191,9 +198,14 @@ pub(crate) fn is_owned_by(service: &Service, volume: &TaskVolume<'_>) -> bool {
 /// Whether one path lies inside the other.
 pub(crate) fn are_nested(one: &VolumeName, other: &VolumeName) -> bool {
     let contains = |outer: &VolumeName, inner: &VolumeName| {
-        !inner.is_of_one_service() && parent_paths(inner.as_str()).any(|it| it == outer.as_str())
+        !inner.is_of_one_service() && !outer.is_of_one_service() && contains_path(outer, inner)
     };
     contains(one, other) || contains(other, one)
+}
+
+/// Whether `inner` lies inside `outer` if both are on the same node.
+pub(crate) fn contains_path(outer: &VolumeName, inner: &VolumeName) -> bool {
+    parent_paths(inner.source()).any(|it| it == outer.source())
 }
 
 fn sources(spec: &TaskSpec) -> impl Iterator<Item = Source<'_>> {

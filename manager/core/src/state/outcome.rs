@@ -104,6 +104,8 @@ pub enum Conflict {
     TaskNotOnNode(NodeId),
     #[error("{0} is being removed there: try again")]
     VolumeBeingRemoved(VolumeName),
+    #[error("{0} is moving to another node: wait for that, or run `skep volume mv --cancel {0}`")]
+    VolumeMoving(VolumeName),
     #[error("no task on node {node} mounts {volume}")]
     VolumeNotMounted { volume: VolumeName, node: NodeId },
 }

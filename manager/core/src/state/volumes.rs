@@ -1,8 +1,8 @@
 //! The records of volumes: their homes, their owners, and the nodes that have a copy.
 //!
 //! A home is set in the same change that places the volume's first task, so no failure can come
-//! between a write and its record. After that, only a user's command changes it. The one exception
-//! is a home whose node has rejected all its tasks, because nothing was written there.
+//! between a write and its record. After that, only a user's command or a failover changes it. The
+//! one exception is a home whose node has rejected all its tasks: nothing was written there.
 
 use crate::state::State;
 use crate::state::change::VolumeChange;
@@ -13,8 +13,8 @@ use common::node::{DownReason, Node, NodeState};
 use common::service::{Service, ServiceSpec};
 use common::task::{Task, TaskState};
 use common::volume::{
-    Home, HomeReason, NodeIdentity, Volume, VolumeHolder, VolumeHolderPhase, VolumeKind,
-    VolumeName, VolumeOptions,
+    Home, HomeReason, NodeIdentity, Retirement, Volume, VolumeHolder, VolumeHolderPhase,
+    VolumeKind, VolumeName, VolumeOptions,
 };
 use common::{NodeId, ServiceId};
 use std::collections::BTreeSet;
@@ -45,6 +45,10 @@ impl State {
 
     pub(crate) fn phase_on(&self, volume: &VolumeName, node: NodeId) -> Option<VolumeHolderPhase> {
         self.volume(volume)?.phase_on(node)
+    }
+
+    pub(crate) fn retirement_on(&self, volume: &VolumeName, node: NodeId) -> Option<Retirement> {
+        self.volume(volume)?.holders.get(&node)?.retirement
     }
 
     /// The name of a node that holds the volume, even of a removed one.
@@ -115,6 +119,8 @@ impl State {
         let volume = self
             .volume(name)
             .ok_or_else(|| Conflict::not_found("volume", name))?;
+        self.check_not_moving(name)?;
+
         if !nodes.is_empty() && nodes.iter().all(|node| self.is_stray(volume, *node)) {
             return Ok(());
         }
@@ -195,7 +201,7 @@ impl State {
                     self.drop_holder(volume, *node);
                 }
             }
-            VolumeChange::Forget { volume, nodes } => self.forget_copies(volume, nodes),
+            VolumeChange::Forget { volume, nodes } => self.forget_copies(volume, nodes)?,
             VolumeChange::LeftBehind { .. } => {}
         }
 
@@ -213,6 +219,13 @@ impl State {
         let is_moved = self.home(name).is_some_and(|it| it != home.node);
         if is_moved && home.reason != HomeReason::Command {
             return Err(Conflict::Outdated);
+        }
+        if self.home(name) != Some(home.node) {
+            self.check_not_moving(name)?;
+            self.supersede_standbys(name);
+        }
+        if self.retirement_on(name, home.node).is_some() {
+            self.set_retirement(name, home.node, None);
         }
 
         let options = VolumeOptions::default();
@@ -277,6 +290,7 @@ impl State {
         nodes: &BTreeSet<NodeId>,
     ) -> Result<(), Conflict> {
         self.check_removable(name, nodes)?;
+        let removes_home = self.home(name).is_some_and(|it| nodes.contains(&it));
 
         for node in nodes {
             // skep deletes no files of the host, and cannot reach a removed node.
@@ -289,10 +303,23 @@ impl State {
                 volume.home.take_if(|it| it.node == *node);
             }
         }
+
+        if removes_home {
+            self.remove_standbys(name);
+        }
         Ok(())
     }
 
-    fn forget_copies(&mut self, name: &VolumeName, nodes: &BTreeSet<NodeId>) {
+    fn forget_copies(
+        &mut self,
+        name: &VolumeName,
+        nodes: &BTreeSet<NodeId>,
+    ) -> Result<(), Conflict> {
+        self.check_not_moving(name)?;
+        if self.home(name).is_some_and(|it| nodes.contains(&it)) {
+            self.supersede_standbys(name);
+        }
+
         for node in nodes {
             self.drop_holder(name, *node);
         }
@@ -305,6 +332,7 @@ impl State {
         for task in tasks.cloned().collect::<Vec<_>>() {
             self.record_writer(&task);
         }
+        Ok(())
     }
 
     /// Records owners and homes. Call this after a service was created or has a new spec.
@@ -464,7 +492,32 @@ impl State {
             if is_recorded && tie != Tie::Shared {
                 self.add_holder(&name, &options, node, VolumeHolderPhase::Kept);
             }
+
+            // The task has taken the old copy for its own data, so that must not expire.
+            if self.retirement_on(&name, node) == Some(Retirement::Moved) {
+                self.set_retirement(&name, node, None);
+            }
         }
+    }
+
+    /// Records that the node has the volume, and whether that is the copy of a former home.
+    pub(super) fn set_retirement(
+        &mut self,
+        name: &VolumeName,
+        node: NodeId,
+        retirement: Option<Retirement>,
+    ) {
+        let since = self.clock();
+        let volume = self.add_holder(
+            name,
+            &VolumeOptions::default(),
+            node,
+            VolumeHolderPhase::Kept,
+        );
+
+        let holder = volume.holders.get_mut(&node).expect("it was just added");
+        holder.retirement = retirement;
+        holder.since = since;
     }
 
     /// Gives up homes that only rejected tasks have had, so that another node can run them.
@@ -524,7 +577,7 @@ impl State {
             .collect()
     }
 
-    fn volume_mut(&mut self, name: &VolumeName) -> Option<&mut Volume> {
+    pub(super) fn volume_mut(&mut self, name: &VolumeName) -> Option<&mut Volume> {
         self.tables.volumes.get_mut(name).map(Arc::make_mut)
     }
 
@@ -534,7 +587,7 @@ impl State {
         Arc::make_mut(self.tables.volumes.entry(name.clone()).or_insert_with(new))
     }
 
-    fn add_holder(
+    pub(super) fn add_holder(
         &mut self,
         name: &VolumeName,
         options: &VolumeOptions,
@@ -548,6 +601,7 @@ impl State {
             since,
             phase,
             removed_node: None,
+            retirement: None,
         };
         let holder = volume.holders.entry(node).or_insert(new);
         if holder.phase == VolumeHolderPhase::Expected {

@@ -1,6 +1,6 @@
 //! Where the data of a service is, and why: for `stack plan`, `service ps` and `why`.
 
-use super::ClusterView;
+use super::{ClusterView, replications};
 use crate::planner::anonymous_volumes;
 use crate::state::State;
 use crate::state::homes::{self, TaskVolume, Tie};
@@ -14,9 +14,7 @@ const LOCATIONS_MAX: usize = 20;
 /// Returns an entry for each mount that can hold data.
 pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeLocation> {
     let volumes = homes::volumes_of_service(view.state, service);
-    let located = volumes
-        .iter()
-        .filter_map(|it| location(view.state, service, it));
+    let located = volumes.iter().filter_map(|it| location(view, service, it));
     let mut locations: Vec<VolumeLocation> = located.take(LOCATIONS_MAX).collect();
 
     let fate = if anonymous_volumes::are_kept(service) {
@@ -61,7 +59,12 @@ pub(super) fn home_of_task(state: &State, task: &Task) -> String {
     )
 }
 
-fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option<VolumeLocation> {
+fn location(
+    view: ClusterView<'_>,
+    service: &Service,
+    volume: &TaskVolume<'_>,
+) -> Option<VolumeLocation> {
+    let state = view.state;
     let name = &volume.name;
     let home = if volume.tie.sets_home() {
         state.volume(name).and_then(|it| it.home)
@@ -69,7 +72,7 @@ fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option
         None
     };
 
-    let place = match home {
+    let mut place = match home {
         Some(home) => format!(
             "on {}, {}",
             state.describe_holder(name, home.node),
@@ -77,6 +80,9 @@ fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option
         ),
         None => "stays on the node of its first task".to_owned(),
     };
+    if let Some(remark) = replications::remark(view, name) {
+        place += &format!("; {remark}");
+    }
 
     let explanation = match volume.tie {
         Tie::Home => place + &remark_on_replicas(state, service, volume),

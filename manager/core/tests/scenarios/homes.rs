@@ -342,7 +342,7 @@ fn each_slot_keeps_its_own_volume() {
             --
             asks nothing
             --
-            asks: db.2 would not run: volume shard-2 is on b, and a drained node runs no tasks
+            asks: db.2 would not run: volume shard-2 is on b, and a drained node runs no tasks (`--move-volumes` takes the data along)
             --
             db.2 new
             db.2 waits: no suitable node: 1 draining, 1 not the home of volume shard-2 (it is on b)

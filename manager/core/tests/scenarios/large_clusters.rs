@@ -290,7 +290,11 @@ fn changes_for_many_agents_are_collected_in_rounds() {
             },
             at(millis),
         );
-        commands(leader.plan_and_send(at(millis)).0).len()
+
+        // Each new session also gets its empty list of replications once.
+        let mut sent = commands(leader.plan_and_send(at(millis)).0);
+        sent.retain(|it| !matches!(it, AgentCommand::Replications(_)));
+        sent.len()
     };
     assert_eq!(
         [join(301, 100), join(302, 120), join(303, 160)],

@@ -482,6 +482,8 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             agent.volumes_to_remove = names;
             watch::report_images(world, node);
         }
+        // The users of the simulation ask for no moves and no standbys.
+        AgentCommand::Replications(orders) => assert_eq!(orders, []),
         AgentCommand::InspectPaths(paths) => {
             let engine = &world.machine(node).engine;
             let paths = paths

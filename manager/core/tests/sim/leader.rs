@@ -112,6 +112,7 @@ impl LeaderProcess {
             | Input::TaskReports { .. }
             | Input::Volumes { .. }
             | Input::Paths { .. }
+            | Input::Replications { .. }
             | Input::FirewallProblems { .. }
             | Input::Loads { .. }
             | Input::Described { .. }

@@ -38,7 +38,7 @@ pub(super) async fn sections(
     let problems = status
         .problems
         .iter()
-        .filter(|it| !it.is_of_service && it.subject == name.as_str());
+        .filter(|it| !it.is_of_service && !it.is_of_volume && it.subject == name.as_str());
     let meters =
         html! { section #meters { @if node.load.is_some() { div.card { (meters(node)) } } } };
     let charts = charts.section(client, LoadOf::Node(name.as_str())).await;

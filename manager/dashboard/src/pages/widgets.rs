@@ -86,7 +86,7 @@ pub(super) fn problems<'a>(problems: impl Iterator<Item = &'a v1::Problem>) -> M
             @for it in problems.take(ROWS_MAX) {
                 @let folder = if it.is_of_service { "services" } else { "nodes" };
                 div.problem {
-                    @if it.subject.is_empty() { p { (it.text) } }
+                    @if it.subject.is_empty() || it.is_of_volume { p { (it.text) } }
                     @else { p { a href={ (folder) "/" (it.subject) } { (it.text) } } }
                     code { (it.command) }
                 }

@@ -92,6 +92,16 @@ table::calls! {
             = volumes::create, Users, Leader, Privileged;
         update_volume(UpdateVolumeRequest) -> Empty
             = volumes::update, Users, Leader, Privileged;
+        move_volume(MoveVolumeRequest) -> Empty
+            = volumes::start_move, Users, Leader, Privileged;
+        fail_over_volume(MoveVolumeRequest) -> Empty
+            = volumes::fail_over, Users, Leader, Privileged;
+        empty_node(EmptyNodeRequest) -> Empty
+            = volumes::empty_node, Users, Leader, Privileged;
+        cancel_volume_move(CancelVolumeMoveRequest) -> Empty
+            = volumes::cancel_move, Users, Leader, Privileged;
+        set_standby_policy(SetStandbyPolicyRequest) -> Empty
+            = volumes::set_standby_policy, Users, Leader, Privileged;
         remove_volumes(RemoveVolumesRequest) -> Empty
             = volumes::remove, Users, Leader, Privileged;
         list_volumes(ListVolumesRequest) -> ListVolumesResponse

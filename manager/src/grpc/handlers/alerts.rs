@@ -15,6 +15,7 @@ pub(crate) async fn list_problems(call: &Context, _: v1::Empty) -> Reply<v1::Lis
 
     let response = call.cluster().read(move |view| {
         let problems = status::problems(view, quorum);
+        let unprotected = status::unprotected_volumes(view);
         let managers = (0..quorum.voters).map(|it| it < quorum.reachable);
         let nodes = view.state.nodes().map(|it| &it.status.state);
         let services = view.state.active_services();
@@ -25,6 +26,7 @@ pub(crate) async fn list_problems(call: &Context, _: v1::Empty) -> Reply<v1::Lis
             managers: Some(count(managers)),
             nodes: Some(count(nodes.map(|it| *it == NodeState::Ready))),
             services: Some(count(services.map(|it| it.progress == Progress::Converged))),
+            unprotected_volumes: unprotected.iter().map(ToString::to_string).collect(),
         }
     });
     Ok(response.await?)

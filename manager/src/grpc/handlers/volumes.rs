@@ -1,16 +1,18 @@
 //! The calls of `skep volume`.
 
 use super::convert::confirmation;
-use crate::features::volumes;
+use crate::features::{replications, volumes};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, refused};
 use common::NodeId;
-use common::volume::{PathState, Volume, VolumeHolderPhase};
+use common::volume::replication::ReplicationStep;
+use common::volume::{PathState, Retirement, Volume, VolumeHolderPhase};
 use manager_core::requests::volumes::VolumeRemoval;
 use manager_core::requests::{self, RequestError};
-use manager_core::status::ClusterView;
-use proto::v1::{self, volume_holder::State as HolderState};
+use manager_core::state::lookup;
+use manager_core::status::{self, ClusterView, CopyView, Protection};
+use proto::v1::{self, volume_copy::State as CopyState, volume_holder::State as HolderState};
 
 pub(crate) async fn create(call: &Context, request: v1::CreateVolumeRequest) -> Reply<v1::Empty> {
     let node = call.resolve_node(&request.node);
@@ -23,6 +25,45 @@ pub(crate) async fn update(call: &Context, request: v1::UpdateVolumeRequest) -> 
     let confirmation = confirmation(request.is_confirmed);
 
     volumes::set_home(call.cluster(), &request.volume, &home, confirmation).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn start_move(call: &Context, request: v1::MoveVolumeRequest) -> Reply<v1::Empty> {
+    let node = call.resolve_node(&request.node);
+    let confirmation = confirmation(request.is_confirmed);
+
+    replications::start_move(call.cluster(), request.volume, node, confirmation).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn fail_over(call: &Context, request: v1::MoveVolumeRequest) -> Reply<v1::Empty> {
+    let node = (!request.node.is_empty()).then(|| call.resolve_node(&request.node));
+    let confirmation = confirmation(request.is_confirmed);
+
+    replications::fail_over(call.cluster(), request.volume, node, confirmation).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn empty_node(call: &Context, request: v1::EmptyNodeRequest) -> Reply<v1::Empty> {
+    let node = call.resolve_node(&request.node);
+    replications::empty_node(call.cluster(), node, confirmation(request.is_confirmed)).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn cancel_move(
+    call: &Context,
+    request: v1::CancelVolumeMoveRequest,
+) -> Reply<v1::Empty> {
+    replications::cancel(call.cluster(), &request.volume).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn set_standby_policy(
+    call: &Context,
+    request: v1::SetStandbyPolicyRequest,
+) -> Reply<v1::Empty> {
+    let update = request.update.map(TryInto::try_into).transpose()?;
+    replications::set_policy(call.cluster(), request.volume.as_deref(), update).await?;
     Ok(v1::Empty {})
 }
 
@@ -55,20 +96,25 @@ pub(crate) async fn list(
 
 /// Returns the given volumes, or all if none is given.
 fn select(cluster: ClusterView<'_>, given: &[String]) -> Result<Vec<v1::VolumeView>, RequestError> {
+    let protections = status::protections(cluster);
+    let view = |volume: &Volume| {
+        let protection = protections.get(&volume.name).cloned().unwrap_or_default();
+        view(cluster, volume, protection)
+    };
+
     if given.is_empty() {
-        let all = cluster.state.volumes();
-        return Ok(all.map(|it| view(cluster, it)).collect());
+        return Ok(cluster.state.volumes().map(|it| view(it)).collect());
     }
 
     let mut views = Vec::new();
     for name in given {
         let volume = requests::volumes::find(cluster.state, name)?;
-        views.push(view(cluster, volume));
+        views.push(view(volume));
     }
     Ok(views)
 }
 
-fn view(cluster: ClusterView<'_>, volume: &Volume) -> v1::VolumeView {
+fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1::VolumeView {
     let services = cluster.state.services_with_volume(&volume.name);
     let home_reason = volume.home.map(|it| it.reason.to_string());
 
@@ -85,6 +131,36 @@ fn view(cluster: ClusterView<'_>, volume: &Volume) -> v1::VolumeView {
         holders,
         services: services.map(|it| it.spec.name.to_string()).collect(),
         home_reason: home_reason.unwrap_or_default(),
+        standby_policy: protection.policy,
+        group: protection.group.iter().map(ToString::to_string).collect(),
+        copies: protection
+            .copies
+            .into_iter()
+            .map(|it| copy(cluster, it))
+            .collect(),
+        move_failure: volume.move_failure.clone().unwrap_or_default(),
+    }
+}
+
+fn copy(cluster: ClusterView<'_>, copy: CopyView) -> v1::VolumeCopy {
+    let state = match copy.step {
+        ReplicationStep::Standby => CopyState::Standby,
+        ReplicationStep::Superseded | ReplicationStep::Removing => CopyState::Outdated,
+        ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Finishing => {
+            CopyState::Moving
+        }
+        ReplicationStep::Fencing(_) | ReplicationStep::Promoting(_) => CopyState::FailingOver,
+    };
+
+    v1::VolumeCopy {
+        node: copy.node.0,
+        node_name: lookup::node_name(cluster.state, copy.node),
+        node_down: !cluster.state.is_up(copy.node),
+        state: state.into(),
+        point: copy.point.as_ref().map(Into::into),
+        size_bytes: copy.size_bytes,
+        pause_millis: common::time::millis(copy.pause),
+        activity: copy.activity,
     }
 }
 
@@ -104,6 +180,8 @@ fn holder(cluster: ClusterView<'_>, volume: &Volume, node: NodeId) -> v1::Volume
         state: holder_state.into(),
         is_home: volume.home_node() == Some(node),
         is_stray: cluster.state.is_stray(volume, node),
+        is_old_copy: holder.retirement == Some(Retirement::Moved),
+        is_diverged: holder.retirement == Some(Retirement::Diverged),
         node_down: !cluster.state.is_up(node),
         node_removed: holder.removed_node.is_some(),
     }

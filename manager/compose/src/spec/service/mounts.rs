@@ -1,12 +1,13 @@
 //! The mounts of a service.
 
 use super::ServiceConverter;
-use crate::model::Owner;
+use crate::model::{Owner, Volume};
 use crate::problem::quote;
 use crate::spec::stack::{fault, stack_labels};
 use common::container::{BindMount, Mount, MountSource, VolumeMount, is_volume_name};
 use common::service::placeholder::has_placeholders;
 use common::volume::VolumePolicy;
+use common::volume::standby::StandbyPolicy;
 use std::collections::BTreeMap;
 
 impl ServiceConverter<'_> {
@@ -63,8 +64,22 @@ impl ServiceConverter<'_> {
     /// Returns the policies of the service's paths, and the `x-volume-policy` of each mounted
     /// volume that has one. A volume is listed under its name in the cluster.
     pub(super) fn volume_policies(&self) -> BTreeMap<String, VolumePolicy> {
-        let mounted = self
-            .service
+        let mounted = self.mounted_volumes();
+        let mut policies = self.service.task.volume_policies.clone();
+        policies.extend(mounted.filter_map(|it| Some((it.owner.name().to_owned(), it.policy?))));
+        policies
+    }
+
+    /// Returns the `x-standby` of the service's paths and volumes, with the same keys.
+    pub(super) fn standby_policies(&self) -> BTreeMap<String, StandbyPolicy> {
+        let mounted = self.mounted_volumes();
+        let mut policies = self.service.task.standby_policies.clone();
+        policies.extend(mounted.filter_map(|it| Some((it.owner.name().to_owned(), it.standby?))));
+        policies
+    }
+
+    fn mounted_volumes(&self) -> impl Iterator<Item = &Volume> {
+        self.service
             .mounts
             .iter()
             .filter_map(|it| match &it.source {
@@ -72,11 +87,7 @@ impl ServiceConverter<'_> {
                     Some(&self.loaded.project.volumes[volume.name.as_ref()?])
                 }
                 MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
-            });
-
-        let mut policies = self.service.task.volume_policies.clone();
-        policies.extend(mounted.filter_map(|it| Some((it.owner.name().to_owned(), it.policy?))));
-        policies
+            })
     }
 
     /// Returns a mount of the top-level volume with this key. It has a driver, options and labels

@@ -18,6 +18,7 @@ impl ServiceConverter<'_> {
             at_most_one: self.service.at_most_one == Some(true),
             networks: self.networks(),
             volume_policies: self.volume_policies(),
+            standby_policies: self.standby_policies(),
             ..self.service.task.clone()
         }
     }

@@ -9,6 +9,7 @@ use crate::planner::pending_reason::Refusal;
 use crate::planner::previous_writer;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{TaskVolume, Tie};
+use crate::state::lookup;
 use common::NodeId;
 use common::node::{Availability, NodeState};
 use common::task::{DesiredState, Task};
@@ -70,8 +71,26 @@ pub(super) fn annotate_removals(
 pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &mut [Candidate]) {
     annotate_removals(draft, &data.volumes, candidates);
 
+    // Nothing else is checked meanwhile. A report about the new home would be outdated.
+    if let Some(refusal) = data
+        .volumes
+        .iter()
+        .find_map(|it| check_not_moving(draft, it))
+    {
+        return refuse(candidates, &refusal, |_| true);
+    }
+
     let mut homeless = Vec::new();
     for volume in &data.volumes {
+        // A task must not take the data of a former home for its own.
+        if matches!(volume.tie, Tie::PreferHome | Tie::AvoidHome) {
+            let refusal = Refusal::OldCopy {
+                volume: volume.name.clone(),
+            };
+            let has_old_copy = |node| draft.state.retirement_on(&volume.name, node).is_some();
+            refuse(candidates, &refusal, has_old_copy);
+        }
+
         match (volume.tie, draft.home(&volume.name)) {
             (Tie::Home, Some(home)) => require_home(draft, volume, home, candidates),
             (Tie::Home, None) => homeless.push(volume),
@@ -145,6 +164,18 @@ pub(super) fn record_placement(draft: &mut Draft<'_>, data: &TaskData<'_>, node:
             from,
         }));
     }
+}
+
+fn check_not_moving(draft: &Draft<'_>, volume: &TaskVolume<'_>) -> Option<Refusal> {
+    if !volume.is_stopped_for_move(draft.state) {
+        return None;
+    }
+
+    let replication = draft.state.stopping_replication(&volume.name)?;
+    Some(Refusal::VolumeMoving {
+        volume: volume.name.clone(),
+        to: lookup::node_name(draft.state, replication.target),
+    })
 }
 
 fn require_home(

@@ -3,9 +3,10 @@
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::filter;
 use crate::requests;
-use crate::state::State;
+use crate::state::{State, volume_groups};
 use common::NodeId;
 use common::container::MountSource;
+use common::formats::text::quoted;
 use common::node::Node;
 use common::node::resources::{Resources, display_cpus};
 use common::service::constraint::Constraint;
@@ -13,6 +14,7 @@ use common::service::{Mode, RestartCondition, Service};
 use common::status::{Remedy, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
 use common::volume::VolumeName;
+use common::volume::replication::ReplicationStep;
 
 const REMEDIES_MAX: usize = 3;
 const MEBIBYTE: u64 = 1 << 20;
@@ -34,20 +36,16 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
     }
 }
 
-/// Quotes a word for a shell.
-fn quoted(word: impl ToString) -> String {
-    let word = word.to_string();
-    let is_plain = word
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "-_.,:/=@".contains(it));
-    if is_plain {
-        word
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
+/// Returns the remedy for a volume whose home has lost it, or is lost itself.
+fn replace_data(state: &State, volume: &VolumeName) -> Remedy {
+    if state
+        .replications_of(volume)
+        .any(|it| it.step != ReplicationStep::Removing)
+    {
+        let purpose = "use the standby, which lacks the last changes";
+        return remedy(purpose, format!("skep volume failover {}", quoted(volume)));
     }
-}
 
-fn forget_volume(volume: &VolumeName) -> Remedy {
     let purpose = "give up the data, and start with an empty volume";
     remedy(
         purpose,
@@ -55,10 +53,19 @@ fn forget_volume(volume: &VolumeName) -> Remedy {
     )
 }
 
-fn other_home(node: &Node, refusal: &Refusal) -> Option<Remedy> {
+fn other_home(state: &State, node: &Node, refusal: &Refusal) -> Option<Remedy> {
     let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
         return None;
     };
+
+    let is_movable = state.home(volume).is_some_and(|it| state.is_up(it))
+        && state
+            .volume(volume)
+            .is_some_and(|it| volume_groups::is_copyable(it));
+    if is_movable {
+        let command = format!("skep volume mv {} {}", quoted(volume), node.name);
+        return Some(remedy(format!("move the data to {}", node.name), command));
+    }
 
     let purpose = format!("use {}, after you have copied the data there", node.name);
     Some(remedy(
@@ -145,7 +152,7 @@ impl Remedies<'_> {
 
     pub(super) fn of_down_node(&self, node: &Node, volume: Option<&VolumeName>) -> Vec<Remedy> {
         std::iter::once(inspect(node))
-            .chain(volume.map(forget_volume))
+            .chain(volume.map(|it| replace_data(self.state, it)))
             .collect()
     }
 
@@ -254,7 +261,7 @@ impl Remedies<'_> {
         // Nothing helps on a node without the data.
         let other_home = candidates
             .iter()
-            .find_map(|(node, it)| other_home(node, it));
+            .find_map(|(node, it)| other_home(self.state, node, it));
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
         let is_home_excluded = candidates.is_empty();
         if is_home_excluded {
@@ -295,7 +302,7 @@ impl Remedies<'_> {
         let purpose = format!("let {} join again", self.state.holder_name(volume, home));
         Some(vec![
             remedy(purpose, "skep join-token worker".to_owned()),
-            forget_volume(volume),
+            replace_data(self.state, volume),
         ])
     }
 
@@ -335,13 +342,20 @@ impl Remedies<'_> {
                 let remove = taken.map(|it| self.update("run without the port", &flags(it.target)));
                 scale_down.chain(remove).collect()
             }
-            Refusal::VolumeMissing { volume } => vec![forget_volume(volume)],
+            Refusal::VolumeMissing { volume } => vec![replace_data(self.state, volume)],
             Refusal::DeviceMissing { device } => {
                 if self.state.home(device).is_none() {
                     return Vec::new();
                 }
                 let command = format!("skep volume rm --forget {}", quoted(device));
                 vec![remedy("look for it on other nodes", command)]
+            }
+            Refusal::OldCopy { volume } => {
+                let command = format!("skep volume rm --node {} {}", node.name, quoted(volume));
+                vec![remedy(
+                    format!("remove the old copy on {}", node.name),
+                    command,
+                )]
             }
             Refusal::VolumeOfFirstReplica { volume } => {
                 let flags = format!("--volume-policy {}=strict", quoted(volume.source()));
@@ -360,6 +374,7 @@ impl Remedies<'_> {
             | Refusal::AnonymousVolumesOnOtherNode { .. }
             | Refusal::RecentlyDown { .. }
             | Refusal::VolumeInUse
+            | Refusal::VolumeMoving { .. }
             | Refusal::UnsuitableForGroup { .. }
             | Refusal::VolumesNotReported { .. }
             | Refusal::VolumeBeingRemoved { .. }

@@ -88,6 +88,10 @@ pub(super) fn read(
             session,
             paths: paths.try_into()?,
         },
+        Of::Replications(reports) => Input::Replications {
+            session,
+            reports: reports.try_into()?,
+        },
         Of::FirewallProblems(v1::Checks { checks }) => {
             // A newer agent may have checks that this manager does not support.
             let checks = limits::problems(checks).into_iter();
@@ -178,6 +182,7 @@ pub(super) fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage
         AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::Volumes {
             names: names.into_iter().collect(),
         }),
+        AgentCommand::Replications(orders) => Of::Replications(orders.as_slice().into()),
         AgentCommand::InspectPaths(paths) => Of::InspectPaths(v1::StringList {
             words: paths.into_iter().collect(),
         }),

@@ -1,0 +1,128 @@
+//! Where the files of volumes are, and which containers write to them.
+
+use super::{Docker, health_checks};
+use crate::engine::{EngineError, EngineResult};
+use bollard::errors::Error;
+use bollard::models::{ContainerStateStatusEnum, ContainerSummary, VolumeCreateRequest};
+use bollard::query_parameters::ListContainersOptionsBuilder;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// A container that has been started, and may write to some files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Writer {
+    pub(crate) name: String,
+    /// The engine's text for the time of the last start.
+    pub(crate) started_at: String,
+    /// It is `None` if the container has ended.
+    pub(crate) pid: Option<u32>,
+}
+
+impl Docker {
+    /// Returns the folder of a named volume, or `None` if the volume does not exist.
+    pub(crate) async fn volume_path(&self, name: &str) -> EngineResult<Option<PathBuf>> {
+        let client = self.client().await?;
+        let inspected = async { unless_missing(client.inspect_volume(name).await) };
+
+        match self.quickly(Box::pin(inspected)).await? {
+            Some(volume) => plain_folder(volume).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Creates a named volume unless it exists, and returns its folder.
+    pub(crate) async fn create_plain_volume(
+        &self,
+        name: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> EngineResult<PathBuf> {
+        let request = VolumeCreateRequest {
+            name: Some(name.to_owned()),
+            labels: Some(labels.clone().into_iter().collect()),
+            ..Default::default()
+        };
+
+        let client = self.client().await?;
+        plain_folder(
+            self.quickly(Box::pin(client.create_volume(request)))
+                .await?,
+        )
+    }
+
+    /// Returns the containers with a writable mount at or below one of the paths, also those
+    /// of users. A mount above a path does not count: tools such as file browsers have those.
+    pub(crate) async fn writers_of(&self, paths: &[PathBuf]) -> EngineResult<Vec<Writer>> {
+        let client = self.client().await?;
+        let all = ListContainersOptionsBuilder::new().all(true).build();
+        let containers = self.quickly(client.list_containers(Some(all))).await?;
+
+        let mut writers = Vec::new();
+        for container in containers.iter().filter(|it| writes_to(it, paths)) {
+            let id = container.id.as_deref().unwrap_or_default();
+
+            // Unlike the list, an inspection waits for a start that is in progress.
+            let inspected = async { unless_missing(health_checks::inspect(&client, id).await) };
+            let Some(state) = self
+                .quickly(Box::pin(inspected))
+                .await?
+                .and_then(|it| it.state)
+            else {
+                continue;
+            };
+
+            let pid = state
+                .pid
+                .and_then(|it| u32::try_from(it).ok())
+                .filter(|it| *it > 0);
+            if state.status == Some(ContainerStateStatusEnum::CREATED) {
+                continue;
+            }
+
+            let name = container
+                .names
+                .iter()
+                .flatten()
+                .next()
+                .map_or(id, |it| it.trim_start_matches('/'));
+            writers.push(Writer {
+                name: name.to_owned(),
+                started_at: state.started_at.unwrap_or_default(),
+                pid,
+            });
+        }
+        Ok(writers)
+    }
+}
+
+fn writes_to(container: &ContainerSummary, paths: &[PathBuf]) -> bool {
+    let writable = container
+        .mounts
+        .iter()
+        .flatten()
+        .filter(|it| it.rw != Some(false));
+    let mut sources = writable.filter_map(|it| it.source.as_deref());
+    sources.any(|source| paths.iter().any(|it| Path::new(source).starts_with(it)))
+}
+
+/// The folder of a volume with a driver or options is only where something else gets mounted.
+fn plain_folder(volume: bollard::models::Volume) -> EngineResult<PathBuf> {
+    if volume.driver != "local" || !volume.options.is_empty() {
+        let detail = format!(
+            "volume {} has a driver or options, so skep cannot copy it",
+            volume.name
+        );
+        return Err(EngineError::Refused { detail });
+    }
+    Ok(PathBuf::from(volume.mountpoint))
+}
+
+fn unless_missing<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(Error::DockerResponseServerError {
+            status_code: 404, ..
+        }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,146 @@
+//! Carries out the orders for standbys, moves and failovers of volumes.
+//!
+//! The [`target`] of a replication does the work: it decides when to sync, stores the copy, puts
+//! the volumes in their places and reports to the leader. The [`source`] only answers its requests.
+//! Without an order, nothing here runs.
+
+mod source;
+mod target;
+
+pub(crate) use source::run_if_requested;
+pub(crate) use source::thaw_after_crash;
+
+use crate::engine::docker::Docker;
+use crate::transfer::Peers;
+use crate::waiting::send_if_new;
+use common::volume::replication::{ReplicationOrder, ReplicationReport};
+use common::{NodeId, ReplicationId};
+use runtime::supervisor::{OnFailure, Scope};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
+use tonic::service::Routes;
+
+type Orders = BTreeMap<ReplicationId, ReplicationOrder>;
+pub(crate) type Reports = BTreeMap<ReplicationId, Report>;
+
+/// A report whose point gets its age when it is sent.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Report {
+    report: ReplicationReport,
+    /// The time of the point since this machine has booted. A point from the disk has none.
+    point_since_boot: Option<Duration>,
+}
+
+/// What the source and the target need of their node.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) docker: Docker,
+    pub(crate) peers: Peers,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) run_dir: PathBuf,
+}
+
+pub(crate) struct Replications {
+    scope: Scope,
+    context: Context,
+    node: NodeId,
+    /// The orders whose source this node is.
+    to_send: watch::Sender<Orders>,
+    /// Each order whose target this node is has a task, which ends when its sender is dropped.
+    to_receive: BTreeMap<ReplicationId, watch::Sender<ReplicationOrder>>,
+    reports: watch::Sender<Reports>,
+    /// An aborted replication may still be installing. It must not do so after a later one.
+    installing: Arc<Mutex<()>>,
+}
+
+impl Replications {
+    pub(crate) fn new(
+        scope: Scope,
+        context: Context,
+        reports: watch::Sender<Reports>,
+    ) -> Replications {
+        Replications {
+            scope,
+            node: context.peers.credentials().current().node,
+            context,
+            to_send: watch::Sender::default(),
+            to_receive: BTreeMap::new(),
+            reports,
+            installing: Arc::default(),
+        }
+    }
+
+    /// Adds the service that sends this node's volumes to those of the transfer server.
+    pub(crate) fn add_routes(&self, routes: Routes) -> Routes {
+        let orders = self.to_send.subscribe();
+        routes.add_service(source::service(
+            self.scope.clone(),
+            self.context.clone(),
+            orders,
+        ))
+    }
+
+    /// Replaces all orders. The copy of an order that is no longer there stays on the disk.
+    pub(crate) fn set_orders(&mut self, orders: Vec<ReplicationOrder>) {
+        let (to_receive, to_send): (Orders, Orders) = orders
+            .into_iter()
+            .map(|it| (it.id, it))
+            .partition(|(_, it)| it.target == self.node);
+
+        send_if_new(&self.to_send, to_send);
+        self.to_receive.retain(|id, _| to_receive.contains_key(id));
+
+        for (id, order) in to_receive {
+            match self.to_receive.get(&id) {
+                Some(running) => send_if_new(running, order),
+                None => self.start_target(order),
+            }
+        }
+    }
+
+    fn start_target(&mut self, order: ReplicationOrder) {
+        let id = order.id;
+        let (sender, orders) = watch::channel(order);
+        self.to_receive.insert(id, sender);
+
+        let target = target::Target::new(
+            self.scope.clone(),
+            self.context.clone(),
+            orders,
+            self.reports.clone(),
+            Arc::clone(&self.installing),
+        );
+        self.scope
+            .spawn_until_cancelled("replication", OnFailure::Log, Box::pin(target.run()));
+    }
+}
+
+/// Returns the reports as the leader gets them now.
+pub(crate) fn with_ages(reports: &Reports) -> BTreeMap<ReplicationId, ReplicationReport> {
+    let now = runtime::clock::since_boot();
+
+    let with_age = |(id, stored): (&ReplicationId, &Report)| {
+        let mut report = stored.report.clone();
+        if let Some(point) = &mut report.point {
+            point.age = stored.point_since_boot.map(|it| now.saturating_sub(it));
+        }
+        (*id, report)
+    };
+    reports.iter().map(with_age).collect()
+}
+
+/// The name that the volume with this position in the order has in the copy.
+fn name_in_copy(position: usize) -> String {
+    position.to_string()
+}
+
+/// Returns the message of an error with those of its causes.
+fn describe(error: &dyn Error) -> String {
+    let causes = std::iter::successors(Some(error), |it| (*it).source());
+    let texts: Vec<String> = causes.map(ToString::to_string).collect();
+    texts.join(": ")
+}

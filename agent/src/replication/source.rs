@@ -1,0 +1,371 @@
+//! Sends the volumes of this node to the target of a replication.
+//!
+//! For each connection, a [`process`] of its own reads the files and freezes the writers. So a disk
+//! that hangs does not block the agent, its memory is gone when it ends, and either of the two
+//! thaws the writers if the other is killed. This module passes the messages between that process,
+//! the engine and the target.
+
+mod process;
+mod protocol;
+
+pub(crate) use process::run_if_requested;
+pub(crate) use process::thaw_after_crash;
+
+use super::{Context, Orders};
+use crate::engine::EngineError;
+use crate::engine::docker::Writer;
+use crate::transfer::REQUEST_BYTES_MAX;
+use common::volume::replication::{ReplicationOrder, ReplicationWork};
+use common::volume::{VolumeKind, VolumeName};
+use common::{ReplicationId, Version};
+use proto::v1::volume_source_server::{VolumeSource, VolumeSourceServer};
+use proto::v1::{self, from_volume_source, to_volume_source};
+use protocol::{FromProcess, Setup, SourceVolume, ToProcess};
+use runtime::supervisor::{OnFailure, Scope};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::process::{Child, Command};
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+/// The leader sends an order to both nodes at once, but one of them can get it later.
+const ORDER_WAIT: Duration = Duration::from_secs(10);
+const CONTENT_BYTES_MAX: usize = 64 << 10;
+const MESSAGES_MAX: usize = 4;
+
+type ToTarget = mpsc::Sender<Result<v1::FromVolumeSource, Status>>;
+
+#[derive(Debug, thiserror::Error)]
+enum SourceError {
+    #[error("the home has no order for this copy (check that it reaches the managers)")]
+    NoOrder,
+    #[error("the home has no {}", .0.describe())]
+    Missing(VolumeName),
+    #[error("the container {0} still writes to the data (stop it)")]
+    OtherWriter(String),
+    #[error("on the home, {0}")]
+    Engine(#[from] EngineError),
+    #[error("the process that reads the data on the home has failed: {0}")]
+    Process(#[from] io::Error),
+    #[error("the other node has ended the connection, or does not follow the protocol")]
+    Target,
+}
+
+pub(super) struct Service {
+    scope: Scope,
+    context: Context,
+    orders: watch::Receiver<Orders>,
+}
+
+/// One connection of a target.
+struct Connection {
+    context: Context,
+    orders: watch::Receiver<Orders>,
+    id: ReplicationId,
+    paths: Vec<PathBuf>,
+    to_target: ToTarget,
+    /// Both directions of the connection write to the process.
+    to_process: Mutex<OwnedWriteHalf>,
+}
+
+pub(super) fn service(
+    scope: Scope,
+    context: Context,
+    orders: watch::Receiver<Orders>,
+) -> VolumeSourceServer<Service> {
+    let service = Service {
+        scope,
+        context,
+        orders,
+    };
+    VolumeSourceServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
+}
+
+#[tonic::async_trait]
+impl VolumeSource for Service {
+    type SendStream = ReceiverStream<Result<v1::FromVolumeSource, Status>>;
+
+    async fn send(
+        &self,
+        request: Request<Streaming<v1::ToVolumeSource>>,
+    ) -> Result<Response<Self::SendStream>, Status> {
+        let Some(caller) = self.context.peers.member(&request) else {
+            return Err(Status::unauthenticated(
+                "only nodes of the cluster can copy volumes",
+            ));
+        };
+
+        let mut from_target = request.into_inner();
+        let first = tokio::time::timeout(ORDER_WAIT, from_target.message()).await;
+        let Ok(Ok(Some(v1::ToVolumeSource {
+            of: Some(to_volume_source::Of::Replication(id)),
+        }))) = first
+        else {
+            return Err(Status::invalid_argument(
+                "the first message must name the replication",
+            ));
+        };
+
+        let order = wait_for_order(&self.orders, ReplicationId(id), |it| it.target == caller).await;
+        let order = order.map_err(|error| Status::permission_denied(error.to_string()))?;
+
+        let (to_target, messages) = mpsc::channel(MESSAGES_MAX);
+        let serving = serve(
+            self.context.clone(),
+            self.orders.clone(),
+            order,
+            from_target,
+            to_target,
+        );
+        self.scope
+            .spawn_until_cancelled("volume source", OnFailure::Log, Box::pin(serving));
+        Ok(Response::new(ReceiverStream::new(messages)))
+    }
+}
+
+async fn wait_for_order(
+    orders: &watch::Receiver<Orders>,
+    id: ReplicationId,
+    is_expected: impl Fn(&ReplicationOrder) -> bool,
+) -> Result<ReplicationOrder, SourceError> {
+    let mut orders = orders.clone();
+    let arrived = orders.wait_for(|all| all.get(&id).is_some_and(&is_expected));
+
+    match tokio::time::timeout(ORDER_WAIT, arrived).await {
+        Ok(Ok(all)) => Ok(all[&id].clone()),
+        Ok(Err(_)) | Err(_) => Err(SourceError::NoOrder),
+    }
+}
+
+async fn serve(
+    context: Context,
+    orders: watch::Receiver<Orders>,
+    order: ReplicationOrder,
+    from_target: Streaming<v1::ToVolumeSource>,
+    to_target: ToTarget,
+) {
+    let run_dir = context.run_dir.clone();
+    let mut child = None;
+
+    let served = Connection::run(context, orders, &order, from_target, &to_target, &mut child);
+    if let Err(error) = served.await {
+        drop(
+            send(
+                &to_target,
+                from_volume_source::Of::Failure(error.to_string()),
+            )
+            .await,
+        );
+    }
+    drop(to_target);
+
+    // Its sockets are closed now, so the process ends. A kill could hit it in a pause.
+    if let Some(mut child) = child
+        && !child.wait().await.is_ok_and(|it| it.success())
+    {
+        thaw_after_crash(&run_dir);
+    }
+}
+
+impl Connection {
+    async fn run(
+        context: Context,
+        orders: watch::Receiver<Orders>,
+        order: &ReplicationOrder,
+        from_target: Streaming<v1::ToVolumeSource>,
+        to_target: &ToTarget,
+        child: &mut Option<Child>,
+    ) -> Result<(), SourceError> {
+        let mut volumes = Vec::new();
+        for volume in &order.volumes {
+            volumes.push(locate(&context, &volume.name).await?);
+        }
+
+        let (control, content) = start_process(child)?;
+        let (from_process, to_process) = control.into_split();
+        let (content_from_process, content_to_process) = content.into_split();
+
+        let connection = Connection {
+            id: order.id,
+            paths: volumes.iter().map(|it| it.path.clone()).collect(),
+            to_target: to_target.clone(),
+            to_process: Mutex::new(to_process),
+            orders,
+            context,
+        };
+        let setup = Setup {
+            volumes,
+            scratch_folder: connection.context.data_dir.clone(),
+            run_dir: connection.context.run_dir.clone(),
+        };
+        connection.instruct(&ToProcess::Setup(setup)).await?;
+
+        // If the process fails, its last message has the reason. So only that end counts.
+        let forward_content = async {
+            drop(connection.forward_content(content_from_process).await);
+            std::future::pending().await
+        };
+        let mut orders = connection.orders.clone();
+
+        tokio::select! {
+            ended = connection.follow_target(from_target, content_to_process) => ended,
+            ended = connection.follow_process(from_process) => ended,
+            ended = forward_content => ended,
+            _ = orders.wait_for(|it| !it.contains_key(&order.id)) => Err(SourceError::NoOrder),
+            () = to_target.closed() => Ok(()),
+        }
+    }
+
+    async fn follow_target(
+        &self,
+        mut from_target: Streaming<v1::ToVolumeSource>,
+        mut content: OwnedWriteHalf,
+    ) -> Result<(), SourceError> {
+        use to_volume_source::Of;
+
+        while let Some(message) = from_target
+            .message()
+            .await
+            .map_err(|_| SourceError::Target)?
+        {
+            match message.of {
+                // If this fails, the process has ended, which `follow_process` reports.
+                Some(Of::Content(bytes)) => drop(content.write_all(&bytes).await),
+                Some(Of::Sync(request)) => match self.check(request).await {
+                    Ok(instruction) => drop(self.instruct(&instruction).await),
+                    Err(error) => {
+                        let failure = from_volume_source::Of::Failure(error.to_string());
+                        send(&self.to_target, failure).await?;
+                    }
+                },
+                Some(Of::Replication(_)) | None => return Err(SourceError::Target),
+            }
+        }
+        Ok(())
+    }
+
+    /// The target chooses the time of a sync. Whether the tasks have stopped, and how long they may
+    /// be frozen, is not its decision.
+    async fn check(&self, request: v1::SyncRequest) -> Result<ToProcess, SourceError> {
+        let time_ms = request.wall_millis;
+        if !request.is_final {
+            let order = wait_for_order(&self.orders, self.id, |_| true).await?;
+            let max_pause = order.max_pause;
+            return Ok(ToProcess::Sync { time_ms, max_pause });
+        }
+
+        let is_final = |it: &ReplicationOrder| {
+            it.work == ReplicationWork::Finish && it.version == Version(request.version)
+        };
+        wait_for_order(&self.orders, self.id, is_final).await?;
+
+        match self
+            .writers()
+            .await?
+            .into_iter()
+            .find(|it| it.pid.is_some())
+        {
+            Some(writer) => Err(SourceError::OtherWriter(writer.name)),
+            None => Ok(ToProcess::SyncStopped { time_ms }),
+        }
+    }
+
+    async fn follow_process(&self, from_process: OwnedReadHalf) -> Result<(), SourceError> {
+        use from_volume_source::Of;
+        let mut lines = BufReader::new(from_process).lines();
+
+        while let Some(line) = lines.next_line().await? {
+            let message = match serde_json::from_str(&line).map_err(io::Error::from)? {
+                FromProcess::ListWriters => {
+                    let writers = self.writers().await?;
+                    self.instruct(&ToProcess::Writers(writers)).await?;
+                    continue;
+                }
+                FromProcess::Progress(progress) => Of::Progress((&progress).into()),
+                FromProcess::Synced {
+                    is_consistent,
+                    size_bytes,
+                    pause,
+                } => Of::Synced(v1::Synced {
+                    is_consistent,
+                    size_bytes,
+                    pause_millis: common::time::millis(pause),
+                }),
+                FromProcess::Failure(text) => Of::Failure(text),
+            };
+            send(&self.to_target, message).await?;
+        }
+        Ok(())
+    }
+
+    async fn forward_content(&self, mut content: OwnedReadHalf) -> Result<(), SourceError> {
+        loop {
+            // An idle standby needs no buffer.
+            content.readable().await?;
+            let mut bytes = Vec::with_capacity(CONTENT_BYTES_MAX);
+            if content.read_buf(&mut bytes).await? == 0 {
+                return Ok(());
+            }
+            send(&self.to_target, from_volume_source::Of::Content(bytes)).await?;
+        }
+    }
+
+    async fn writers(&self) -> Result<Vec<Writer>, EngineError> {
+        Box::pin(self.context.docker.writers_of(&self.paths)).await
+    }
+
+    async fn instruct(&self, instruction: &ToProcess) -> io::Result<()> {
+        let line = protocol::line(instruction)?;
+        self.to_process.lock().await.write_all(&line).await
+    }
+}
+
+async fn locate(context: &Context, name: &VolumeName) -> Result<SourceVolume, SourceError> {
+    let path = if name.kind() == VolumeKind::Named {
+        let found = Box::pin(context.docker.volume_path(name.as_str())).await?;
+        found.ok_or_else(|| SourceError::Missing(name.clone()))?
+    } else {
+        PathBuf::from(name.source())
+    };
+
+    let name = name.clone();
+    Ok(SourceVolume { name, path })
+}
+
+/// Returns the sockets for the process's instructions and for its content.
+fn start_process(child: &mut Option<Child>) -> io::Result<(UnixStream, UnixStream)> {
+    let (control, its_control) = UnixStream::pair()?;
+    let (content, its_content) = UnixStream::pair()?;
+
+    let blocking = |socket: UnixStream| {
+        let socket = socket.into_std()?;
+        socket.set_nonblocking(false)?;
+        io::Result::Ok(OwnedFd::from(socket))
+    };
+
+    // This path works even if an upgrade has replaced the executable file.
+    let mut program = Command::new("/proc/self/exe");
+    program.arg(process::SUBCOMMAND);
+    program
+        .stdin(blocking(its_control)?)
+        .stdout(blocking(its_content)?);
+    // Ctrl-C in the terminal of the daemon must not kill it in a pause.
+    program.process_group(0);
+
+    *child = Some(program.spawn()?);
+    Ok((control, content))
+}
+
+async fn send(to_target: &ToTarget, of: from_volume_source::Of) -> Result<(), SourceError> {
+    let message = v1::FromVolumeSource { of: Some(of) };
+    to_target
+        .send(Ok(message))
+        .await
+        .map_err(|_| SourceError::Target)
+}

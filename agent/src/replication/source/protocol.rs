@@ -1,0 +1,55 @@
+//! The messages between the agent and the process that reads volumes, each a line of JSON.
+
+use crate::engine::docker::Writer;
+use common::volume::VolumeName;
+use common::volume::replication::CopyProgress;
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum ToProcess {
+    /// This is the first message.
+    Setup(Setup),
+    Sync {
+        time_ms: u64,
+        max_pause: Duration,
+    },
+    SyncStopped {
+        time_ms: u64,
+    },
+    /// This answers [`FromProcess::ListWriters`].
+    Writers(Vec<Writer>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Setup {
+    pub(super) volumes: Vec<SourceVolume>,
+    pub(super) scratch_folder: PathBuf,
+    pub(super) run_dir: PathBuf,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SourceVolume {
+    pub(super) name: VolumeName,
+    pub(super) path: PathBuf,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum FromProcess {
+    ListWriters,
+    Progress(CopyProgress),
+    Synced {
+        is_consistent: bool,
+        size_bytes: u64,
+        pause: Duration,
+    },
+    Failure(String),
+}
+
+pub(super) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    Ok(line)
+}

@@ -1,0 +1,386 @@
+//! Carries out the orders of one replication on its target, one after the other.
+//!
+//! Every kind of work can be repeated, because an agent that restarts gets the same order again. A
+//! new order interrupts waiting and copying, but not an installation.
+
+mod link;
+mod storage;
+
+use super::{Context, Report, Reports, describe};
+use crate::engine::EngineError;
+use common::Version;
+use common::formats::units::{display_bytes, display_duration};
+use common::time::backoff::doubled;
+use common::volume::VolumeName;
+use common::volume::replication::{
+    CopyProgress, Installation, PointTime, ReplicationFailure, ReplicationOrder, ReplicationWork,
+};
+use copier::{InstallError, ReplicaError};
+use link::{Event, Link};
+use proto::v1;
+use runtime::supervisor::Scope;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::Storage;
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
+
+const RETRY_FIRST: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// A copy leaves this much of a disk to the node's own tasks.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+
+#[derive(Debug, thiserror::Error)]
+enum TargetError {
+    #[error("the new node has other data at {} (move it away or delete it there)", .0.display())]
+    Occupied(PathBuf),
+    #[error(
+        "the new node has {} free in {}, and the copy needs {} more (free space there)",
+        display_bytes(*free_bytes),
+        folder.display(),
+        display_bytes(*needed_bytes)
+    )]
+    NoSpace {
+        folder: PathBuf,
+        needed_bytes: u64,
+        free_bytes: u64,
+    },
+    #[error("the container {container} uses {} on the new node (stop it)", volume.describe())]
+    InUse {
+        volume: VolumeName,
+        container: String,
+    },
+    #[error(
+        "the data changes too fast for a pause of {} (allow a longer one)",
+        display_duration(*.0)
+    )]
+    TooBusy(Duration),
+    /// The source has sent this text.
+    #[error("{0}")]
+    Source(String),
+    #[error("cannot reach the home: {0}")]
+    Unreachable(String),
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+    #[error(transparent)]
+    Install(#[from] InstallError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("cannot use {}", path.display())]
+    Disk {
+        path: PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
+    /// This is no failure: the work ends because there is a new order, or none.
+    #[error("the order has changed")]
+    Interrupted,
+}
+
+pub(super) struct Target {
+    scope: Scope,
+    context: Context,
+    orders: watch::Receiver<ReplicationOrder>,
+    reports: watch::Sender<Reports>,
+    installing: Arc<Mutex<()>>,
+    storage: Storage,
+    report: Report,
+    /// It stays open between orders, because connecting makes both sides read all data.
+    link: Option<Link>,
+    /// The sync that the source is working on. It may be of an earlier order.
+    pending: Option<PendingSync>,
+}
+
+#[derive(Clone, Copy)]
+struct PendingSync {
+    point: PointTime,
+    since_boot: Duration,
+}
+
+impl Target {
+    pub(super) fn new(
+        scope: Scope,
+        context: Context,
+        orders: watch::Receiver<ReplicationOrder>,
+        reports: watch::Sender<Reports>,
+        installing: Arc<Mutex<()>>,
+    ) -> Target {
+        let storage = Storage::new(&context, orders.borrow().id);
+        Target {
+            scope,
+            context,
+            orders,
+            reports,
+            installing,
+            storage,
+            report: Report::default(),
+            link: None,
+            pending: None,
+        }
+    }
+
+    /// Runs until the order is gone.
+    pub(super) async fn run(mut self) {
+        let id = self.orders.borrow().id;
+
+        while self.orders.has_changed().is_ok() {
+            let order = self.orders.borrow_and_update().clone();
+            self.begin(order.version);
+
+            match Box::pin(self.work(&order)).await {
+                Ok(installation) => {
+                    self.report.report.result = installation;
+                    self.report.report.failure = None;
+                    self.publish();
+                    drop(self.orders.changed().await);
+                }
+                Err(TargetError::Interrupted) => {}
+                Err(error) => {
+                    let attempts = self.record_failure(&order, &error);
+                    drop(
+                        self.sleep(doubled(RETRY_FIRST, RETRY_MAX, attempts - 1))
+                            .await,
+                    );
+                }
+            }
+        }
+
+        self.reports.send_modify(|all| drop(all.remove(&id)));
+    }
+
+    /// Forgets what concerned the previous step.
+    fn begin(&mut self, version: Version) {
+        let report = &mut self.report.report;
+        if report.version != version {
+            report.version = version;
+            report.has_caught_up = false;
+            report.failure = None;
+            report.result = None;
+        }
+    }
+
+    /// Returns `None` for work without a result.
+    async fn work(
+        &mut self,
+        order: &ReplicationOrder,
+    ) -> Result<Option<Installation>, TargetError> {
+        match order.work {
+            ReplicationWork::Sync => {
+                self.load_point().await?;
+                self.keep_in_sync(order).await
+            }
+            ReplicationWork::Keep => {
+                self.load_point().await?;
+                // A sync that is under way would otherwise block the source.
+                self.finish_pending_sync().await?;
+                Ok(None)
+            }
+            ReplicationWork::Finish => {
+                // A copy is only promoted after the final sync.
+                if !self.storage.is_promoted().await? {
+                    self.sync(order).await?;
+                }
+                self.install(order).await.map(Some)
+            }
+            ReplicationWork::Promote => self.install(order).await.map(Some),
+            ReplicationWork::Remove => {
+                self.close_link().await;
+                self.report.report.point = None;
+                self.storage.remove(order).await.map(Some)
+            }
+        }
+    }
+
+    /// Reports the point that an earlier run of the agent has left on the disk.
+    async fn load_point(&mut self) -> Result<(), TargetError> {
+        if self.link.is_none() && self.report.report.point.is_none() {
+            let wall = self.storage.point().await?;
+            self.report.report.point = wall.map(|wall| PointTime { wall, age: None });
+        }
+        self.publish();
+        Ok(())
+    }
+
+    /// Ends only with an error or a new order.
+    async fn keep_in_sync<T>(&mut self, order: &ReplicationOrder) -> Result<T, TargetError> {
+        loop {
+            let started_at = Instant::now();
+            let is_consistent = self.sync(order).await?;
+
+            self.report.report.has_caught_up = true;
+            if is_consistent {
+                self.report.report.failure = None;
+                self.publish();
+            } else {
+                self.record_failure(order, &TargetError::TooBusy(order.max_pause));
+            }
+
+            // After a sync that takes most of the interval, the disks get as long for their tasks.
+            let took = started_at.elapsed();
+            let rest = order.every.saturating_sub(took).max(took.min(order.every));
+            self.sleep(rest).await?;
+        }
+    }
+
+    /// Brings the copy up to date. Returns whether it has reached a consistent point.
+    async fn sync(&mut self, order: &ReplicationOrder) -> Result<bool, TargetError> {
+        self.finish_pending_sync().await?;
+
+        // The home may have restarted while the link was idle.
+        if self.link.as_ref().is_some_and(Link::has_ended) {
+            self.close_link().await;
+        }
+        let link = match &self.link {
+            Some(link) => link,
+            None => {
+                let replica = self.storage.open(order).await?;
+                let opened = Link::open(&self.scope, &self.context, order, replica).await?;
+                self.link.insert(opened)
+            }
+        };
+
+        // The point contains at least what was written before this moment.
+        let wall = runtime::clock::wall();
+        self.pending = Some(PendingSync {
+            point: PointTime { wall, age: None },
+            since_boot: runtime::clock::since_boot(),
+        });
+        link.request(v1::SyncRequest {
+            version: order.version.0,
+            is_final: order.work == ReplicationWork::Finish,
+            wall_millis: wall.0,
+        })
+        .await;
+
+        self.finish_pending_sync().await
+    }
+
+    /// Waits for the answer of the source. Returns whether the copy has reached a new point.
+    async fn finish_pending_sync(&mut self) -> Result<bool, TargetError> {
+        while let (Some(link), Some(pending)) = (&mut self.link, self.pending) {
+            let event = tokio::select! {
+                event = link.next() => event,
+                _ = self.orders.changed() => return Err(TargetError::Interrupted),
+            };
+
+            match event {
+                Event::Progress(progress) => {
+                    if let Err(error) = self.on_progress(progress).await {
+                        self.close_link().await;
+                        return Err(error);
+                    }
+                }
+                Event::Synced(synced) => {
+                    self.on_synced(pending, synced);
+                    return Ok(synced.is_consistent);
+                }
+                Event::Failed(error) => {
+                    self.pending = None;
+                    return Err(error);
+                }
+                Event::Ended(error) => return Err(self.close_link().await.unwrap_or(error)),
+            }
+        }
+        Ok(false)
+    }
+
+    async fn on_progress(&mut self, progress: CopyProgress) -> Result<(), TargetError> {
+        self.report.report.progress = Some(progress);
+        self.publish();
+
+        // Only the first copy needs room for all that it reads.
+        let mut needed_bytes = FREE_BYTES_MIN;
+        if self.report.report.point.is_none() && progress.round == 1 {
+            needed_bytes += progress.total_bytes.saturating_sub(progress.read_bytes);
+        }
+        self.storage.check_space(needed_bytes).await
+    }
+
+    fn on_synced(&mut self, pending: PendingSync, synced: v1::Synced) {
+        self.pending = None;
+        let report = &mut self.report.report;
+        report.progress = None;
+        report.size_bytes = Some(synced.size_bytes);
+        report.pause = Duration::from_millis(synced.pause_millis);
+
+        if synced.is_consistent {
+            report.point = Some(pending.point);
+            self.report.point_since_boot = Some(pending.since_boot);
+        }
+    }
+
+    async fn install(&mut self, order: &ReplicationOrder) -> Result<Installation, TargetError> {
+        self.close_link().await;
+
+        let installing = Arc::clone(&self.installing);
+        let _only_installation = installing.lock().await;
+        if self.orders.has_changed().unwrap_or(true) {
+            return Err(TargetError::Interrupted);
+        }
+
+        // From here on, the copy is no standby any more.
+        self.report.report.point = None;
+        self.storage.install(order).await
+    }
+
+    /// Waits until the copy is no longer written. Returns the error if writing has failed.
+    async fn close_link(&mut self) -> Option<TargetError> {
+        self.pending = None;
+        self.report.report.progress = None;
+        self.link.take()?.close().await
+    }
+
+    /// Returns how many attempts in a row have failed.
+    fn record_failure(&mut self, order: &ReplicationOrder, error: &TargetError) -> u32 {
+        let text = describe(error);
+        let previous = self.report.report.failure.take();
+        if previous.is_none() {
+            tracing::warn!(replication = %order.id, error = text, "cannot copy volumes");
+        }
+
+        // A move does not need a consistent point before its tasks stop, so that is never counted.
+        let mut attempts = previous.map_or(0, |it| it.attempts).saturating_add(1);
+        if matches!(error, TargetError::TooBusy(_)) {
+            attempts = 1;
+        }
+
+        self.report.report.progress = None;
+        self.report.report.failure = Some(ReplicationFailure {
+            text,
+            attempts,
+            is_target_unsuitable: error.is_target_unsuitable(),
+        });
+        self.publish();
+        attempts
+    }
+
+    fn publish(&self) {
+        let id = self.orders.borrow().id;
+        self.reports.send_if_modified(|all| {
+            let previous = all.insert(id, self.report.clone());
+            previous.as_ref() != Some(&self.report)
+        });
+    }
+
+    async fn sleep(&mut self, time: Duration) -> Result<(), TargetError> {
+        tokio::select! {
+            () = tokio::time::sleep(time) => Ok(()),
+            _ = self.orders.changed() => Err(TargetError::Interrupted),
+        }
+    }
+}
+
+impl TargetError {
+    fn is_target_unsuitable(&self) -> bool {
+        matches!(
+            self,
+            TargetError::Occupied(_)
+                | TargetError::NoSpace { .. }
+                | TargetError::Replica(
+                    ReplicaError::DiskFull(_) | ReplicaError::Unsupported { .. }
+                )
+                | TargetError::Install(InstallError::MountPoint(_) | InstallError::NoFolder(_))
+        )
+    }
+}

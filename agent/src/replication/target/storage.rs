@@ -1,0 +1,321 @@
+//! The copy of a replication on the disk of its target.
+//!
+//! The copy is on the mount where its volumes will be, so that a rename installs them. A symlink in
+//! the node's data directory leads to it. So a disk that is not mounted causes an error, and no
+//! second copy on another disk.
+
+use super::TargetError;
+use crate::engine::docker::Docker;
+use crate::engine::mount_namespace::in_host_namespace;
+use crate::replication::{Context, name_in_copy};
+use common::volume::replication::{Installation, ReplicatedVolume, ReplicationOrder};
+use common::volume::{VolumeKind, VolumeName};
+use common::{ReplicationId, WallTime};
+use copier::{Place, Replica, ReplicaError};
+use runtime::files::{if_exists, sync_folder_of};
+use std::collections::BTreeMap;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+use tokio::sync::oneshot;
+
+/// The folder with the symlinks, in the node's data directory.
+const LINKS: &str = "copies";
+/// The folder with the copies, in the engine's data root or at the top of another mount.
+const COPIES: &str = ".skep-copies";
+
+pub(super) struct Storage {
+    docker: Docker,
+    id: ReplicationId,
+    link: PathBuf,
+}
+
+impl Storage {
+    pub(super) fn new(context: &Context, id: ReplicationId) -> Storage {
+        Storage {
+            docker: context.docker.clone(),
+            id,
+            link: context.data_dir.join(LINKS).join(id.to_string()),
+        }
+    }
+
+    /// Returns the time of the copy's point, if it has one.
+    pub(super) async fn point(&self) -> Result<Option<WallTime>, TargetError> {
+        let Some(folder) = self.folder().await? else {
+            return Ok(None);
+        };
+
+        on_host(move || match Replica::open(&folder) {
+            Ok(replica) => Ok(replica.point().map(|it| WallTime(it.time_ms))),
+            Err(ReplicaError::Promoted(_)) => Ok(None),
+            Err(error) => Err(error.into()),
+        })
+        .await
+    }
+
+    pub(super) async fn is_promoted(&self) -> Result<bool, TargetError> {
+        match self.folder().await? {
+            Some(folder) => on_host(move || Ok(Replica::promoted(&folder)?.is_some())).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Opens or creates the copy, if its volumes could be installed on this node.
+    pub(super) async fn open(&self, order: &ReplicationOrder) -> Result<Replica, TargetError> {
+        for volume in &order.volumes {
+            let Some(path) = self.path_of(&volume.name).await? else {
+                continue;
+            };
+            if is_occupied(path.clone()).await? && !volume.has_old_copy {
+                return Err(TargetError::Occupied(path));
+            }
+        }
+
+        let folder = match self.folder().await? {
+            Some(folder) => folder,
+            None => self.create(order).await?,
+        };
+        on_host(move || Ok(Replica::open(&folder)?)).await
+    }
+
+    pub(super) async fn check_space(&self, needed_bytes: u64) -> Result<(), TargetError> {
+        let link = self.link.clone();
+
+        on_host(move || {
+            let folder = fs::read_link(&link).map_err(disk(&link))?;
+            let found = rustix::fs::statvfs(&folder).map_err(|it| disk(&folder)(it.into()))?;
+
+            let free_bytes = found.f_bavail.saturating_mul(found.f_frsize);
+            if free_bytes >= needed_bytes {
+                return Ok(());
+            }
+            Err(TargetError::NoSpace {
+                folder: folder.ancestors().nth(2).unwrap_or(&folder).to_owned(),
+                needed_bytes,
+                free_bytes,
+            })
+        })
+        .await
+    }
+
+    /// Turns the copy into the volumes. What is in their places gets another name.
+    pub(super) async fn install(
+        &self,
+        order: &ReplicationOrder,
+    ) -> Result<Installation, TargetError> {
+        let Some(folder) = self.folder().await? else {
+            return Err(ReplicaError::NoPoint(self.link.clone()).into());
+        };
+
+        let mut paths = Vec::new();
+        for volume in &order.volumes {
+            paths.push(self.prepare_place(volume).await?);
+        }
+        let promoted = on_host(move || Ok(Replica::promote(&folder)?)).await?;
+
+        for (position, (volume, path)) in order.volumes.iter().zip(paths).enumerate() {
+            let name = name_in_copy(position);
+            let aside = self
+                .prepare_aside(&promoted, &name, &volume.name, &path)
+                .await?;
+
+            let promoted = promoted.clone();
+            let install = move || {
+                let place = Place {
+                    path: &path,
+                    aside: &aside,
+                };
+                Ok(copier::install(&promoted, &name, place)?)
+            };
+            on_host(install).await?;
+        }
+        self.installation(order, promoted).await
+    }
+
+    /// Deletes the copy. Returns what an installation has changed outside of it, which stays.
+    pub(super) async fn remove(
+        &self,
+        order: &ReplicationOrder,
+    ) -> Result<Installation, TargetError> {
+        let Some(folder) = self.folder().await? else {
+            return Ok(Installation::default());
+        };
+
+        let copy = folder.clone();
+        let installation = match on_host(move || Ok(Replica::promoted(&copy)?)).await? {
+            Some(promoted) => self.installation(order, promoted).await?,
+            None => Installation::default(),
+        };
+
+        let link = self.link.clone();
+        on_host(move || {
+            if_exists(fs::remove_dir_all(&folder)).map_err(disk(&folder))?;
+            fs::remove_file(&link).map_err(disk(&link))
+        })
+        .await?;
+        Ok(installation)
+    }
+
+    /// Returns `None` if the copy has not been created.
+    async fn folder(&self) -> Result<Option<PathBuf>, TargetError> {
+        let link = self.link.clone();
+        on_host(move || if_exists(fs::read_link(&link)).map_err(disk(&link))).await
+    }
+
+    async fn create(&self, order: &ReplicationOrder) -> Result<PathBuf, TargetError> {
+        let data_root = Box::pin(self.docker.free_space()).await?.folder;
+
+        // A volume that belongs on another mount is copied once more when it is installed.
+        let has_named = order
+            .volumes
+            .iter()
+            .any(|it| it.name.kind() == VolumeKind::Named);
+        let first_path = order
+            .volumes
+            .first()
+            .map(|it| PathBuf::from(it.name.source()));
+
+        let id = self.id.to_string();
+        let link = self.link.clone();
+        on_host(move || {
+            let mut top = data_root.clone();
+            if let Some(path) = first_path
+                && !has_named
+                && let mount = copier::mount_point(&path)?
+                && mount != copier::mount_point(&data_root.join(COPIES))?
+            {
+                top = mount;
+            }
+
+            let folder = top.join(COPIES).join(id);
+            for path in [&folder, &link] {
+                create_folder_of(path).map_err(disk(path))?;
+            }
+            std::os::unix::fs::symlink(&folder, &link)
+                .and_then(|()| sync_folder_of(&link))
+                .map_err(disk(&link))?;
+            Ok(folder)
+        })
+        .await
+    }
+
+    /// Returns where a bind mount is or would be, or where a named volume is if it exists.
+    async fn path_of(&self, name: &VolumeName) -> Result<Option<PathBuf>, TargetError> {
+        if name.kind() == VolumeKind::Named {
+            return Ok(Box::pin(self.docker.volume_path(name.as_str())).await?);
+        }
+        Ok(Some(PathBuf::from(name.source())))
+    }
+
+    async fn create_path(
+        &self,
+        name: &VolumeName,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<PathBuf, TargetError> {
+        if name.kind() == VolumeKind::Named {
+            return Ok(Box::pin(self.docker.create_plain_volume(name.as_str(), labels)).await?);
+        }
+        Ok(PathBuf::from(name.source()))
+    }
+
+    async fn prepare_place(&self, volume: &ReplicatedVolume) -> Result<PathBuf, TargetError> {
+        let path = self.create_path(&volume.name, &volume.labels).await?;
+
+        // The container would go on writing to the data that is set aside.
+        let writers = Box::pin(self.docker.writers_of(std::slice::from_ref(&path))).await?;
+        match writers.into_iter().find(|it| it.pid.is_some()) {
+            Some(writer) => Err(TargetError::InUse {
+                volume: volume.name.clone(),
+                container: writer.name,
+            }),
+            None => Ok(path),
+        }
+    }
+
+    /// Returns where the data in the volume's place goes. A named volume is only created for that
+    /// if there is such data.
+    async fn prepare_aside(
+        &self,
+        promoted: &Path,
+        name_in_copy: &str,
+        volume: &VolumeName,
+        path: &Path,
+    ) -> Result<PathBuf, TargetError> {
+        let aside = volume.set_aside_by(self.id);
+
+        let is_waiting = !is_installed(promoted.to_owned(), name_in_copy.to_owned()).await?;
+        if is_waiting && is_occupied(path.to_owned()).await? {
+            return self.create_path(&aside, &BTreeMap::new()).await;
+        }
+        Ok(path.with_added_extension(format!("old-{:.5}", self.id)))
+    }
+
+    /// Reads from the disk what has been installed, so that a restart in between changes nothing.
+    async fn installation(
+        &self,
+        order: &ReplicationOrder,
+        promoted: PathBuf,
+    ) -> Result<Installation, TargetError> {
+        let mut installation = Installation::default();
+
+        for (position, volume) in order.volumes.iter().enumerate() {
+            if is_installed(promoted.clone(), name_in_copy(position)).await? {
+                installation.installed.insert(volume.name.clone());
+            }
+            if let Some(aside) = self.path_of(&volume.name.set_aside_by(self.id)).await?
+                && is_occupied(aside).await?
+            {
+                installation.set_aside.insert(volume.name.clone());
+            }
+        }
+        Ok(installation)
+    }
+}
+
+/// Starts blocking work on a thread of its own, which sees the files as Docker Engine does. A disk
+/// that hangs then blocks neither the agent nor its shutdown.
+pub(super) fn on_host<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, TargetError> + Send + 'static,
+) -> impl Future<Output = Result<T, TargetError>> + Send {
+    let (sender, result) = oneshot::channel();
+    let run = move || drop(sender.send(in_host_namespace(work)));
+    let started = std::thread::Builder::new()
+        .name("volume copy".to_owned())
+        .spawn(run)
+        .map(drop);
+
+    async move {
+        let root = Path::new("/");
+        started.map_err(disk(root))?;
+
+        let ended = result
+            .await
+            .unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")));
+        ended.map_err(disk(root))?
+    }
+}
+
+async fn is_occupied(path: PathBuf) -> Result<bool, TargetError> {
+    on_host(move || Ok(copier::is_occupied(&path)?)).await
+}
+
+async fn is_installed(promoted: PathBuf, name: String) -> Result<bool, TargetError> {
+    on_host(move || Ok(copier::is_installed(&promoted, &name)?)).await
+}
+
+/// Other users must not read the copies.
+fn create_folder_of(path: &Path) -> io::Result<()> {
+    let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)?;
+    sync_folder_of(folder)
+}
+
+fn disk(path: &Path) -> impl FnOnce(io::Error) -> TargetError {
+    move |source| TargetError::Disk {
+        path: path.to_owned(),
+        source,
+    }
+}

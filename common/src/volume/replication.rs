@@ -1,0 +1,191 @@
+//! Replications copy a group of volumes from their home to another node, for a standby or a move.
+//!
+//! The managers store a [`Replication`]. Its two nodes get it as a [`ReplicationOrder`]. The target
+//! does the work, for which it connects to the source, and answers with a [`ReplicationReport`].
+
+use super::VolumeName;
+use super::standby::StandbyPolicy;
+use crate::id::{NodeId, ReplicationId, Version};
+use crate::time::{Stamp, WallTime};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The source of a replication never changes. A new home gets new replications, so a former home
+/// cannot write to their copies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replication {
+    pub id: ReplicationId,
+    pub volumes: BTreeSet<VolumeName>,
+    pub source: NodeId,
+    pub target: NodeId,
+    /// It is `None` if the copy exists only for a move.
+    pub standby: Option<StandbyPolicy>,
+    pub step: ReplicationStep,
+    /// When the step has begun.
+    pub since: Stamp,
+    /// The log entry with which the step has begun. Decisions and reports name it, so that they
+    /// have no effect on a later step.
+    pub version: Version,
+}
+
+/// ```text
+/// move       (Standby) -> Copying -> Stopping -> Finishing -> Removing
+/// failover    Standby  -> Fencing -> Promoting ------------> Removing
+/// ```
+///
+/// The home changes with the last arrow. Before that, it has all its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationStep {
+    /// The target brings its copy up to date at intervals.
+    Standby,
+    /// The target copies the volumes while their tasks run.
+    Copying,
+    /// The tasks stop.
+    Stopping,
+    /// The target copies the last changes, and puts the volumes in their places.
+    Finishing,
+    /// The leader waits until the tasks on the former home have stopped.
+    Fencing(Initiator),
+    /// The target puts the volumes in their places, as they were at its last point.
+    Promoting(Initiator),
+    /// The home or the group has changed. The copy stays as it is, until a new standby exists.
+    Superseded,
+    /// The target deletes what is left of its copy. A node deletes a copy for no other reason.
+    Removing,
+}
+
+/// Who has started a failover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Initiator {
+    User,
+    Policy,
+}
+
+/// What the source and the target of a replication need to know.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicationOrder {
+    pub id: ReplicationId,
+    pub version: Version,
+    /// The order of the volumes never changes. A path inside another one is left out.
+    pub volumes: Vec<ReplicatedVolume>,
+    pub source: NodeId,
+    pub target: NodeId,
+    pub work: ReplicationWork,
+    pub every: Duration,
+    pub max_pause: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicatedVolume {
+    pub name: VolumeName,
+    pub labels: BTreeMap<String, String>,
+    /// The target was the home before, so data in the volume's place is no reason to refuse.
+    pub has_old_copy: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicationWork {
+    /// Bring the copy up to date at intervals.
+    Sync,
+    /// Leave the copy as it is.
+    Keep,
+    /// Copy the final state of the stopped tasks, and install the volumes.
+    Finish,
+    /// Install the volumes from the last point.
+    Promote,
+    Remove,
+}
+
+/// How far the target is with an order.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ReplicationReport {
+    /// The version of the order.
+    pub version: Version,
+    /// It is `None` until the first copy is complete.
+    pub point: Option<PointTime>,
+    /// The size of the volumes. It is `None` until the source has reported it.
+    pub size_bytes: Option<u64>,
+    /// The longest time for which the last sync has frozen the writers.
+    pub pause: Duration,
+    /// The last sync for this order has copied all files, though perhaps not to a consistent point.
+    pub has_caught_up: bool,
+    pub progress: Option<CopyProgress>,
+    pub failure: Option<ReplicationFailure>,
+    /// It is set once the work `Finish`, `Promote` or `Remove` is done.
+    pub result: Option<Installation>,
+}
+
+/// The copy contains all that was written before this time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PointTime {
+    /// The time on the target's clock, which may be wrong.
+    pub wall: WallTime,
+    /// The time that had passed when the report was sent. A restart of the agent loses it.
+    pub age: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyProgress {
+    /// The first round is 1. Later ones copy what has changed meanwhile.
+    pub round: u32,
+    pub read_bytes: u64,
+    pub total_bytes: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicationFailure {
+    /// The cause and the remedy. It can contain the names of files.
+    pub text: String,
+    /// How many attempts in a row have failed.
+    pub attempts: u32,
+    /// The target lacks space or has other data in the way, so another node may do better.
+    pub is_target_unsuitable: bool,
+}
+
+/// What the target has changed outside of its copy.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Installation {
+    /// These volumes are in their places.
+    pub installed: BTreeSet<VolumeName>,
+    /// Other data was in the places of these volumes. See [`VolumeName::set_aside_by`].
+    pub set_aside: BTreeSet<VolumeName>,
+}
+
+impl ReplicationStep {
+    pub fn is_move(self) -> bool {
+        matches!(self, Self::Copying | Self::Stopping | Self::Finishing)
+    }
+
+    pub fn is_failover(self) -> bool {
+        matches!(self, Self::Fencing(_) | Self::Promoting(_))
+    }
+
+    /// Whether the target is about to become the home.
+    pub fn changes_home(self) -> bool {
+        self.is_move() || self.is_failover()
+    }
+
+    /// Whether no task may use the volumes.
+    pub fn stops_tasks(self) -> bool {
+        self.changes_home() && self != Self::Copying
+    }
+
+    /// Whether the target may have begun to put the volumes in their places.
+    pub fn installs(self) -> bool {
+        matches!(self, Self::Finishing | Self::Promoting(_))
+    }
+}
+
+impl Replication {
+    pub fn overlaps(&self, volumes: &BTreeSet<VolumeName>) -> bool {
+        !self.volumes.is_disjoint(volumes)
+    }
+}
+
+impl VolumeName {
+    /// Returns the name or path that data gets if it is in the way of this replication.
+    pub fn set_aside_by(&self, replication: ReplicationId) -> VolumeName {
+        VolumeName::new(format!("{}-old-{replication:.5}", self.source()))
+    }
+}

@@ -1,0 +1,241 @@
+//! Decides the next steps of standbys, moves and failovers.
+//!
+//! A decision depends on the stored step and on what the target has reported for it. So a new
+//! leader continues where the previous one has stopped. This stage stops and starts no task: a step
+//! that stops tasks forbids every node to them, and the eviction and the scheduler do the rest.
+
+pub(crate) mod failover;
+pub(crate) mod moves;
+pub(crate) mod standbys;
+pub(crate) mod target;
+
+use crate::planner::draft::Draft;
+use crate::state::State;
+use crate::state::change::{Change, VolumeChange};
+use crate::state::replications::ReplicationChange;
+use crate::state::volume_groups::{self, VolumeGroup};
+use common::node::{Availability, NodeSpec};
+use common::volume::replication::{Installation, Replication, ReplicationStep};
+use common::volume::{OLD_COPY_KEPT_FOR, PathState, Retirement, VolumeHolderPhase, VolumeKind};
+use common::{NodeId, Timestamp};
+
+/// Makes sure that clusters without these features spend no time on them.
+#[derive(Debug, Default)]
+pub(super) struct Replicator {
+    is_due: bool,
+    check_at: Option<Timestamp>,
+}
+
+/// What to do with a move or a failover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// `reason` is for users. Reports and events lead to another decision, and so does `until`.
+    Wait {
+        reason: String,
+        until: Option<Timestamp>,
+    },
+    Continue(ReplicationStep),
+    Complete(Installation),
+    Abort(String),
+}
+
+impl Decision {
+    fn wait(reason: impl Into<String>) -> Decision {
+        Decision::Wait {
+            reason: reason.into(),
+            until: None,
+        }
+    }
+}
+
+impl Replicator {
+    pub(super) fn mark_due(&mut self) {
+        self.is_due = true;
+    }
+
+    pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
+        let state = draft.state;
+
+        // These wait for tasks and images, whose changes do not mark this stage.
+        let is_under_way = state.replications().any(|it| it.step.changes_home());
+        let has_timer_ended = self.check_at.is_some_and(|it| it <= draft.now.at);
+
+        if std::mem::take(&mut self.is_due) || is_under_way || has_timer_ended {
+            let mut times = expire_old_copies(draft);
+            if is_in_use(state) {
+                times.extend(plan_replications(draft));
+            }
+            self.check_at = times.into_iter().min();
+        }
+
+        if let Some(at) = self.check_at {
+            draft.wake_at(at);
+        }
+    }
+}
+
+/// Whether anything asks for a replication. This is much faster than finding the groups.
+pub(crate) fn is_in_use(state: &State) -> bool {
+    if state.replications().next().is_some() || !state.pending_drains().is_empty() {
+        return true;
+    }
+    if state.volumes().next().is_none() {
+        return false;
+    }
+
+    state.standby_default().is_some()
+        || state.volumes().any(|it| it.standby.is_some())
+        || state
+            .active_services()
+            .any(|it| !it.spec.task.standby_policies.is_empty())
+}
+
+/// Returns the decision about a move or failover, and `None` for other replications.
+pub(crate) fn decide(
+    draft: &Draft<'_>,
+    groups: &[VolumeGroup],
+    replication: &Replication,
+) -> Option<Decision> {
+    if replication.step.is_move() {
+        let group = groups.iter().find(|it| it.is_copied_by(replication));
+        return Some(moves::decide(draft, group, replication));
+    }
+    if replication.step.is_failover() {
+        return Some(failover::decide(draft, replication));
+    }
+    None
+}
+
+/// Returns the times at which a decision may change.
+fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
+    let state = draft.state;
+    let groups = volume_groups::groups(state);
+    let mut times = Vec::new();
+
+    for replication in state.replications() {
+        if let Some(decision) = decide(draft, &groups, replication) {
+            times.extend(carry_out(draft, replication, decision));
+        } else if replication.step == ReplicationStep::Removing
+            && let Some(installation) = draft.reported.replication_result(replication)
+        {
+            let id = replication.id;
+            push(draft, ReplicationChange::Drop { id, installation });
+        }
+    }
+
+    for group in groups.iter().filter(|it| it.changing_home(state).is_none()) {
+        if is_up(draft, group.home) {
+            times.extend(standbys::reconcile(draft, group));
+        } else {
+            times.extend(failover::start_if_due(draft, group));
+        }
+    }
+
+    for node in state.pending_drains() {
+        drain_if_empty(draft, &groups, *node);
+    }
+    times
+}
+
+/// Returns when to decide again.
+fn carry_out(
+    draft: &mut Draft<'_>,
+    replication: &Replication,
+    decision: Decision,
+) -> Option<Timestamp> {
+    let id = replication.id;
+    let base = replication.version;
+
+    let change = match decision {
+        Decision::Wait { until, .. } => return until,
+        Decision::Continue(step) => ReplicationChange::SetStep { id, base, step },
+        Decision::Complete(installation) => ReplicationChange::Complete {
+            id,
+            base,
+            installation,
+        },
+        Decision::Abort(reason) => ReplicationChange::Abort { id, base, reason },
+    };
+    push(draft, change);
+    None
+}
+
+/// Carries out `--move-volumes`. The node is drained last, so that it can run its tasks again if a
+/// move fails.
+fn drain_if_empty(draft: &mut Draft<'_>, groups: &[VolumeGroup], id: NodeId) {
+    let state = draft.state;
+    let Some(node) = state.node(id) else {
+        return;
+    };
+    if state
+        .replications()
+        .any(|it| it.source == id && it.step.is_move())
+    {
+        return;
+    }
+
+    if groups
+        .iter()
+        .any(|it| it.home == id && !it.services.is_empty())
+    {
+        return push(draft, ReplicationChange::GiveUpDrain(id));
+    }
+    draft.push(Change::SetNodeSpec {
+        node: id,
+        base: node.version,
+        spec: NodeSpec {
+            availability: Availability::Drain,
+            ..node.spec.clone()
+        },
+    });
+}
+
+/// Removes the named volumes that moves have left behind. Returns when the others expire. skep
+/// deletes no files of a bind mount, because other programs may use them.
+fn expire_old_copies(draft: &mut Draft<'_>) -> Vec<Timestamp> {
+    let state = draft.state;
+    let mut times = Vec::new();
+
+    for volume in state
+        .volumes()
+        .filter(|it| it.name.kind() == VolumeKind::Named)
+    {
+        for (node, holder) in &volume.holders {
+            if holder.retirement != Some(Retirement::Moved)
+                || holder.phase != VolumeHolderPhase::Kept
+            {
+                continue;
+            }
+            let expires_at = holder.since.at + OLD_COPY_KEPT_FOR;
+            if expires_at > draft.now.at {
+                times.push(expires_at);
+                continue;
+            }
+
+            // If the home has failed since, the old copy may be the only one.
+            let is_home_intact = volume.home_node().is_some_and(|home| {
+                let found = draft.reported.volume_state(home, &volume.name);
+                is_up(draft, home) && found == Some(PathState::Content)
+            });
+            let is_moving = state.check_not_moving(&volume.name).is_err();
+
+            if is_home_intact && !is_moving && state.is_stray(volume, *node) {
+                draft.push(Change::Volume(VolumeChange::Remove {
+                    volume: volume.name.clone(),
+                    nodes: [*node].into(),
+                }));
+            }
+        }
+    }
+    times
+}
+
+fn push(draft: &mut Draft<'_>, change: ReplicationChange) {
+    draft.push(Change::Replication(change));
+}
+
+fn is_up(draft: &Draft<'_>, node: NodeId) -> bool {
+    draft
+        .node(node)
+        .is_some_and(|it| !it.status.state.is_down())
+}

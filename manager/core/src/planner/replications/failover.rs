@@ -1,0 +1,233 @@
+//! A failover makes a standby the home. It loses what was written after the standby's last point.
+
+use super::target::{self, Unsuitable};
+use super::{Decision, is_up, push};
+use crate::planner::at_most_one;
+use crate::planner::draft::Draft;
+use crate::planner::eviction::RECONNECT_WAIT;
+use crate::planner::reported_state::Point;
+use crate::state::lookup::{node_name, slot_name};
+use crate::state::replications::ReplicationChange;
+use crate::state::volume_groups::{self, VolumeGroup};
+use common::formats::units::display_duration;
+use common::task::Task;
+use common::volume::replication::{Initiator, Replication, ReplicationStep};
+use common::volume::standby::StandbyPolicy;
+use common::{Name, Timestamp};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A node becomes suitable without an event, such as when it has been up for long enough.
+const OBSTACLE_CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// Why a failover does not start by itself, although the policy asks for it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Obstacle {
+    #[error("{service} is not at-most-one, so it may go on writing on a node that is only cut off")]
+    NoLease { service: Name },
+    #[error("no standby is complete and on a node that is up")]
+    NoStandby,
+    #[error(
+        "it would lose the changes of {}, and the limit is {}",
+        display_duration(*loss),
+        display_duration(*limit)
+    )]
+    TooOld { loss: Duration, limit: Duration },
+    #[error("{node} {cause}")]
+    Unsuitable { node: String, cause: Unsuitable },
+}
+
+/// A copy that a failover can use.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Candidate<'a> {
+    pub(crate) replication: &'a Replication,
+    /// It has all that was written before this time.
+    pub(crate) point: Point,
+}
+
+/// Returns the complete copies on nodes that are up, the newest first.
+pub(crate) fn candidates<'a>(draft: &Draft<'a>, group: &VolumeGroup) -> Vec<Candidate<'a>> {
+    let mut candidates = Vec::new();
+    for replication in draft
+        .state
+        .replications()
+        .filter(|it| it.overlaps(&group.volumes))
+    {
+        let is_kept = matches!(
+            replication.step,
+            ReplicationStep::Standby | ReplicationStep::Superseded
+        );
+        let is_reachable = replication.target != group.home && is_up(draft, replication.target);
+
+        if is_kept
+            && is_reachable
+            && let Some(point) = draft.reported.replication_point(replication.id)
+        {
+            candidates.push(Candidate { replication, point });
+        }
+    }
+
+    candidates.sort_by_key(|it| it.point.age_at(draft.now.at));
+    candidates
+}
+
+/// Returns since when the home is down or removed, and `None` if it is up.
+pub(crate) fn down_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+    match draft.node(group.home) {
+        Some(node) => node.status.state.is_down().then_some(node.status.since.at),
+        None => {
+            let volume = draft.state.volume(group.name())?;
+            Some(draft.state.former_member(volume, group.home)?.left_at)
+        }
+    }
+}
+
+/// Returns a service whose tasks would prevent an automatic failover. A job does so only while it
+/// runs.
+pub(crate) fn writer_without_lease(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Name> {
+    let mut writers = group.writers.iter().filter_map(|it| draft.service(*it));
+    let found = writers.find(|it| !it.spec.task.at_most_one && !it.spec.mode.is_job());
+    found.map(|it| it.spec.name.clone())
+}
+
+/// Returns when an automatic failover starts and to which standby, if the home stays down.
+pub(crate) fn plan_automatic<'a>(
+    draft: &Draft<'a>,
+    group: &VolumeGroup,
+    policy: StandbyPolicy,
+    down_since: Timestamp,
+) -> Result<(Timestamp, &'a Replication), Obstacle> {
+    let state = draft.state;
+
+    // After an election, the home may not have found the new leader yet.
+    let mut due_at =
+        (down_since + policy.failover_after).max(draft.reported.leader_since + RECONNECT_WAIT);
+
+    for task in volume_groups::tasks_using(state, group.home, &group.volumes) {
+        let mounts = volume_groups::tied_mounts(state, task, &group.volumes);
+        if !mounts.iter().any(|it| it.source.is_writable) {
+            continue;
+        }
+
+        if let Some(service) = draft.service(task.service)
+            && !has_lease(draft, task)
+        {
+            let service = service.spec.name.clone();
+            return Err(Obstacle::NoLease { service });
+        }
+        due_at = due_at.max(draft.reported.leases_expire_at(group.home));
+    }
+
+    let mut obstacle = Obstacle::NoStandby;
+    let mut candidates = candidates(draft, group);
+    candidates.retain(|it| it.replication.step == ReplicationStep::Standby);
+    candidates.retain(|it| group.is_copied_by(it.replication));
+
+    for Candidate { replication, point } in candidates {
+        let loss = Duration::from_secs(point.age_at(down_since).as_secs());
+        let limit = policy.loss_limit();
+        if loss > limit {
+            return Err(Obstacle::TooOld { loss, limit });
+        }
+
+        match target::check_can_run(draft, group, replication.target) {
+            Ok(()) => return Ok((due_at, replication)),
+            Err(cause) => {
+                let node = node_name(state, replication.target);
+                obstacle = Obstacle::Unsuitable { node, cause };
+            }
+        }
+    }
+    Err(obstacle)
+}
+
+/// Starts an automatic failover of a group whose home is down. Returns when to check again.
+pub(super) fn start_if_due(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+    let (policy, _) = group.standby_policy(draft.state)?;
+    // Data that no service needs can wait for its home.
+    if !policy.is_automatic() || group.services.is_empty() {
+        return None;
+    }
+
+    match plan_automatic(draft, group, policy, down_since(draft, group)?) {
+        Ok((due_at, _)) if due_at > draft.now.at => Some(due_at),
+        Ok((_, standby)) => {
+            let change = ReplicationChange::SetStep {
+                id: standby.id,
+                base: standby.version,
+                step: ReplicationStep::Fencing(Initiator::Policy),
+            };
+            push(draft, change);
+            None
+        }
+        Err(Obstacle::Unsuitable { .. }) => Some(draft.now.at + OBSTACLE_CHECK_EVERY),
+        Err(Obstacle::NoLease { .. } | Obstacle::NoStandby | Obstacle::TooOld { .. }) => None,
+    }
+}
+
+pub(super) fn decide(draft: &Draft<'_>, replication: &Replication) -> Decision {
+    let source = node_name(draft.state, replication.source);
+    let target = node_name(draft.state, replication.target);
+    let is_target_up = is_up(draft, replication.target);
+
+    let is_automatic = matches!(
+        replication.step,
+        ReplicationStep::Fencing(Initiator::Policy) | ReplicationStep::Promoting(Initiator::Policy)
+    );
+    let report = draft.reported.replication_report(replication);
+    let failure = report.and_then(|it| it.failure.as_ref());
+
+    // The home has newer data. Only a promotion that goes well is not worth interrupting.
+    let is_promoting = replication.step.installs() && is_target_up && failure.is_none();
+    if is_automatic && is_up(draft, replication.source) && !is_promoting {
+        return Decision::Abort(format!("{source} is up again"));
+    }
+
+    if let ReplicationStep::Fencing(initiator) = replication.step {
+        if !is_target_up {
+            return Decision::Abort(format!("{target} is down"));
+        }
+        return while_fencing(draft, replication, initiator);
+    }
+
+    if let Some(installation) = draft.reported.replication_result(replication) {
+        return Decision::Complete(installation);
+    }
+    match failure {
+        _ if !is_target_up => Decision::wait(format!("waiting for {target}, which is down")),
+        Some(failure) => Decision::wait(format!("trying again after a failure: {}", failure.text)),
+        None => Decision::wait("putting the volumes in their places"),
+    }
+}
+
+fn while_fencing(draft: &Draft<'_>, replication: &Replication, initiator: Initiator) -> Decision {
+    let state = draft.state;
+    let volumes = &replication.volumes;
+    let homes: BTreeSet<_> = volumes.iter().filter_map(|it| state.home(it)).collect();
+
+    for home in homes {
+        for task in volume_groups::tasks_using(state, home, volumes) {
+            // Nothing can stop this task. It only reads, or a user has accepted that.
+            if !is_up(draft, home) && !has_lease(draft, task) {
+                continue;
+            }
+
+            let until = at_most_one::end(draft, task);
+            if until.is_none_or(|it| it > draft.now.at) {
+                let reason = format!("waiting until {} has stopped", slot_name(state, task));
+                return Decision::Wait { reason, until };
+            }
+        }
+    }
+
+    if state.is_target_removing(replication) {
+        let target = node_name(state, replication.target);
+        return Decision::wait(format!("waiting until {target} has removed its old copy"));
+    }
+    Decision::Continue(ReplicationStep::Promoting(initiator))
+}
+
+/// Whether the task's node stops it when it loses contact with the managers.
+pub(crate) fn has_lease(draft: &Draft<'_>, task: &Task) -> bool {
+    draft.spec(task).is_some_and(|it| it.at_most_one)
+}

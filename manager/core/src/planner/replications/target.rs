@@ -1,0 +1,147 @@
+//! Which nodes can become the home of a group of volumes.
+
+use crate::planner::draft::Draft;
+use crate::planner::pending_reason::Refusal;
+use crate::planner::scheduler::{self, filter};
+use crate::state::volume_groups::{self, VolumeGroup};
+use common::NodeId;
+use common::node::Node;
+use common::service::Service;
+use common::volume::{VolumeHolderPhase, VolumeName};
+use std::cmp::Reverse;
+
+/// Why a node cannot become the home. The text follows the node's name.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unsuitable {
+    #[error("is {0}")]
+    Unavailable(Refusal),
+    #[error("cannot run {service}: it is {refusal}")]
+    CannotRun { service: String, refusal: Refusal },
+    #[error("runs a task that writes to its own copy of the data")]
+    OtherWriter,
+    #[error(
+        "lacks {}, which the same tasks need and skep cannot copy (after you have moved it, run \
+         `skep volume update --home {node} {volume}`)",
+        volume.describe()
+    )]
+    Anchored { volume: VolumeName, node: String },
+}
+
+impl Unsuitable {
+    /// Whether the node becomes suitable by itself.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Unsuitable::CannotRun {
+                refusal: Refusal::RecentlyDown { .. }
+                    | Refusal::VolumeBeingRemoved { .. }
+                    | Refusal::ImageBeingPulled,
+                ..
+            }
+        )
+    }
+}
+
+/// Checks what a user has configured. A standby needs no more, because room may be free when the
+/// home fails.
+pub(crate) fn check_allowed(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    node: &Node,
+) -> Result<(), Unsuitable> {
+    filter::check_availability(node).map_err(Unsuitable::Unavailable)?;
+
+    for service in services(draft, group) {
+        filter::check_constraints(node, &service.spec.task)
+            .map_err(|refusal| cannot_run(service, refusal))?;
+    }
+    if group.has_other_writer_on(draft.state, node.id) {
+        return Err(Unsuitable::OtherWriter);
+    }
+    Ok(())
+}
+
+/// Checks that the group's tasks would start on the node now.
+pub(crate) fn check_can_run(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    node: NodeId,
+) -> Result<(), Unsuitable> {
+    let state = draft.state;
+    let node = draft
+        .node(node)
+        .ok_or(Unsuitable::Unavailable(Refusal::Down))?;
+    check_allowed(draft, group, node)?;
+
+    if let Some(volume) = group
+        .anchors
+        .iter()
+        .find(|it| state.home(it) != Some(node.id))
+    {
+        return Err(Unsuitable::Anchored {
+            volume: volume.clone(),
+            node: node.name.to_string(),
+        });
+    }
+
+    let mut tasks = Vec::new();
+    for service in services(draft, group) {
+        let count = draft
+            .tasks_of(service.id)
+            .filter(|it| it.is_live() && !it.is_prepared())
+            .filter(|it| !volume_groups::tied_mounts(state, it, &group.volumes).is_empty())
+            .count();
+        tasks.push((service, count));
+    }
+    scheduler::check_room(draft, &tasks, node.id).map_err(|(service, it)| cannot_run(service, it))
+}
+
+/// Returns the other nodes that are allowed and have the home's kind of processor, the best first.
+pub(crate) fn candidates(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> {
+    let state = draft.state;
+    let mut nodes: Vec<&Node> = draft
+        .nodes()
+        .filter(|it| it.id != group.home && !group.has_other_processor(state, it))
+        .filter(|it| check_allowed(draft, group, it).is_ok())
+        .collect();
+
+    nodes.sort_by_cached_key(|node| {
+        let has_other_data = unknown_copy(draft, group, node.id).is_some();
+        let copies = state
+            .replications()
+            .filter(|it| it.target == node.id)
+            .count();
+        let free_bytes = draft
+            .reported
+            .node_load(node.id)
+            .map(|it| it.disk_free_bytes);
+        (has_other_data, copies, Reverse(free_bytes), node.id)
+    });
+    nodes.into_iter().map(|it| it.id).collect()
+}
+
+/// Returns a volume of which the node has a copy that no move or failover has left there.
+pub(crate) fn unknown_copy<'a>(
+    draft: &Draft<'_>,
+    group: &'a VolumeGroup,
+    node: NodeId,
+) -> Option<&'a VolumeName> {
+    group.volumes.iter().find(|it| {
+        draft.state.phase_on(it, node) == Some(VolumeHolderPhase::Kept)
+            && draft.state.retirement_on(it, node).is_none()
+    })
+}
+
+pub(crate) fn services<'a>(
+    draft: &Draft<'a>,
+    group: &VolumeGroup,
+) -> impl Iterator<Item = &'a Service> {
+    group.services.iter().filter_map(|it| draft.service(*it))
+}
+
+fn cannot_run(service: &Service, refusal: Refusal) -> Unsuitable {
+    Unsuitable::CannotRun {
+        service: service.spec.name.to_string(),
+        refusal,
+    }
+}

@@ -1,0 +1,408 @@
+//! Requests for moves, standbys and failovers.
+//!
+//! They need what the nodes have reported, so they read a [`Draft`] without changes.
+
+use super::{Answer, conflict, invalid, risks, volumes};
+use crate::planner::anonymous_volumes;
+use crate::planner::draft::Draft;
+use crate::planner::replications::{failover, target};
+use crate::state::State;
+use crate::state::change::{Change, VolumeChange};
+use crate::state::lookup::{self, node_name, service_name, slot_name};
+use crate::state::replications::ReplicationChange;
+use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
+use common::formats::units::display_duration;
+use common::node::{Availability, Node, NodeSpec};
+use common::time::calendar::rfc3339;
+use common::volume::replication::{Initiator, Replication, ReplicationStep};
+use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
+use common::volume::{Home, HomeReason, VolumeName};
+use common::{IdGen, NodeId};
+use std::time::Duration;
+
+/// The changes of a request, and what a user must confirm before they are committed.
+#[derive(Debug, Default)]
+pub struct Proposal {
+    pub changes: Vec<Change>,
+    pub risks: Vec<String>,
+}
+
+/// Starts to move the volume, with all that share a task with it.
+pub fn start_move(draft: &Draft<'_>, given: &str, node: &str, ids: &mut IdGen) -> Answer<Proposal> {
+    let state = draft.state;
+    let group = find_group(state, given)?;
+    let node = lookup::node(state, node)?.id;
+
+    // A command that has lost its connection can be repeated.
+    let is_on_its_way = group
+        .changing_home(state)
+        .is_some_and(|it| it.target == node);
+    if group.home == node || is_on_its_way {
+        return Ok(Proposal::default());
+    }
+
+    check_movable(state, &group)?;
+    check_target(draft, &group, node)?;
+    Ok(propose_move(draft, &group, node, ids))
+}
+
+/// Moves all data that services use on the node, and drains it afterwards.
+pub fn drain_with_volumes(draft: &Draft<'_>, given: &str, ids: &mut IdGen) -> Answer<Proposal> {
+    let state = draft.state;
+    let node = lookup::node(state, given)?;
+    let mut proposal = Proposal::default();
+    let mut new_homes = Vec::new();
+
+    let mut groups = volume_groups::groups(state);
+    groups.retain(|it| it.home == node.id && !it.services.is_empty());
+
+    for group in groups.iter().filter(|it| it.changing_home(state).is_none()) {
+        check_movable(state, group)?;
+
+        // A standby has most of the data already.
+        let standbys = group.standbys(state).map(|it| it.target);
+        let mut targets: Vec<NodeId> = standbys.chain(target::candidates(draft, group)).collect();
+        let first_refusal = targets
+            .first()
+            .and_then(|it| check_target(draft, group, *it).err());
+        targets.retain(|it| check_target(draft, group, *it).is_ok());
+
+        let Some(target) = targets.first() else {
+            let volume = group.name().describe();
+            return match first_refusal {
+                Some(refusal) => conflict(format!("no node can take {volume}: {refusal}")),
+                None => conflict(format!(
+                    "no node can take {volume}: it needs an active node with the same kind of \
+                     processor, which matches the constraints of its services"
+                )),
+            };
+        };
+
+        let of_group = propose_move(draft, group, *target, ids);
+        proposal.changes.extend(of_group.changes);
+        proposal.risks.extend(of_group.risks);
+
+        let home = Home {
+            node: *target,
+            reason: HomeReason::Command,
+        };
+        for volume in group.volumes.iter().cloned() {
+            new_homes.push(Change::Volume(VolumeChange::SetHome { volume, home }));
+        }
+    }
+
+    if node.spec.availability != Availability::Drain {
+        proposal
+            .changes
+            .push(Change::Replication(ReplicationChange::RequestDrain(
+                node.id,
+            )));
+        proposal.risks.extend(drain_risks(state, node, new_homes));
+    }
+    Ok(proposal)
+}
+
+/// Returns what the drain itself means for the node's tasks, once the volumes have new homes.
+fn drain_risks(state: &State, node: &Node, new_homes: Vec<Change>) -> Vec<String> {
+    let Ok(moved) = state.dry_run(new_homes) else {
+        return Vec::new();
+    };
+
+    let drain = Change::SetNodeSpec {
+        node: node.id,
+        base: node.version,
+        spec: NodeSpec {
+            availability: Availability::Drain,
+            ..node.spec.clone()
+        },
+    };
+    let found = risks::of_changes(&moved, &[drain]);
+    found.iter().map(ToString::to_string).collect()
+}
+
+/// Ends the volume's move or failover, so that it keeps its home.
+pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
+    let name = &volumes::find(state, given)?.name;
+    let Some(replication) = state
+        .replications_of(name)
+        .find(|it| it.step.changes_home())
+    else {
+        return conflict(format!("{name} is not moving"));
+    };
+
+    Ok(vec![Change::Replication(ReplicationChange::Abort {
+        id: replication.id,
+        base: replication.version,
+        reason: "a user has cancelled it".to_owned(),
+    })])
+}
+
+/// Makes a standby the home: the newest one, or that on `node`.
+pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<Proposal> {
+    let state = draft.state;
+    let name = &volumes::find(state, given)?.name;
+    let group = find_group(state, given)?;
+    check_not_moving(state, &group)?;
+
+    let mut candidates = failover::candidates(draft, &group);
+    candidates.retain(|it| it.replication.volumes.contains(name));
+    if let Some(node) = node {
+        let node = lookup::node(state, node)?.id;
+        candidates.retain(|it| it.replication.target == node);
+    }
+
+    let can_run = |it: &&failover::Candidate<'_>| {
+        target::check_can_run(draft, &group, it.replication.target).is_ok()
+    };
+    let Some(chosen) = candidates.iter().find(can_run).or(candidates.first()) else {
+        return conflict(format!(
+            "{name} has no complete standby on a node that is up (see `skep volume inspect {name}`)"
+        ));
+    };
+
+    let change = ReplicationChange::SetStep {
+        id: chosen.replication.id,
+        base: chosen.replication.version,
+        step: ReplicationStep::Fencing(Initiator::User),
+    };
+    Ok(Proposal {
+        changes: vec![Change::Replication(change)],
+        risks: failover_risks(draft, &group, chosen),
+    })
+}
+
+/// Changes the policy of the volume's group. `None` returns to the cluster's default.
+pub fn set_policy(
+    state: &State,
+    given: &str,
+    update: Option<StandbyPolicyUpdate>,
+) -> Answer<Vec<Change>> {
+    let group = find_group(state, given)?;
+    let current = group.standby_policy(state);
+
+    if let Some((_, PolicyOrigin::Service(service))) = current {
+        let service = service_name(state, service);
+        return conflict(format!(
+            "the service {service} sets the standbys of {}: change `x-standby` in its Compose file",
+            group.name()
+        ));
+    }
+
+    let current = current.map(|(policy, _)| policy);
+    let policy = apply(update, current)?;
+    let set = |volume: &VolumeName| {
+        let volume = volume.clone();
+        Change::Replication(ReplicationChange::SetVolumePolicy { volume, policy })
+    };
+    Ok(group.volumes.iter().map(set).collect())
+}
+
+/// Changes the policy of all data that has none of its own. `None` removes it.
+pub fn set_default_policy(
+    state: &State,
+    update: Option<StandbyPolicyUpdate>,
+) -> Answer<Vec<Change>> {
+    let policy = apply(update, state.standby_default())?;
+    Ok(vec![Change::Replication(
+        ReplicationChange::SetDefaultPolicy(policy),
+    )])
+}
+
+fn apply(
+    update: Option<StandbyPolicyUpdate>,
+    current: Option<StandbyPolicy>,
+) -> Answer<Option<StandbyPolicy>> {
+    let Some(update) = update else {
+        return Ok(None);
+    };
+
+    match update.apply_to(current.unwrap_or_default()) {
+        Ok(policy) => Ok(Some(policy)),
+        Err(error) => invalid(error.to_string()),
+    }
+}
+
+fn find_group(state: &State, given: &str) -> Answer<VolumeGroup> {
+    let volume = volumes::find(state, given)?;
+    if let Some(group) = volume_groups::group_of(state, &volume.name) {
+        return Ok(group);
+    }
+
+    let name = volume.name.describe();
+    if volume.home.is_none() {
+        return conflict(format!(
+            "{name} has no home: no task has used it yet, or each node has its own data"
+        ));
+    }
+    conflict(format!(
+        "skep cannot copy {name}: it copies bind mounts, and volumes without a driver or options"
+    ))
+}
+
+fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()> {
+    let Some(replication) = group.changing_home(state) else {
+        return Ok(());
+    };
+
+    let name = group.name();
+    let target = node_name(state, replication.target);
+    conflict(format!(
+        "{name} is moving to {target}: wait for that, or run `skep volume mv --cancel {name}`"
+    ))
+}
+
+fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
+    check_not_moving(state, group)?;
+
+    let name = group.name();
+    let home = state.holder_name(name, group.home);
+    if !state.is_up(group.home) {
+        let has_standby = group
+            .replications(state)
+            .any(|it| it.step != ReplicationStep::Removing);
+        let remedy = if has_standby {
+            format!("start it, or use the standby with `skep volume failover {name}`")
+        } else {
+            "start it first".to_owned()
+        };
+        return conflict(format!("{name} is on {home}, which is down: {remedy}"));
+    }
+
+    if !group.exists(state) {
+        return conflict(format!(
+            "{home} has not created {name} yet: wait until its tasks run, or choose another home \
+             with `skep volume update --home`"
+        ));
+    }
+    Ok(())
+}
+
+fn check_target(draft: &Draft<'_>, group: &VolumeGroup, node: NodeId) -> Answer<()> {
+    let node_name = node_name(draft.state, node);
+
+    if let Err(cause) = target::check_can_run(draft, group, node)
+        && !cause.is_temporary()
+    {
+        return conflict(format!("{node_name} {cause}"));
+    }
+    if let Some(volume) = target::unknown_copy(draft, group, node) {
+        return conflict(format!(
+            "{node_name} has other data as {}: look at it, and remove it with `skep volume rm \
+             --node {node_name} {volume}`",
+            volume.describe()
+        ));
+    }
+    Ok(())
+}
+
+fn propose_move(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    target: NodeId,
+    ids: &mut IdGen,
+) -> Proposal {
+    let state = draft.state;
+    let change = match group.standbys(state).find(|it| it.target == target) {
+        Some(standby) => ReplicationChange::SetStep {
+            id: standby.id,
+            base: standby.version,
+            step: ReplicationStep::Copying,
+        },
+        None => ReplicationChange::Create {
+            id: ids.replication(),
+            volumes: group.volumes.clone(),
+            source: group.home,
+            target,
+            standby: None,
+        },
+    };
+
+    let mut risks = anonymous_volume_risks(draft, group);
+    if state
+        .node(target)
+        .is_some_and(|it| group.has_other_processor(state, it))
+    {
+        risks.push(format!(
+            "{} has another kind of processor than {}, and some databases, such as PostgreSQL, \
+             cannot read their files there",
+            node_name(state, target),
+            node_name(state, group.home),
+        ));
+    }
+
+    Proposal {
+        changes: vec![Change::Replication(change)],
+        risks,
+    }
+}
+
+fn anonymous_volume_risks(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
+    let mut risks = Vec::new();
+    for service in target::services(draft, group) {
+        for path in anonymous_volumes::kept(draft.reported, service, &service.spec.task) {
+            let name = &service.spec.name;
+            risks.push(format!(
+                "{name} would leave its anonymous volume {path} behind"
+            ));
+        }
+    }
+    risks
+}
+
+fn failover_risks(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    chosen: &failover::Candidate<'_>,
+) -> Vec<String> {
+    let state = draft.state;
+    let Replication {
+        volumes, target, ..
+    } = chosen.replication;
+    let home = state.holder_name(group.name(), group.home);
+    let node = node_name(state, *target);
+
+    // Both numbers are rounded so that they state more loss, not less.
+    let after = rfc3339(chosen.point.wall);
+    let seconds_before = |end: common::Timestamp| {
+        let millis = common::time::millis(chosen.point.age_at(end));
+        display_duration(Duration::from_secs(millis.div_ceil(1000)))
+    };
+    let when = match failover::down_since(draft, group) {
+        Some(since) => format!("{} before {home} stopped responding", seconds_before(since)),
+        None => format!("{} ago", seconds_before(draft.now.at)),
+    };
+
+    let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();
+    let mut risks = vec![format!(
+        "the standby on {node} becomes the home of {}, without the changes after {after}, {when}",
+        names.join(", ")
+    )];
+
+    if state.is_up(group.home) {
+        let name = group.name();
+        risks.push(format!(
+            "{home} is up: if its data is intact, `skep volume mv {name} {node}` loses nothing"
+        ));
+    } else {
+        let tasks = volume_groups::tasks_using(state, group.home, volumes);
+        for task in tasks.filter(|it| !failover::has_lease(draft, it)) {
+            risks.push(format!(
+                "if {home} is only cut off, {} still runs there with the old data until the node \
+                 is back: switch it off first",
+                slot_name(state, task)
+            ));
+        }
+    }
+
+    for missing in group.volumes.difference(volumes) {
+        risks.push(format!(
+            "the standby lacks {}, which stays on {home}",
+            missing.describe()
+        ));
+    }
+    if let Err(cause) = target::check_can_run(draft, group, *target) {
+        risks.push(format!("{node} {cause}"));
+    }
+    risks.extend(anonymous_volume_risks(draft, group));
+    risks
+}

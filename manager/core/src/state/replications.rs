@@ -1,0 +1,491 @@
+//! The records of standbys, moves and failovers.
+//!
+//! The rules that protect data are checked here, where no other change can come in between:
+//!
+//! - While a step stops the tasks, no task with one of the volumes gets a node.
+//! - A move copies the last changes only after all tasks on the source have ended.
+//! - The home changes in one change for the whole group, after the target has installed it.
+//! - The target installs no volume that it has been asked to remove, and is not asked meanwhile.
+
+use crate::state::outcome::{Conflict, Event, Outcome};
+use crate::state::{State, homes, volume_groups};
+use common::volume::replication::{
+    Installation, ReplicatedVolume, Replication, ReplicationOrder, ReplicationStep, ReplicationWork,
+};
+use common::volume::standby::StandbyPolicy;
+use common::volume::{Home, HomeReason, Retirement, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::{NodeId, ReplicationId, Version};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// While a move waits, such as for an image, it keeps the rest that is left to copy small.
+const MOVE_SYNC_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Replications {
+    by_id: BTreeMap<ReplicationId, Replication>,
+    /// The policy of data for which no service and no volume has one.
+    standby_default: Option<StandbyPolicy>,
+    /// These nodes are drained once their volumes have moved. If a move fails, they are not.
+    pending_drains: BTreeSet<NodeId>,
+}
+
+/// `base` is the version of the replication for which a change was decided.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationChange {
+    /// Without a policy, this starts a move.
+    Create {
+        id: ReplicationId,
+        volumes: BTreeSet<VolumeName>,
+        source: NodeId,
+        target: NodeId,
+        standby: Option<StandbyPolicy>,
+    },
+    SetStep {
+        id: ReplicationId,
+        base: Version,
+        step: ReplicationStep,
+    },
+    /// Applies a new policy to an existing standby.
+    Configure {
+        id: ReplicationId,
+        policy: StandbyPolicy,
+    },
+    /// The target has installed the volumes, and becomes their home.
+    Complete {
+        id: ReplicationId,
+        base: Version,
+        installation: Installation,
+    },
+    /// Ends a move or failover. The volumes keep their home.
+    Abort {
+        id: ReplicationId,
+        base: Version,
+        reason: String,
+    },
+    /// The target has deleted its copy.
+    Drop {
+        id: ReplicationId,
+        installation: Installation,
+    },
+    /// A user sets the policy of a volume. `None` returns to the default.
+    SetVolumePolicy {
+        volume: VolumeName,
+        policy: Option<StandbyPolicy>,
+    },
+    SetDefaultPolicy(Option<StandbyPolicy>),
+    /// A user wants to drain the node after its volumes have moved.
+    RequestDrain(NodeId),
+    /// The node is not drained, because it has got other data meanwhile.
+    GiveUpDrain(NodeId),
+}
+
+/// Returns the orders of the replications in which the node takes part.
+pub fn orders(state: &State, node: NodeId) -> Vec<ReplicationOrder> {
+    let sends = |it: &Replication| it.step == ReplicationStep::Standby || it.step.is_move();
+    state
+        .replications()
+        .filter(|it| it.target == node || (it.source == node && sends(it)))
+        .map(|it| order(state, it))
+        .collect()
+}
+
+fn order(state: &State, replication: &Replication) -> ReplicationOrder {
+    let work = match replication.step {
+        ReplicationStep::Standby | ReplicationStep::Copying => ReplicationWork::Sync,
+        ReplicationStep::Stopping | ReplicationStep::Fencing(_) | ReplicationStep::Superseded => {
+            ReplicationWork::Keep
+        }
+        ReplicationStep::Finishing => ReplicationWork::Finish,
+        ReplicationStep::Promoting(_) => ReplicationWork::Promote,
+        ReplicationStep::Removing => ReplicationWork::Remove,
+    };
+
+    let mut policy = replication.standby.unwrap_or_default();
+    if replication.step.is_move() {
+        policy.every = MOVE_SYNC_EVERY;
+    }
+
+    let volume = |name: &VolumeName| {
+        let labels = state.volume(name).map(|it| it.options.labels.clone());
+        ReplicatedVolume {
+            name: name.clone(),
+            labels: labels.unwrap_or_default(),
+            has_old_copy: state.retirement_on(name, replication.target).is_some(),
+        }
+    };
+    let all = &replication.volumes;
+    let outermost = all
+        .iter()
+        .filter(|inner| !all.iter().any(|outer| homes::contains_path(outer, inner)));
+
+    ReplicationOrder {
+        id: replication.id,
+        version: replication.version,
+        volumes: outermost.map(volume).collect(),
+        source: replication.source,
+        target: replication.target,
+        work,
+        every: policy.every,
+        max_pause: policy.max_pause,
+    }
+}
+
+impl State {
+    pub fn replication(&self, id: ReplicationId) -> Option<&Replication> {
+        self.tables.replications.by_id.get(&id)
+    }
+
+    pub fn replications(&self) -> impl Iterator<Item = &Replication> {
+        self.tables.replications.by_id.values()
+    }
+
+    pub fn replications_of<'a>(
+        &'a self,
+        volume: &'a VolumeName,
+    ) -> impl Iterator<Item = &'a Replication> {
+        self.replications().filter(|it| it.volumes.contains(volume))
+    }
+
+    pub fn standby_default(&self) -> Option<StandbyPolicy> {
+        self.tables.replications.standby_default
+    }
+
+    pub fn pending_drains(&self) -> &BTreeSet<NodeId> {
+        &self.tables.replications.pending_drains
+    }
+
+    /// The move or failover for which the volume's tasks must not run now.
+    pub fn stopping_replication<'a>(&'a self, volume: &'a VolumeName) -> Option<&'a Replication> {
+        self.replications_of(volume)
+            .find(|it| it.step.stops_tasks())
+    }
+
+    /// Refuses other changes of the volume's home and copies during a move or failover.
+    pub(crate) fn check_not_moving(&self, volume: &VolumeName) -> Result<(), Conflict> {
+        if self
+            .replications_of(volume)
+            .any(|it| it.step.changes_home())
+        {
+            return Err(Conflict::VolumeMoving(volume.clone()));
+        }
+        Ok(())
+    }
+
+    /// Whether the target has yet to delete an old copy, and would delete the new one with it.
+    pub(crate) fn is_target_removing(&self, replication: &Replication) -> bool {
+        let is_leaving =
+            |it| self.phase_on(it, replication.target) == Some(VolumeHolderPhase::Leaving);
+        replication.volumes.iter().any(is_leaving)
+    }
+
+    fn replication_at(&self, id: ReplicationId, base: Version) -> Result<Replication, Conflict> {
+        let found = self.replication(id).filter(|it| it.version == base);
+        found.cloned().ok_or(Conflict::Outdated)
+    }
+}
+
+// Mutations: only `apply` calls these methods.
+impl State {
+    pub(crate) fn change_replication(&mut self, change: &ReplicationChange) -> Outcome {
+        match change {
+            ReplicationChange::Create {
+                id,
+                volumes,
+                source,
+                target,
+                standby,
+            } => {
+                let step = match standby {
+                    Some(_) => ReplicationStep::Standby,
+                    None => ReplicationStep::Copying,
+                };
+                self.create_replication(Replication {
+                    id: *id,
+                    volumes: volumes.clone(),
+                    source: *source,
+                    target: *target,
+                    standby: *standby,
+                    step,
+                    since: self.clock(),
+                    version: self.version(),
+                })?;
+            }
+            ReplicationChange::SetStep { id, base, step } => {
+                let replication = self.replication_at(*id, *base)?;
+                self.check_step(&replication, *step)?;
+                self.enter_step(replication, *step);
+            }
+            ReplicationChange::Configure { id, policy } => {
+                let found = self.replications_mut().by_id.get_mut(id);
+                found.ok_or(Conflict::Outdated)?.standby = Some(*policy);
+            }
+            ReplicationChange::Complete {
+                id,
+                base,
+                installation,
+            } => self.complete(self.replication_at(*id, *base)?, installation)?,
+            ReplicationChange::Abort { id, base, reason } => {
+                self.abort(self.replication_at(*id, *base)?, reason)?;
+            }
+            ReplicationChange::Drop { id, installation } => {
+                self.drop_replication(*id, installation)?;
+            }
+            ReplicationChange::SetVolumePolicy { volume, policy } => {
+                let found = self.volume_mut(volume);
+                found
+                    .ok_or_else(|| Conflict::not_found("volume", volume))?
+                    .standby = *policy;
+            }
+            ReplicationChange::SetDefaultPolicy(policy) => {
+                self.replications_mut().standby_default = *policy;
+            }
+            ReplicationChange::RequestDrain(node) => {
+                self.node(*node).ok_or(Conflict::NoSuchNode(*node))?;
+                self.replications_mut().pending_drains.insert(*node);
+            }
+            ReplicationChange::GiveUpDrain(node) => self.end_pending_drain(*node),
+        }
+        Ok(Event::VolumesChanged)
+    }
+
+    fn create_replication(&mut self, replication: Replication) -> Result<(), Conflict> {
+        let Replication {
+            id, source, target, ..
+        } = replication;
+        if self.replication(id).is_some() {
+            return Err(Conflict::IdTaken(id.to_string()));
+        }
+        self.node(target).ok_or(Conflict::NoSuchNode(target))?;
+
+        let is_at_home = replication
+            .volumes
+            .iter()
+            .all(|it| self.home(it) == Some(source));
+        if !is_at_home || source == target || replication.volumes.is_empty() {
+            return Err(Conflict::Outdated);
+        }
+        for volume in &replication.volumes {
+            self.check_not_moving(volume)?;
+        }
+
+        let step = replication.step;
+        self.enter_step(replication, step);
+        Ok(())
+    }
+
+    fn check_step(&self, replication: &Replication, next: ReplicationStep) -> Result<(), Conflict> {
+        use ReplicationStep::{
+            Copying, Fencing, Finishing, Promoting, Removing, Standby, Stopping, Superseded,
+        };
+        let Replication {
+            volumes, source, ..
+        } = replication;
+
+        let is_allowed = match (replication.step, next) {
+            (Standby, Copying) | (Standby | Superseded, Fencing(_)) => {
+                volumes
+                    .iter()
+                    .try_for_each(|it| self.check_not_moving(it))?;
+                true
+            }
+            (Copying, Stopping) | (Fencing(_), Promoting(_)) => {
+                !self.is_target_removing(replication)
+            }
+            (Stopping, Finishing) => {
+                volume_groups::tasks_using(self, *source, volumes).count() == 0
+            }
+            (Standby, Superseded | Removing) | (Superseded, Removing) => true,
+            (_, _) => false,
+        };
+
+        if is_allowed {
+            Ok(())
+        } else {
+            Err(Conflict::Outdated)
+        }
+    }
+
+    fn enter_step(&mut self, mut replication: Replication, step: ReplicationStep) {
+        if step.changes_home() {
+            self.set_move_failure(&replication, None);
+        }
+
+        replication.step = step;
+        replication.since = self.clock();
+        replication.version = self.version();
+        self.replications_mut()
+            .by_id
+            .insert(replication.id, replication);
+    }
+
+    fn complete(
+        &mut self,
+        replication: Replication,
+        installation: &Installation,
+    ) -> Result<(), Conflict> {
+        if !replication.step.installs() {
+            return Err(Conflict::Outdated);
+        }
+        let (reason, retirement) = if replication.step.is_move() {
+            (HomeReason::Move, Retirement::Moved)
+        } else {
+            (HomeReason::Failover, Retirement::Diverged)
+        };
+
+        for name in &replication.volumes {
+            self.record_set_aside(&replication, name, installation);
+            if let Some(former) = self.home(name) {
+                self.set_retirement(name, former, Some(retirement));
+            }
+
+            self.set_retirement(name, replication.target, None);
+            if let Some(volume) = self.volume_mut(name) {
+                let node = replication.target;
+                volume.home = Some(Home { node, reason });
+            }
+            self.supersede_standbys(name);
+        }
+
+        self.enter_step(replication, ReplicationStep::Removing);
+        Ok(())
+    }
+
+    fn abort(&mut self, replication: Replication, reason: &str) -> Result<(), Conflict> {
+        let is_at_home = |it| self.home(it) == Some(replication.source);
+        let is_standby =
+            replication.standby.is_some() && replication.volumes.iter().all(is_at_home);
+
+        let next = match replication.step {
+            ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Fencing(_)
+                if is_standby =>
+            {
+                ReplicationStep::Standby
+            }
+            ReplicationStep::Copying | ReplicationStep::Stopping => ReplicationStep::Removing,
+            ReplicationStep::Finishing if !is_standby => ReplicationStep::Removing,
+            // The copy may be half installed, and it may be the only good one.
+            ReplicationStep::Finishing
+            | ReplicationStep::Fencing(_)
+            | ReplicationStep::Promoting(_) => ReplicationStep::Superseded,
+            ReplicationStep::Standby | ReplicationStep::Superseded | ReplicationStep::Removing => {
+                return Err(Conflict::Outdated);
+            }
+        };
+
+        self.set_move_failure(&replication, Some(reason));
+        self.end_pending_drain(replication.source);
+        self.enter_step(replication, next);
+        Ok(())
+    }
+
+    fn drop_replication(
+        &mut self,
+        id: ReplicationId,
+        installation: &Installation,
+    ) -> Result<(), Conflict> {
+        let found = self
+            .replication(id)
+            .filter(|it| it.step == ReplicationStep::Removing);
+        let replication = found.cloned().ok_or(Conflict::Outdated)?;
+        let target = replication.target;
+
+        // An aborted move may have installed volumes, which must not become unlisted data.
+        for name in &replication.volumes {
+            let is_elsewhere = self.home(name).is_some_and(|it| it != target);
+            let is_retired_since = self.volume(name).is_some_and(|volume| {
+                let holder = volume.holders.get(&target);
+                holder.is_some_and(|it| it.since.at >= replication.since.at)
+            });
+
+            if is_elsewhere && !is_retired_since && installation.installed.contains(name) {
+                self.record_set_aside(&replication, name, installation);
+                self.set_retirement(name, target, Some(Retirement::Moved));
+            }
+        }
+
+        self.replications_mut().by_id.remove(&id);
+        Ok(())
+    }
+
+    /// Lists the data that the target has moved out of the way, as a volume of its own.
+    fn record_set_aside(
+        &mut self,
+        replication: &Replication,
+        name: &VolumeName,
+        installation: &Installation,
+    ) {
+        if !installation.set_aside.contains(name) {
+            return;
+        }
+
+        // The copy that an earlier move has left would have expired, and a newer one exists now.
+        let was_moved = self.retirement_on(name, replication.target) == Some(Retirement::Moved);
+        let phase = if was_moved && name.kind() == VolumeKind::Named {
+            VolumeHolderPhase::Leaving
+        } else {
+            VolumeHolderPhase::Kept
+        };
+
+        let aside = name.set_aside_by(replication.id);
+        self.add_holder(&aside, &Default::default(), replication.target, phase);
+    }
+
+    /// Call this when the volume has got another home, or has lost it.
+    pub(super) fn supersede_standbys(&mut self, volume: &VolumeName) {
+        let standbys = self
+            .replications_of(volume)
+            .filter(|it| it.step == ReplicationStep::Standby);
+        for standby in standbys.cloned().collect::<Vec<_>>() {
+            self.enter_step(standby, ReplicationStep::Superseded);
+        }
+    }
+
+    /// Call this when a user has removed the volume from its home.
+    pub(super) fn remove_standbys(&mut self, volume: &VolumeName) {
+        self.supersede_standbys(volume);
+
+        let is_unneeded = |it: &&Replication| {
+            it.step == ReplicationStep::Superseded
+                && it.volumes.iter().all(|name| self.home(name).is_none())
+        };
+        let unneeded = self.replications_of(volume).filter(is_unneeded);
+        for replication in unneeded.cloned().collect::<Vec<_>>() {
+            self.enter_step(replication, ReplicationStep::Removing);
+        }
+    }
+
+    /// The copies on a removed node are out of reach. Those of its own volumes stay, because a
+    /// failover needs them.
+    pub(super) fn drop_replications_to(&mut self, node: NodeId) {
+        let lost = self.replications().filter(|it| it.target == node);
+        for replication in lost.cloned().collect::<Vec<_>>() {
+            if replication.step.changes_home() {
+                self.set_move_failure(&replication, Some("the new node was removed"));
+                self.end_pending_drain(replication.source);
+            }
+            self.replications_mut().by_id.remove(&replication.id);
+        }
+        self.end_pending_drain(node);
+    }
+
+    pub(super) fn end_pending_drain(&mut self, node: NodeId) {
+        if self.pending_drains().contains(&node) {
+            self.replications_mut().pending_drains.remove(&node);
+        }
+    }
+
+    fn set_move_failure(&mut self, replication: &Replication, reason: Option<&str>) {
+        for name in &replication.volumes {
+            if let Some(volume) = self.volume_mut(name) {
+                volume.move_failure = reason.map(str::to_owned);
+            }
+        }
+    }
+
+    fn replications_mut(&mut self) -> &mut Replications {
+        Arc::make_mut(&mut self.tables.replications)
+    }
+}

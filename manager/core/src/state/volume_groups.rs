@@ -1,0 +1,302 @@
+//! Volumes that share a task form a group. A group has one home, is copied at one point in time,
+//! and moves as a whole. Groups are derived from the specs of the services.
+
+use crate::state::State;
+use crate::state::homes::{self, FIRST_SLOT, TaskVolume};
+use common::node::Node;
+use common::service::Service;
+use common::task::{Slot, Task};
+use common::volume::replication::{Replication, ReplicationStep};
+use common::volume::standby::StandbyPolicy;
+use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, parent_paths};
+use common::{NodeId, ServiceId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeGroup {
+    pub home: NodeId,
+    /// The volumes on the home that skep can copy. There is at least one.
+    pub volumes: BTreeSet<VolumeName>,
+    /// What else ties the same tasks to a node, such as a device. It stays where it is.
+    pub anchors: BTreeSet<VolumeName>,
+    /// The services that mount the volumes.
+    pub services: BTreeSet<ServiceId>,
+    /// Those of them that may write to the volumes.
+    pub writers: BTreeSet<ServiceId>,
+    /// The service that asks for the most standbys, with its policy.
+    of_spec: Option<(ServiceId, StandbyPolicy)>,
+}
+
+/// Where the standby policy of a group is set. An earlier variant overrides the later ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PolicyOrigin {
+    Service(ServiceId),
+    Volume,
+    ClusterDefault,
+    /// The services were removed, and the volumes keep the standbys that they had.
+    RemovedService,
+}
+
+/// A volume as one slot of a service mounts it.
+struct Use {
+    service: ServiceId,
+    is_writable: bool,
+    policy: Option<StandbyPolicy>,
+}
+
+/// Which volumes must stay together, as an undirected graph.
+#[derive(Default)]
+struct Graph {
+    neighbors: BTreeMap<VolumeName, Vec<VolumeName>>,
+    uses: BTreeMap<VolumeName, Vec<Use>>,
+}
+
+/// Returns the groups of all volumes that have a home.
+pub fn groups(state: &State) -> Vec<VolumeGroup> {
+    let graph = Graph::of(state);
+    let mut seen = BTreeSet::new();
+    let mut groups = Vec::new();
+
+    for volume in state.volumes() {
+        if !seen.contains(&volume.name) {
+            let connected = graph.connected_to(&volume.name);
+            groups.extend(graph.split_by_home(state, &connected));
+            seen.extend(connected);
+        }
+    }
+    groups
+}
+
+pub fn group_of(state: &State, volume: &VolumeName) -> Option<VolumeGroup> {
+    let graph = Graph::of(state);
+    let groups = graph.split_by_home(state, &graph.connected_to(volume));
+    groups.into_iter().find(|it| it.volumes.contains(volume))
+}
+
+/// Whether the volume is plain files. skep does not know what a driver or its options mount.
+pub fn is_copyable(volume: &Volume) -> bool {
+    let options = &volume.options;
+    let is_local = options.driver.as_deref().is_none_or(|it| it == "local");
+    volume.name.kind() != VolumeKind::Device && is_local && options.driver_options.is_empty()
+}
+
+/// Returns the task's volumes among these, if their home decides where it runs.
+pub(crate) fn tied_mounts<'a>(
+    state: &'a State,
+    task: &Task,
+    volumes: &BTreeSet<VolumeName>,
+) -> Vec<TaskVolume<'a>> {
+    let mut mounts = homes::volumes_of_task(state, task);
+    mounts.retain(|it| it.tie.sets_home() && volumes.contains(&it.name));
+    mounts
+}
+
+/// Returns the tasks on the node that may still use one of the volumes.
+pub(crate) fn tasks_using<'a>(
+    state: &'a State,
+    node: NodeId,
+    volumes: &'a BTreeSet<VolumeName>,
+) -> impl Iterator<Item = &'a Arc<Task>> {
+    state
+        .tasks_on(node)
+        .filter(|it| !it.status.state.is_terminal())
+        .filter(|it| !tied_mounts(state, it, volumes).is_empty())
+}
+
+impl VolumeGroup {
+    /// The volume that stands for the group in messages and commands. Named volumes come first.
+    pub fn name(&self) -> &VolumeName {
+        main_volume(&self.volumes)
+    }
+
+    pub fn standby_policy(&self, state: &State) -> Option<(StandbyPolicy, PolicyOrigin)> {
+        if let Some((service, policy)) = self.of_spec {
+            return Some((policy, PolicyOrigin::Service(service)));
+        }
+
+        let of_volumes = self
+            .volumes
+            .iter()
+            .filter_map(|it| state.volume(it)?.standby);
+        if let Some(policy) = of_volumes.max_by_key(|it| it.copies) {
+            return Some((policy, PolicyOrigin::Volume));
+        }
+
+        if self.services.is_empty() {
+            let kept = self.standbys(state).find_map(|it| it.standby)?;
+            return Some((kept, PolicyOrigin::RemovedService));
+        }
+        if self.writers.is_empty() {
+            return None;
+        }
+        Some((state.standby_default()?, PolicyOrigin::ClusterDefault))
+    }
+
+    /// The replications that have at least one of the volumes.
+    pub fn replications<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Replication> {
+        state.replications().filter(|it| it.overlaps(&self.volumes))
+    }
+
+    /// The standbys that the home keeps up to date.
+    pub fn standbys<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Replication> {
+        self.replications(state)
+            .filter(|it| it.step == ReplicationStep::Standby && self.is_copied_by(it))
+    }
+
+    pub fn is_copied_by(&self, replication: &Replication) -> bool {
+        replication.source == self.home && replication.volumes == self.volumes
+    }
+
+    /// The move or failover that is under way.
+    pub fn changing_home<'a>(&'a self, state: &'a State) -> Option<&'a Replication> {
+        self.replications(state).find(|it| it.step.changes_home())
+    }
+
+    /// Whether the home has created all of the volumes.
+    pub fn exists(&self, state: &State) -> bool {
+        let is_kept = |it| state.phase_on(it, self.home) == Some(VolumeHolderPhase::Kept);
+        self.volumes.iter().all(is_kept)
+    }
+
+    /// Whether a task on the node writes to its own volume of the same name.
+    pub(crate) fn has_other_writer_on(&self, state: &State, node: NodeId) -> bool {
+        let writes = |task: &Arc<Task>| {
+            let mut mounts = homes::volumes_of_task(state, task).into_iter();
+            mounts.any(|it| it.source.is_writable && self.volumes.contains(&it.name))
+        };
+        state.tasks_on(node).filter(|it| it.is_live()).any(writes)
+    }
+
+    /// Whether the node has another kind of processor than the home. The files of a database such
+    /// as PostgreSQL differ between those.
+    pub(crate) fn has_other_processor(&self, state: &State, node: &Node) -> bool {
+        let home = state.node(self.home);
+        home.is_some_and(|it| it.description.platform.arch != node.description.platform.arch)
+    }
+}
+
+/// Returns the first named volume, or else the first path.
+pub fn main_volume(volumes: &BTreeSet<VolumeName>) -> &VolumeName {
+    let named = volumes.iter().find(|it| it.kind() == VolumeKind::Named);
+    named.or(volumes.first()).expect("a group has a volume")
+}
+
+impl Graph {
+    fn of(state: &State) -> Graph {
+        let mut graph = Graph::default();
+
+        // The job of `skep run` only borrows the volumes, and must not change their group.
+        for service in state.active_services() {
+            if homes::has_sources(&service.spec.task) && !service.spec.is_one_off() {
+                graph.add_service(state, service);
+            }
+        }
+
+        for volume in state
+            .volumes()
+            .filter(|it| it.name.kind() == VolumeKind::Bind)
+        {
+            let parents = parent_paths(volume.name.source()).map(VolumeName::new);
+            for parent in parents.filter(|it| state.home(it) == volume.home_node()) {
+                if volume.home.is_some() {
+                    graph.link(&volume.name, &parent);
+                }
+            }
+        }
+
+        // After `stack rm`, only the copy shows which volumes belong together.
+        for replication in state.replications() {
+            let is_unused = !replication
+                .volumes
+                .iter()
+                .any(|it| graph.uses.contains_key(it));
+            if is_unused && replication.step != ReplicationStep::Removing {
+                let first = main_volume(&replication.volumes);
+                for volume in &replication.volumes {
+                    graph.link(first, volume);
+                }
+            }
+        }
+        graph
+    }
+
+    fn add_service(&mut self, state: &State, service: &Service) {
+        let spec = &service.spec.task;
+        let of_first_slot = homes::volumes(state, service, spec, FIRST_SLOT);
+
+        let mut slot_count = 1;
+        if of_first_slot.iter().any(|it| it.source.is_per_slot()) {
+            slot_count = service.spec.mode.slot_count().max(1);
+        }
+
+        for number in 1..=slot_count {
+            let mut mounts = homes::volumes(state, service, spec, Slot::Replica(number));
+            mounts.retain(|it| it.tie.sets_home());
+
+            for mount in &mounts {
+                self.link(&mounts[0].name, &mount.name);
+                self.uses.entry(mount.name.clone()).or_default().push(Use {
+                    service: service.id,
+                    is_writable: mount.source.is_writable,
+                    policy: spec.standby_policies.get(mount.source.text).copied(),
+                });
+            }
+        }
+    }
+
+    fn link(&mut self, one: &VolumeName, other: &VolumeName) {
+        for (from, to) in [(one, other), (other, one)] {
+            let neighbors = self.neighbors.entry(from.clone()).or_default();
+            neighbors.push(to.clone());
+        }
+    }
+
+    fn connected_to(&self, start: &VolumeName) -> BTreeSet<VolumeName> {
+        let mut connected = BTreeSet::new();
+        let mut open = vec![start];
+
+        while let Some(volume) = open.pop() {
+            if connected.insert(volume.clone()) {
+                open.extend(self.neighbors.get(volume).into_iter().flatten());
+            }
+        }
+        connected
+    }
+
+    /// Connected volumes have several homes only if a user has changed one of them.
+    fn split_by_home(&self, state: &State, connected: &BTreeSet<VolumeName>) -> Vec<VolumeGroup> {
+        let mut by_home: BTreeMap<NodeId, BTreeSet<VolumeName>> = BTreeMap::new();
+        let mut with_home = BTreeSet::new();
+
+        for volume in connected.iter().filter_map(|it| state.volume(it)) {
+            let Some(home) = volume.home_node() else {
+                continue;
+            };
+            with_home.insert(volume.name.clone());
+            if is_copyable(volume) {
+                by_home.entry(home).or_default().insert(volume.name.clone());
+            }
+        }
+
+        let group = |(home, volumes): (NodeId, BTreeSet<VolumeName>)| {
+            let uses: Vec<&Use> = volumes
+                .iter()
+                .filter_map(|it| self.uses.get(it))
+                .flatten()
+                .collect();
+            let writing = uses.iter().filter(|it| it.is_writable);
+            let policies = uses.iter().filter_map(|it| Some((it.service, it.policy?)));
+
+            VolumeGroup {
+                home,
+                anchors: &with_home - &volumes,
+                services: uses.iter().map(|it| it.service).collect(),
+                writers: writing.map(|it| it.service).collect(),
+                of_spec: policies.max_by_key(|(_, it)| it.copies),
+                volumes,
+            }
+        };
+        by_home.into_iter().map(group).collect()
+    }
+}

@@ -1,0 +1,90 @@
+//! Starts moves and failovers of volumes, and sets their standbys. The planner carries them out.
+
+use super::error::{OperationError, OperationResult};
+use super::retry::retry_on_conflict;
+use super::risks::Confirmation;
+use crate::cluster::ClusterHandle;
+use common::IdGen;
+use common::volume::standby::StandbyPolicyUpdate;
+use manager_core::planner::draft::Draft;
+use manager_core::requests::RequestError;
+use manager_core::requests::replications::{self, Proposal};
+
+pub(crate) async fn start_move(
+    cluster: &ClusterHandle,
+    volume: String,
+    node: String,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let decide = move |draft: &Draft<'_>, ids: &mut IdGen| {
+        replications::start_move(draft, &volume, &node, ids)
+    };
+    propose(cluster, confirmation, decide).await
+}
+
+pub(crate) async fn empty_node(
+    cluster: &ClusterHandle,
+    node: String,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let decide = move |draft: &Draft<'_>, ids: &mut IdGen| {
+        replications::drain_with_volumes(draft, &node, ids)
+    };
+    propose(cluster, confirmation, decide).await
+}
+
+pub(crate) async fn fail_over(
+    cluster: &ClusterHandle,
+    volume: String,
+    node: Option<String>,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let decide = move |draft: &Draft<'_>, _: &mut IdGen| {
+        replications::fail_over(draft, &volume, node.as_deref())
+    };
+    propose(cluster, confirmation, decide).await
+}
+
+pub(crate) async fn cancel(cluster: &ClusterHandle, volume: &str) -> OperationResult {
+    let attempt = || async {
+        let changes = replications::cancel(&cluster.state(), volume)?;
+        Ok(cluster.commit(changes).await?)
+    };
+    retry_on_conflict(attempt).await
+}
+
+/// Without a volume, this sets the cluster's default.
+pub(crate) async fn set_policy(
+    cluster: &ClusterHandle,
+    volume: Option<&str>,
+    update: Option<StandbyPolicyUpdate>,
+) -> OperationResult {
+    let state = cluster.state();
+    let changes = match volume {
+        Some(volume) => replications::set_policy(&state, volume, update)?,
+        None => replications::set_default_policy(&state, update)?,
+    };
+    Ok(cluster.commit(changes).await?)
+}
+
+async fn propose<F>(
+    cluster: &ClusterHandle,
+    confirmation: Confirmation,
+    decide: F,
+) -> OperationResult
+where
+    F: Fn(&Draft<'_>, &mut IdGen) -> Result<Proposal, RequestError> + Clone + Send + Sync + 'static,
+{
+    let attempt = || async {
+        let decide = decide.clone();
+        let mut ids = IdGen::from_seed(runtime::clock::seed());
+        let decided = cluster.read(move |view| view.with_draft(|draft| decide(draft, &mut ids)));
+        let Proposal { changes, risks } = decided.await??;
+
+        if confirmation == Confirmation::Missing && !risks.is_empty() {
+            return Err(OperationError::NeedsConfirmation { risks });
+        }
+        Ok(cluster.commit(changes).await?)
+    };
+    retry_on_conflict(attempt).await
+}

@@ -1,0 +1,194 @@
+//! Volumes move to other nodes, and standbys take over from them.
+
+use tests::cluster::{
+    WAIT_LIMIT, boot, containers, form, ready, rows, skep, status, text, wait_running,
+};
+use tests::hosts::{Host, Lab};
+
+/// The counter has a named volume, a folder and a single file, which form one group.
+const COMPOSE: &str = r#"
+services:
+  db:
+    image: box:1
+    command: [counter, /data, /report]
+    stop_grace_period: 1s
+    deploy: {placement: {constraints: [node.role == worker]}}
+    volumes:
+      - rows:/data
+      - /var/lib/app/files:/files
+      - /var/lib/app/settings:/settings
+      - {type: bind, source: REPORT, target: /report, bind: {x-volume-policy: none}}
+volumes:
+  rows: {x-standby: STANDBY}
+"#;
+
+const CREATE_FILES: &str = "mkdir -p /var/lib/app/files/shared && cd /var/lib/app &&
+    echo setting >settings && cd files && head -c 3000000 /dev/urandom >large &&
+    ln large hard && ln -s /etc/passwd link && truncate -s 1G sparse && touch 'odd name' &&
+    chown 70:71 shared large && chmod 2750 shared";
+
+const LIST_FILES: &str = "cd /var/lib/app &&
+    find files settings -printf '%p %y %m %U %G %n %l %T@\\n' | sort &&
+    stat -c %s files/sparse && cat settings files/large | cksum";
+
+/// One manager and two workers. The data is on `rasp2`.
+fn cluster_with_counter(name: &str, standby: &str) -> Lab {
+    let lab = boot(name, 3);
+    form(&lab, 1);
+
+    let report = lab.folder().join("report");
+    std::fs::write(&report, "").expect("the lab's folder is writable");
+    let compose = COMPOSE
+        .replace("REPORT", &report.display().to_string())
+        .replace("STANDBY", standby);
+    lab.host(1).write_file("/root/app.yml", compose.as_bytes());
+    lab.host(2).shell(CREATE_FILES).ok();
+
+    skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
+    assert_eq!(column(&lab, "Home"), "rasp2");
+    lab
+}
+
+fn column(lab: &Lab, key: &str) -> String {
+    let volumes = rows(lab.host(1), &["volume", "ls"]);
+    let found = volumes.iter().find(|it| text(it, "Name") == "app_rows");
+    found.map_or(String::new(), |it| text(it, key).to_owned())
+}
+
+/// Returns the count in the node's copy of the volume.
+fn count_on(host: &Host) -> u64 {
+    let folder = "$(docker volume inspect -f '{{.Mountpoint}}' app_rows)";
+    let count = host.shell(&format!("od -An -tu8 {folder}/count")).ok();
+    count.trim().parse().expect("the file has one number")
+}
+
+/// Waits for the counter's start with this number, and returns the count that it has found.
+fn count_at_start(lab: &Lab, number: usize) -> u64 {
+    let report = || std::fs::read_to_string(lab.folder().join("report")).unwrap_or_default();
+    lab.wait_for("the counter starts", WAIT_LIMIT, || {
+        report().lines().count() >= number
+    });
+
+    let text = report();
+    assert_eq!(text.lines().count(), number, "{text}");
+    let last = text.lines().last().and_then(|it| it.strip_prefix("start "));
+    let first_count: u64 = last.and_then(|it| it.parse().ok()).expect("one writer");
+    first_count - 1
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_move_takes_all_data_along_and_overwrites_nothing() {
+    let lab = cluster_with_counter("moves", "false");
+    let files = lab.host(2).shell(LIST_FILES).ok();
+
+    let refusal = skep(&lab, "volume mv app_rows rasp1").refused();
+    assert!(refusal.contains("rasp1 cannot run app_db"), "{refusal}");
+
+    // Other data in the way ends the move before the task has stopped.
+    let target = lab.host(3);
+    target
+        .shell("mkdir -p /var/lib/app && echo mine >/var/lib/app/settings")
+        .ok();
+    let refusal = skep(&lab, "volume mv app_rows rasp3").refused();
+    assert!(
+        refusal.contains("other data at /var/lib/app/settings"),
+        "{refusal}"
+    );
+    assert_eq!(count_at_start(&lab, 1), 0);
+    target.shell("rm -r /var/lib/app").ok();
+
+    let output = skep(&lab, "volume mv app_rows rasp3").ok();
+    assert!(
+        output.contains("rasp2 keeps the old copy for 7 days"),
+        "{output}"
+    );
+    assert_eq!(count_at_start(&lab, 2), count_on(lab.host(2)));
+    assert_eq!(target.shell(LIST_FILES).ok(), files);
+    assert_eq!(column(&lab, "Copies"), "rasp2 (old copy)");
+
+    // On the way back, the old copies are in the way.
+    skep(
+        &lab,
+        "node update --availability drain --move-volumes rasp3",
+    )
+    .ok();
+    assert_eq!(count_at_start(&lab, 3), count_on(target));
+    assert_eq!(containers(target, "app_db"), [""; 0]);
+    assert_eq!(lab.host(2).shell(LIST_FILES).ok(), files);
+
+    let set_aside = lab.host(2).shell("cat /var/lib/app/settings-old-*").ok();
+    assert_eq!(set_aside, "setting");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
+    let standby = "{every: 2s, failover: auto, failover_after: 1s}";
+    let lab = cluster_with_counter("standbys", standby);
+    let manager = lab.host(1);
+    let files = lab.host(2).shell(LIST_FILES).ok();
+
+    let has_standby_on = |node: &str| {
+        let standby = column(&lab, "Standby");
+        standby.starts_with(node) && standby.ends_with("old)")
+    };
+    lab.wait_for("the standby is complete", WAIT_LIMIT, || {
+        has_standby_on("rasp3")
+    });
+
+    // The stated time is rounded down, so a later one follows all that was written before.
+    let count_before = count_on(lab.host(2));
+    let written_at = manager.shell("date -u +%Y-%m-%dT%H:%M:%SZ").ok();
+    let complete_until = [
+        "volume",
+        "inspect",
+        "-f",
+        "{{range .Copies}}{{.CompleteUntil}}{{end}}",
+    ];
+    lab.wait_for("the standby is newer", WAIT_LIMIT, || {
+        manager
+            .skep(&[&complete_until[..], &["app_rows"]].concat())
+            .ok()
+            > written_at
+    });
+
+    lab.power_off(2);
+    lab.wait_for("the home is down", WAIT_LIMIT, || {
+        status(manager, "rasp2") == "Down"
+    });
+    lab.wait_for("the standby takes over", 2 * WAIT_LIMIT, || {
+        column(&lab, "Home") == "rasp3"
+    });
+    assert!(count_at_start(&lab, 2) >= count_before);
+    assert_eq!(lab.host(3).shell(LIST_FILES).ok(), files);
+
+    lab.power_on(2);
+    lab.wait_for("the former home is back", WAIT_LIMIT, || {
+        ready(manager) == 3
+    });
+    lab.wait_for("it gets a standby", WAIT_LIMIT, || has_standby_on("rasp2"));
+    assert_eq!(column(&lab, "Copies"), "rasp2 (diverged)");
+    assert_eq!(containers(lab.host(2), "app_db"), [""; 0]);
+
+    // A home that has lost its files does not erase the standby, so a failover brings them back.
+    lab.host(3)
+        .shell("mv /var/lib/app/files /var/lib/app/lost && mkdir /var/lib/app/files")
+        .ok();
+    lab.wait_for("the standby refuses the empty folder", WAIT_LIMIT, || {
+        skep(&lab, "volume inspect app_rows")
+            .ok()
+            .contains("was replaced on its home")
+    });
+    let question = skep(&lab, "volume failover app_rows").refused();
+    assert!(question.contains("without the changes after"), "{question}");
+
+    skep(&lab, "volume failover --yes app_rows").ok();
+    wait_running(&lab, manager, "app_db", 1);
+    assert_eq!(lab.host(2).shell(LIST_FILES).ok(), files);
+    let listed = skep(&lab, "volume ls -q").ok();
+    assert!(
+        listed.contains("app_rows-old-"),
+        "the diverged data is gone: {listed}"
+    );
+}
