@@ -4,8 +4,8 @@ use super::*;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Agents serve this on a port of their own, without the middleware.
-const NOT_OF_MANAGERS: &str = "ImageSource";
+/// Agents serve these on a port of their own, without the middleware.
+const NOT_OF_MANAGERS: [&str; 2] = ["ImageSource", "VolumeSource"];
 
 /// Returns each call in the `.proto` files as `Service/Call`, and whether a side of it is a stream.
 fn calls_in_proto_files() -> Vec<(String, bool)> {
@@ -20,7 +20,7 @@ fn calls_in_proto_files() -> Vec<(String, bool)> {
             let words: Vec<&str> = line.trim().split([' ', '(']).collect();
             match words[..] {
                 ["service", name, ..] => service = name,
-                ["rpc", call, ..] if service != NOT_OF_MANAGERS => {
+                ["rpc", call, ..] if !NOT_OF_MANAGERS.contains(&service) => {
                     calls.push((format!("{service}/{call}"), words.contains(&"stream")));
                 }
                 _ => {}
