@@ -61,7 +61,7 @@ pub(super) async fn reconcile(cluster: ClusterHandle) {
 
             if let Some(step) = membership::next_step(&state, &voters) {
                 tracing::info!(?step, "changing the Raft voters");
-                if let Err(error) = raft_node.change_membership(step).await {
+                if let Err(error) = take_step(&cluster, step).await {
                     tracing::warn!(%error, ?step, "the change failed; trying again");
                     tokio::time::sleep(VOTERS_RETRY).await;
                 }
@@ -80,6 +80,17 @@ pub(super) async fn reconcile(cluster: ClusterHandle) {
             return;
         }
     }
+}
+
+async fn take_step(cluster: &ClusterHandle, step: MembershipChange) -> Result<(), MembershipError> {
+    let raft_node = cluster.raft_node();
+    let MembershipChange::RemoveVoter(node) = step else {
+        return raft_node.change_membership(step).await;
+    };
+
+    // A removal first waits for heartbeats, and a user may promote the node again in that time.
+    let is_demoted = || !membership::is_manager(&cluster.state(), node);
+    raft_node.remove_voter(node, is_demoted).await
 }
 
 /// Asks to be added as a learner while no leader sends heartbeats. The own log is not enough to

@@ -97,10 +97,7 @@ impl RaftNode {
         let one = |node| BTreeSet::from([node]);
         let change = match step {
             MembershipChange::TransferLeadership => return self.transfer_leadership().await,
-            MembershipChange::RemoveVoter(node) => {
-                self.wait_for_majority_without(node).await?;
-                ChangeMembers::RemoveVoters(one(node))
-            }
+            MembershipChange::RemoveVoter(node) => return self.remove_voter(node, || true).await,
             MembershipChange::LeaveJointConsensus => ChangeMembers::AddVoterIds(BTreeSet::new()),
             MembershipChange::RemoveLearner(node) => ChangeMembers::RemoveNodes(one(node)),
             MembershipChange::PromoteLearner(node) => ChangeMembers::AddVoterIds(one(node)),
@@ -109,6 +106,21 @@ impl RaftNode {
         // With this flag, openraft keeps voters that leave as learners.
         let retain = matches!(step, MembershipChange::PromoteLearner(_));
         self.raft.change_membership(change, retain).await?;
+        Ok(())
+    }
+
+    /// Removes the voter, if that is still wanted once the others have shown that they respond.
+    pub(crate) async fn remove_voter(
+        &self,
+        node: NodeId,
+        is_still_wanted: impl FnOnce() -> bool,
+    ) -> Result<(), MembershipError> {
+        self.wait_for_majority_without(node).await?;
+
+        if is_still_wanted() {
+            let change = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
+            self.raft.change_membership(change, false).await?;
+        }
         Ok(())
     }
 

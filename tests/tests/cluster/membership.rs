@@ -7,10 +7,11 @@ use proto::v1;
 use tests::inprocess::Cluster;
 use tonic::Code;
 
-/// The positions of the Raft voters, according to the leader.
+/// The positions of the Raft voters, according to the leader. It is `None` while they change.
 fn voters(cluster: &Cluster) -> Option<BTreeSet<usize>> {
     let leader = &cluster.nodes()[cluster.leader()?];
-    let voters = leader.manager(|it| it.raft_node().voters().voters)?;
+    let members = leader.manager(|it| it.raft_node().voters())?;
+    let voters = (!members.is_joint).then_some(members.voters)?;
     let position = |node: &NodeId| {
         let is_it = |it: &&tests::inprocess::Node| it.id() == Some(*node);
         cluster

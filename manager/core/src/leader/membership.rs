@@ -51,7 +51,7 @@ pub fn is_change_pending(state: &State, raft: &Voters) -> bool {
     raft.voters.len() > 1 && raft.voters.iter().any(|it| !is_manager(state, *it))
 }
 
-fn is_manager(state: &State, id: NodeId) -> bool {
+pub fn is_manager(state: &State, id: NodeId) -> bool {
     state
         .node(id)
         .is_some_and(|it| it.spec.role == Role::Manager)
