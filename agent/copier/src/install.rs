@@ -24,6 +24,8 @@ pub enum InstallError {
     MountPoint(PathBuf),
     #[error("the path {0} contains a symlink or a file (use the path to which it leads)")]
     NoFolder(PathBuf),
+    #[error("the copy has {0} in place of a volume, which is neither a file nor a folder")]
+    NoFile(PathBuf),
     #[error("cannot put the data at {path}")]
     Disk {
         path: PathBuf,
@@ -118,9 +120,16 @@ fn staged(promoted: &Path, name: &str) -> Result<Option<PathBuf>, InstallError> 
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     };
-    Ok(first_entry
-        .map_err(|it| disk(&around_file, it))?
-        .map(|it| it.path()))
+    let Some(entry) = first_entry.map_err(|it| disk(&around_file, it))? else {
+        return Ok(None);
+    };
+
+    // Docker would follow a symlink, and give a task whatever the sender has chosen on this node.
+    let path = entry.path();
+    if !entry.file_type().map_err(|it| disk(&path, it))?.is_file() {
+        return Err(InstallError::NoFile(path));
+    }
+    Ok(Some(path))
 }
 
 /// A rename cannot leave its mount. So this makes a second replica beside the place.

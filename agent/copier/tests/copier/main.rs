@@ -7,6 +7,7 @@ mod fidelity;
 mod freezer;
 mod full_disk;
 mod hostile_container;
+mod install;
 mod lost_source;
 mod mmap;
 mod power_cuts;
