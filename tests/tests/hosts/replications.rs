@@ -119,6 +119,11 @@ fn a_move_takes_all_data_along_and_overwrites_nothing() {
 
     let set_aside = lab.host(2).shell("cat /var/lib/app/settings-old-*").ok();
     assert_eq!(set_aside, "setting");
+
+    let volumes = rows(lab.host(1), &["volume", "ls"]);
+    let is_set_aside = |it: &&_| text(it, "Name").starts_with("app_rows-old-");
+    let set_aside = volumes.iter().find(is_set_aside).expect("it is listed");
+    assert_eq!(text(set_aside, "Nodes"), "rasp2");
 }
 
 #[test]

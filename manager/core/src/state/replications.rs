@@ -13,7 +13,7 @@ use common::volume::replication::{
     Installation, ReplicatedVolume, Replication, ReplicationOrder, ReplicationStep, ReplicationWork,
 };
 use common::volume::standby::StandbyPolicy;
-use common::volume::{Home, HomeReason, Retirement, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::volume::{Home, HomeReason, Retirement, VolumeHolderPhase, VolumeName};
 use common::{NodeId, ReplicationId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -358,16 +358,24 @@ impl State {
         let is_standby =
             replication.standby.is_some() && replication.volumes.iter().all(is_at_home);
 
+        // If the source never returns, the copy of the move is all that is left of the data.
+        let is_unneeded = !is_standby && self.is_up(replication.source);
+
         let next = match replication.step {
             ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Fencing(_)
                 if is_standby =>
             {
                 ReplicationStep::Standby
             }
-            ReplicationStep::Copying | ReplicationStep::Stopping => ReplicationStep::Removing,
-            ReplicationStep::Finishing if !is_standby => ReplicationStep::Removing,
+            ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Finishing
+                if is_unneeded =>
+            {
+                ReplicationStep::Removing
+            }
             // The copy may be half installed, and it may be the only good one.
-            ReplicationStep::Finishing
+            ReplicationStep::Copying
+            | ReplicationStep::Stopping
+            | ReplicationStep::Finishing
             | ReplicationStep::Fencing(_)
             | ReplicationStep::Promoting(_) => ReplicationStep::Superseded,
             ReplicationStep::Standby | ReplicationStep::Superseded | ReplicationStep::Removing => {
@@ -421,14 +429,8 @@ impl State {
             return;
         }
 
-        // The copy that an earlier move has left would have expired, and a newer one exists now.
-        let was_moved = self.retirement_on(name, replication.target) == Some(Retirement::Moved);
-        let phase = if was_moved && name.kind() == VolumeKind::Named {
-            VolumeHolderPhase::Leaving
-        } else {
-            VolumeHolderPhase::Kept
-        };
-
+        // Only a user removes it. The volume may be moving back because its newer data is damaged.
+        let phase = VolumeHolderPhase::Kept;
         let aside = name.set_aside_by(replication.id);
         self.add_holder(&aside, &Default::default(), replication.target, phase);
     }

@@ -28,6 +28,7 @@ mod networks;
 mod new_cluster;
 mod over_time;
 mod plan;
+mod replications;
 mod spare_copies;
 mod stall_reason;
 mod status;

@@ -99,9 +99,15 @@ pub(crate) fn plan_automatic<'a>(
 ) -> Result<(Timestamp, &'a Replication), Obstacle> {
     let state = draft.state;
 
+    // The tasks of a removed node count as ended, although they may still run.
+    if let Some(service) = writer_without_lease(draft, group) {
+        return Err(Obstacle::NoLease { service });
+    }
+
     // After an election, the home may not have found the new leader yet.
-    let mut due_at =
-        (down_since + policy.failover_after).max(draft.reported.leader_since + RECONNECT_WAIT);
+    let due_at = (down_since + policy.failover_after)
+        .max(draft.reported.leader_since + RECONNECT_WAIT)
+        .max(draft.reported.leases_expire_at(group.home));
 
     for task in volume_groups::tasks_using(state, group.home, &group.volumes) {
         let mounts = volume_groups::tied_mounts(state, task, &group.volumes);
@@ -115,12 +121,10 @@ pub(crate) fn plan_automatic<'a>(
             let service = service.spec.name.clone();
             return Err(Obstacle::NoLease { service });
         }
-        due_at = due_at.max(draft.reported.leases_expire_at(group.home));
     }
 
     let mut obstacle = Obstacle::NoStandby;
     let mut candidates = candidates(draft, group);
-    candidates.retain(|it| it.replication.step == ReplicationStep::Standby);
     candidates.retain(|it| group.is_copied_by(it.replication));
 
     for Candidate { replication, point } in candidates {

@@ -40,12 +40,17 @@ pub(super) fn decide(
             Ok(()) | Err(_) => Decision::Complete(installation),
         };
     }
-    if !is_up(draft, replication.source) {
+
+    let report = draft.reported.replication_report(replication);
+    let failure = report.and_then(|it| it.failure.as_ref());
+
+    // In the last step, the target may have all data already. If not, it reports a failure.
+    let may_finish = replication.step == ReplicationStep::Finishing && failure.is_none();
+    if !is_up(draft, replication.source) && !may_finish {
         return Decision::Abort(format!("{source} is down"));
     }
 
-    let report = draft.reported.replication_report(replication);
-    if let Some(failure) = report.and_then(|it| it.failure.as_ref())
+    if let Some(failure) = failure
         && (failure.attempts >= ATTEMPTS_MAX || failure.is_target_unsuitable)
     {
         return Decision::Abort(failure.text.clone());

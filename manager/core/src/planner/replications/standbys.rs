@@ -25,7 +25,11 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
     let policy = group.standby_policy(state).map(|(policy, _)| policy);
     let mut has_superseded = false;
     for replication in group.replications(state) {
-        if replication.step == ReplicationStep::Standby && !group.is_copied_by(replication) {
+        // One that the home refuses to update stays a standby, so that no new one replaces it.
+        if replication.step == ReplicationStep::Standby
+            && !group.is_copied_by(replication)
+            && has_no_data_of_its_own(draft, replication)
+        {
             set_step(draft, replication, ReplicationStep::Superseded);
             has_superseded = true;
         }
@@ -36,10 +40,15 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
 
     match policy {
         Some(policy) if policy.copies > 0 => keep_standbys(draft, group, policy),
-        // Without a service and a policy, no user has turned the standbys off.
-        None if group.services.is_empty() => None,
-        Some(_) | None => {
+        Some(_) => {
             remove_all(draft, group);
+            None
+        }
+        // No user has turned the standbys off. A rollback can take the policy away too.
+        None => {
+            if !group.services.is_empty() {
+                remove_surplus(draft, &group.standbys(state).collect::<Vec<_>>());
+            }
             None
         }
     }
@@ -125,13 +134,17 @@ fn has_current_data(draft: &Draft<'_>, standby: &Replication) -> bool {
     is_in_sync(draft, standby) && report.is_some_and(|it| it.size_bytes > Some(0))
 }
 
+fn has_no_data_of_its_own(draft: &Draft<'_>, standby: &Replication) -> bool {
+    // An agent that has just started reports no point either, but no failure with it.
+    let report = draft.reported.replication_report(standby);
+    let is_empty = report.is_some_and(|it| it.point.is_none() && it.failure.is_some());
+
+    is_empty || is_in_sync(draft, standby)
+}
+
 fn remove_surplus(draft: &mut Draft<'_>, surplus: &[&Replication]) {
     for standby in surplus {
-        // An agent that has just started reports no point either, but no failure with it.
-        let report = draft.reported.replication_report(standby);
-        let is_empty = report.is_some_and(|it| it.point.is_none() && it.failure.is_some());
-
-        if is_empty || is_in_sync(draft, standby) {
+        if has_no_data_of_its_own(draft, standby) {
             set_step(draft, standby, ReplicationStep::Removing);
         }
     }
@@ -139,8 +152,10 @@ fn remove_surplus(draft: &mut Draft<'_>, surplus: &[&Replication]) {
 
 fn remove_superseded(draft: &mut Draft<'_>, group: &VolumeGroup) {
     for replication in group.replications(draft.state) {
-        if replication.step == ReplicationStep::Superseded && decides_on(draft, group, replication)
-        {
+        // After a group has split, its standbys lack some of the copy's volumes.
+        let is_replaced = replication.volumes.is_subset(&group.volumes);
+
+        if replication.step == ReplicationStep::Superseded && is_replaced {
             set_step(draft, replication, ReplicationStep::Removing);
         }
     }

@@ -97,6 +97,7 @@ impl World {
                     self.state.node(*node).expect("a node").name
                 )
             }
+            Change::Replication(_) => "a replication changes".to_owned(),
             Change::DropService { service } => {
                 let name = &before.service(*service).expect("a service").spec.name;
                 format!("service {name} dropped")

@@ -30,6 +30,7 @@
 
 mod data;
 mod describe;
+mod replications;
 mod settings;
 
 use crate::invariants;
@@ -125,7 +126,7 @@ fn service_spec(name: &str, settings: &[&str]) -> ServiceSpec {
 impl World {
     fn step(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
-        if self.data_step(&words) {
+        if self.data_step(&words) || self.replication_step(&words) {
             return;
         }
         match words.as_slice() {

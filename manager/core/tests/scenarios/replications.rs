@@ -1,0 +1,78 @@
+//! Moves and standbys: the last good copy is never removed, and no failover leaves two writers.
+
+use crate::world::play;
+
+/// Plays the commands in a cluster whose volume `data` is on `a`. Returns the replications then.
+fn replications_after(service: &str, commands: &str) -> String {
+    let output = play(&format!(
+        "node a
+         service db replicas=1 volume=data {service}
+         settle
+         volumes a data
+         node b
+         {commands}
+         plan
+         replications"
+    ));
+    let last = output.rsplit("--\n").next().unwrap_or_default();
+    last.trim_end().to_owned()
+}
+
+const WITH_STANDBY: &str = "standby data manual\nplan\nb synced\nplan";
+const WITH_AUTOMATIC_FAILOVER: &str = "standby data auto\nplan\nb synced\nplan";
+
+#[test]
+fn the_copy_of_a_move_can_take_over_from_a_source_that_dies() {
+    let source_dies = "mv data b\nb synced\ndown a\nplan";
+    assert_eq!(replications_after("", source_dies), "data on b: Superseded");
+
+    let failover = format!("{source_dies}\nfailover data");
+    assert_eq!(
+        replications_after("", &failover),
+        "data on b: Promoting(User)"
+    );
+}
+
+#[test]
+fn the_last_step_of_a_move_goes_on_without_the_source_until_it_fails() {
+    let source_dies = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\ndown a\nplan";
+    assert_eq!(replications_after("", source_dies), "data on b: Finishing");
+
+    let fails = format!("{source_dies}\nb refused");
+    assert_eq!(replications_after("", &fails), "data on b: Superseded");
+}
+
+#[test]
+fn a_standby_that_the_home_refuses_to_update_is_removed_only_on_request() {
+    let after = |commands| replications_after("", &format!("{WITH_STANDBY}\n{commands}"));
+
+    assert_eq!(after("standby data reset"), "data on b: Removing");
+    assert_eq!(after("b refused\nstandby data reset"), "data on b: Standby");
+    assert_eq!(after("b refused\nstandby data off"), "data on b: Removing");
+}
+
+#[test]
+fn a_new_volume_in_the_group_does_not_replace_such_a_standby() {
+    let grows = "update db volume=data,logs\nsettle\nvolumes a data logs";
+    let after = |report| replications_after("", &format!("{WITH_STANDBY}\n{report}\n{grows}"));
+
+    assert_eq!(
+        after("b synced"),
+        "data on b: Superseded\ndata,logs on b: Standby"
+    );
+    assert_eq!(
+        after("b refused"),
+        "data on b: Standby\ndata,logs on b: Standby"
+    );
+}
+
+#[test]
+fn removing_the_home_starts_no_failover_for_a_writer_without_a_lease() {
+    let removed = format!("{WITH_AUTOMATIC_FAILOVER}\ndown a\nremove-node a\nplan\nadvance 3m");
+
+    assert_eq!(replications_after("", &removed), "data on b: Standby");
+    assert_eq!(
+        replications_after("at-most-one", &removed),
+        "data on b: Promoting(Policy)"
+    );
+}

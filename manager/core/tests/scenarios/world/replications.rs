@@ -1,0 +1,94 @@
+//! The commands of scenarios that concern moves and standbys.
+//!
+//! ```text
+//! mv data b
+//! failover data
+//! standby data manual      also: auto, off, and reset, which removes the policy
+//! b synced                 the node reports on its copies; also: refused, by an emptied home
+//! replications             prints the volumes, the target and the step of each
+//! ```
+
+use super::World;
+use common::volume::replication::{PointTime, ReplicationFailure, ReplicationReport};
+use common::volume::standby::{FailoverMode, StandbyPolicyUpdate};
+use manager_core::planner::draft::Draft;
+use manager_core::requests::replications;
+use std::time::Duration;
+
+impl World {
+    /// Returns whether it is one of these commands.
+    pub(super) fn replication_step(&mut self, words: &[&str]) -> bool {
+        match words {
+            ["mv", volume, node] => {
+                let mut unused = common::IdGen::from_seed(2);
+                let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut unused);
+                let proposal = replications::start_move(&draft, volume, node, &mut self.ids);
+                self.commit(proposal.expect("it can move").changes);
+            }
+            ["failover", volume] => {
+                let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut self.ids);
+                let proposal = replications::fail_over(&draft, volume, None);
+                self.commit(proposal.expect("it has a copy").changes);
+            }
+            ["standby", volume, setting] => self.set_standby_policy(volume, setting),
+            [node, "synced"] => self.report_copies(node, None),
+            [node, "refused"] => self.report_copies(node, Some("the home is empty")),
+            ["replications"] => self.show_replications(),
+            _ => return false,
+        }
+        true
+    }
+
+    fn set_standby_policy(&mut self, volume: &str, setting: &str) {
+        let update = StandbyPolicyUpdate {
+            copies: Some(u32::from(setting != "off")),
+            failover: (setting == "auto").then_some(FailoverMode::Auto),
+            ..StandbyPolicyUpdate::default()
+        };
+        let update = (setting != "reset").then_some(update);
+
+        let changes = replications::set_policy(&self.state, volume, update);
+        self.commit(changes.expect("the policy is valid"));
+    }
+
+    fn report_copies(&mut self, node: &str, failure: Option<&str>) {
+        let now = self.stamp();
+        let report = ReplicationReport {
+            point: Some(PointTime {
+                wall: now.wall,
+                age: Some(Duration::ZERO),
+            }),
+            size_bytes: Some(1),
+            has_caught_up: true,
+            failure: failure.map(|text| ReplicationFailure {
+                text: text.to_owned(),
+                attempts: 1,
+                is_target_unsuitable: false,
+            }),
+            ..ReplicationReport::default()
+        };
+
+        let reports = self.state.replications().map(|it| {
+            let mut report = report.clone();
+            report.version = it.version;
+            (it.id, report)
+        });
+        let node = self.node(node).id;
+        self.reported
+            .set_replications(&self.state, node, reports.collect(), now);
+        self.planner.on_replications_reported();
+    }
+
+    fn show_replications(&mut self) {
+        let mut lines = Vec::new();
+        for replication in self.state.replications() {
+            let volumes: Vec<&str> = replication.volumes.iter().map(|it| it.as_str()).collect();
+            let volumes = volumes.join(",");
+            let target = &self.state.node(replication.target).expect("a node").name;
+            lines.push(format!("{volumes} on {target}: {:?}", replication.step));
+        }
+
+        lines.sort();
+        self.show(&lines);
+    }
+}
