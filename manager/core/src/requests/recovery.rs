@@ -79,8 +79,11 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
         None => "Autolock is off.".to_owned(),
     });
 
+    let mut state = state.dry_run(changes)?;
+    state.keep_old_copies();
+
     Ok(Recovered {
-        state: state.dry_run(changes)?,
+        state,
         node,
         summary,
     })

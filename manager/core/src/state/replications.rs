@@ -473,6 +473,22 @@ impl State {
         self.end_pending_drain(node);
     }
 
+    /// Call this for a recovered state, which may be old. A volume may have moved back since, and
+    /// then its newest data would expire as an old copy.
+    pub(crate) fn keep_old_copies(&mut self) {
+        let volumes: Vec<VolumeName> = self.volumes().map(|it| it.name.clone()).collect();
+        let nodes: Vec<NodeId> = self.nodes().map(|it| it.id).collect();
+
+        for volume in &volumes {
+            for node in &nodes {
+                let is_kept = self.phase_on(volume, *node) == Some(VolumeHolderPhase::Kept);
+                if is_kept && self.retirement_on(volume, *node) == Some(Retirement::Moved) {
+                    self.set_retirement(volume, *node, Some(Retirement::Diverged));
+                }
+            }
+        }
+    }
+
     pub(super) fn end_pending_drain(&mut self, node: NodeId) {
         if self.pending_drains().contains(&node) {
             self.replications_mut().pending_drains.remove(&node);
