@@ -2,12 +2,11 @@
 
 use crate::support::cgroup::{self, Cgroup};
 use crate::support::workload::{self, Workload};
-use crate::support::{Group, WAIT_LIMIT};
+use crate::support::{Group, WAIT_LIMIT, wait_until};
 use copier::{CgroupFreezer, Pause, PauseError, Replica};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command};
-use std::thread;
 use std::time::{Duration, Instant};
 
 /// A cgroup with a process in it.
@@ -173,13 +172,5 @@ impl Drop for Container {
         if self.cgroup.kill_processes().is_ok() {
             drop(self.process.wait());
         }
-    }
-}
-
-fn wait_until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out");
-        thread::sleep(Duration::from_millis(5));
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod workload;
 use copier::{Options, Outcome, Pause, PauseError, Replica, ReplicaError};
 use copier::{Report, SendError, Sender, Volume};
 use rustix::fs::FallocateFlags;
+use rustix::time::{ClockId, clock_gettime};
 use snapshot::Snapshot;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -209,5 +210,16 @@ impl Random {
 
 /// Afterwards, all files are older than a tick of the kernel's clock.
 pub(crate) fn wait_for_tick() {
-    thread::sleep(Duration::from_millis(50));
+    // The sender compares the times of files with the coarse clock, and allows 20 ms for a tick.
+    let now = |clock| Duration::try_from(clock_gettime(clock)).unwrap();
+    let settled_at = now(ClockId::Realtime) + Duration::from_millis(20);
+    wait_until(|| now(ClockId::RealtimeCoarse) > settled_at);
+}
+
+pub(crate) fn wait_until(condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + WAIT_LIMIT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out");
+        thread::sleep(Duration::from_millis(5));
+    }
 }
