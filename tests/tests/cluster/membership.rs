@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::NodeId;
+use manager_core::leader::membership::MembershipChange;
 use proto::v1;
 use tests::inprocess::Cluster;
 use tonic::Code;
@@ -34,6 +35,25 @@ async fn wait_voters_of(cluster: &mut Cluster, expected: &[usize]) {
     let what = format!("voters: {expected:?}");
     cluster
         .wait_for(what, async |it| voters(it).as_ref() == Some(&expected))
+        .await;
+}
+
+/// Repeats the request, because it fails during an election.
+async fn wait_role_set(cluster: &mut Cluster, via: usize, name: &str, role: v1::Role) {
+    let is_set = async |it: &Cluster| it.client(via).set_role(name, role).await.is_ok();
+    cluster
+        .wait_for(format!("{name} has its new role"), is_set)
+        .await;
+}
+
+/// Repeats the request. One that has failed during an election may still have had its effect.
+async fn wait_created(cluster: &mut Cluster, via: usize, service: &str) {
+    let exists = async |it: &Cluster| match it.client(via).create(service, 1).await {
+        Ok(_) => true,
+        Err(status) => status.code() == Code::AlreadyExists,
+    };
+    cluster
+        .wait_for("a quorum commits a new service", exists)
         .await;
 }
 
@@ -88,31 +108,55 @@ async fn promoted_workers_become_voters_and_demoted_managers_do_not_vote() {
     );
 }
 
-/// The manager does not notice its demotion, and its log still lists it as a voter.
+/// That happens if it is promoted again before it notices its demotion. Its own log then still
+/// lists it as a voter.
 #[tokio::test]
-async fn a_manager_that_is_demoted_and_promoted_at_once_votes_again() {
+async fn a_manager_that_raft_has_removed_without_its_knowledge_votes_again() {
     let mut cluster = Cluster::formed(3, 0).await;
     let leader = cluster.wait_leader().await;
     let changed = (leader + 1) % 3;
     let other = (leader + 2) % 3;
-    let name = cluster.nodes()[changed].name().to_owned();
-    cluster
-        .client(leader)
-        .set_role(&name, v1::Role::Worker)
-        .await
-        .expect("it is demoted");
-    cluster
-        .client(leader)
-        .set_role(&name, v1::Role::Manager)
-        .await
-        .expect("it is promoted");
+    let id = cluster.nodes()[changed].id().expect("it has joined");
+
+    cluster.node(changed).kill();
+    let is_removed = async |it: &Cluster| {
+        let raft_node = |leader: usize| it.nodes()[leader].manager(|it| it.raft_node().clone());
+        let Some(raft_node) = it.leader().and_then(raft_node) else {
+            return false;
+        };
+        let removal = raft_node.change_membership(MembershipChange::RemoveVoter(id));
+        removal.await.is_ok()
+    };
+    cluster.wait_for("Raft has removed it", is_removed).await;
+    wait_voters_of(&mut cluster, &[leader, other]).await;
+
+    cluster.start(changed).await;
     wait_voters(&mut cluster, &[0, 1, 2]).await;
+
     cluster.node(other).kill();
+    wait_created(&mut cluster, leader, "web").await;
+}
+
+/// It depends on the timing whether the manager stays a voter, or leaves Raft and joins it again.
+#[tokio::test]
+async fn a_manager_that_is_demoted_and_promoted_at_once_follows_the_leader() {
+    let mut cluster = Cluster::formed(3, 0).await;
+    let leader = cluster.wait_leader().await;
+    let changed = (leader + 1) % 3;
+    let name = cluster.nodes()[changed].name().to_owned();
+
+    wait_role_set(&mut cluster, leader, &name, v1::Role::Worker).await;
+    wait_role_set(&mut cluster, leader, &name, v1::Role::Manager).await;
+    wait_created(&mut cluster, leader, "web").await;
+
+    let has_the_service =
+        |it: &Cluster| it.nodes()[changed].manager(|it| it.state().services().count()) == Some(1);
     cluster
-        .client(leader)
-        .create("web", 1)
-        .await
-        .expect("two of three are a quorum");
+        .wait_for("the manager has the service", async |it| {
+            has_the_service(it)
+        })
+        .await;
+    wait_voters(&mut cluster, &[0, 1, 2]).await;
 }
 
 /// In its outdated state, the leader is a worker.
@@ -128,10 +172,7 @@ async fn a_manager_that_was_offline_follows_a_leader_that_was_promoted_since() {
         ("n3", Worker, &[0, 3, 4]),
     ];
     for (name, role, expected) in steps {
-        let is_changed = async |it: &Cluster| it.client(2).set_role(name, role).await.is_ok();
-        cluster
-            .wait_for(format!("{name} has its new role"), is_changed)
-            .await;
+        wait_role_set(&mut cluster, 2, name, role).await;
         wait_voters_of(&mut cluster, expected).await;
     }
     cluster.start(0).await;
