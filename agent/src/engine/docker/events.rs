@@ -1,7 +1,7 @@
 //! Reads Docker's event stream.
 
 use super::convert::{self, EXIT_CODE_UNKNOWN, has_labels, task_of};
-use super::health_checks;
+use super::{health_checks, oom};
 use crate::engine::{EngineError, EngineEvent, Owner};
 use agent_core::container::{ContainerEvent, ContainerEventKind, ContainerId, Exit};
 use agent_core::health::Health;
@@ -158,11 +158,12 @@ async fn confirmed_exit(client: &Docker, id: &str, code: i64) -> Result<Exit, Er
         };
 
         let has_memory_limit = inspected.host_config.and_then(|it| it.memory) > Some(0);
-        let out_of_memory = inspected.state.and_then(|it| it.oom_killed) == Some(true);
-        if code != EXIT_CODE_KILLED || out_of_memory || !has_memory_limit {
+        let is_killed = code == EXIT_CODE_KILLED;
+        let out_of_memory = is_killed && oom::was_killed(id, inspected.state).await;
+        if !is_killed || out_of_memory || !has_memory_limit {
             return Ok(Exit {
                 code,
-                out_of_memory: out_of_memory && code == EXIT_CODE_KILLED,
+                out_of_memory,
             });
         }
         tokio::time::sleep(OOM_CHECK_PERIOD).await;

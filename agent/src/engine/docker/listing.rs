@@ -1,7 +1,7 @@
 //! Lists containers, and removes those of earlier memberships.
 
 use super::convert::{NODE_LABEL, TASK_LABEL, listed_container};
-use super::{Docker, OPERATION_LIMIT, allow_missing, events, health_checks};
+use super::{Docker, OPERATION_LIMIT, allow_missing, events, health_checks, oom};
 use crate::engine::{EngineResult, Owner, within};
 use agent_core::container::{ListedContainer, Phase};
 use agent_core::health::Health;
@@ -45,7 +45,7 @@ async fn inspect(client: &bollard::Docker, container: &mut ListedContainer) {
         && exit.code == events::EXIT_CODE_KILLED
         && let Ok(inspected) = health_checks::inspect(client, &id.0).await
     {
-        exit.out_of_memory = inspected.state.and_then(|it| it.oom_killed) == Some(true);
+        exit.out_of_memory = oom::was_killed(&id.0, inspected.state).await;
     }
 
     if let Phase::Running(health @ (Health::Starting(_) | Health::Unhealthy { .. })) = phase

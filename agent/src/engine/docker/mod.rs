@@ -19,6 +19,7 @@ mod inventory;
 mod listing;
 mod login;
 mod logs;
+mod oom;
 mod patience;
 mod probe;
 mod processes;
