@@ -13,7 +13,7 @@ use common::IdGen;
 use common::cluster::CertificateAuthority;
 use common::node::{NodeKind, Role};
 use common::secret::Secret;
-use manager::features::{backups, certificates, demotion, joining};
+use manager::features::{backup_files, certificates, demotion, joining};
 use manager::grpc::local_role::LocalRole;
 use manager::manager::Manager;
 use manager::raft;
@@ -121,7 +121,7 @@ impl FullNode {
             });
         }
 
-        let backups = backups::write_daily(
+        let backups = backup_files::write_daily(
             manager.cluster().feed().clone(),
             self.data_dir.files.backups(),
             self.data_dir.keys.clone(),
@@ -210,7 +210,7 @@ impl FullNode {
     async fn state_to_recover(&mut self, recovery: &Recovery) -> Result<State, LifecycleError> {
         let state = match (&recovery.backup, &self.running) {
             (Some(backup), _) => {
-                backups::decode(backup.reveal()).map_err(LifecycleError::UnreadableBackup)?
+                backup_files::decode(backup.reveal()).map_err(LifecycleError::UnreadableBackup)?
             }
             (None, Some((_, manager))) => State::clone(&manager.cluster().state()),
             (None, None) => {
@@ -325,7 +325,7 @@ impl ManagerLifecycle for FullNode {
         old: Option<&Secret>,
         new: Option<&Secret>,
     ) -> std::io::Result<()> {
-        backups::change_passphrase(&self.data_dir.files.backups(), old, new)
+        backup_files::change_passphrase(&self.data_dir.files.backups(), old, new)
     }
 
     fn set_role(&self, role: NonManagerRole) {

@@ -7,7 +7,7 @@
 pub(crate) mod alerts;
 pub(crate) mod autolock;
 pub(crate) mod autoscaling;
-pub mod backups;
+pub mod backup_files;
 pub mod ca;
 pub mod certificates;
 pub(crate) mod configs;
