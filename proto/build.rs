@@ -4,9 +4,10 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 22] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
+    "skep/v1/backups.proto",
     "skep/v1/replications.proto",
     "skep/v1/volumes.proto",
     "skep/v1/networks.proto",
@@ -29,7 +30,7 @@ const FILES: [&str; 21] = [
 ];
 
 /// Messages with secrets or keys. They have their own `Debug`, which hides these fields.
-const HIDDEN: [&str; 12] = [
+const HIDDEN: [&str; 13] = [
     ".skep.v1.AddReceiverRequest",
     ".skep.v1.OpenDashboardResponse",
     ".skep.v1.Backup",
@@ -42,6 +43,7 @@ const HIDDEN: [&str; 12] = [
     ".skep.v1.CheckLoginRequest",
     ".skep.v1.SealedLogin",
     ".skep.v1.BuildOptions",
+    ".skep.v1.SecretBytes",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -504,7 +504,9 @@ impl<C: ContainerEngine> Agent<C> {
 
     fn open_stream(&mut self, requested: StreamRequest) {
         let answer = match &requested.request {
-            Some(Request::Logs(_) | Request::AccessTask(_)) if !self.worker.is_listed() => {
+            Some(Request::Logs(_) | Request::AccessTask(_) | Request::Backup(_))
+                if !self.worker.is_listed() =>
+            {
                 return self.streams.postpone(requested);
             }
             Some(Request::Logs(request)) => {
@@ -529,6 +531,13 @@ impl<C: ContainerEngine> Agent<C> {
             Some(Request::CreateVolume(request)) => match self.containers.docker() {
                 Some(docker) => Answer::CreateVolume(docker.clone(), Box::new(request.clone())),
                 None => Answer::Unsupported,
+            },
+            Some(Request::Backup(job)) => match (&self.replications, job.clone().try_into()) {
+                (Some(replications), Ok(job)) => {
+                    let container = |task| self.worker.container(task).cloned();
+                    Answer::Backup(Box::new(replications.backup(job, container)))
+                }
+                (None, _) | (_, Err(_)) => Answer::Unsupported,
             },
             // All other requests concern images.
             Some(request) => match &self.images {

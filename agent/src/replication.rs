@@ -1,28 +1,43 @@
-//! Carries out the orders for standbys, moves and failovers of volumes.
+//! Carries out the orders for standbys, moves, failovers and restores of volumes, and saves
+//! them for [`backups`].
 //!
 //! The [`target`] of a replication does the work: it decides when to sync, stores the copy, puts
 //! the volumes in their places and reports to the leader. The [`source`] only answers its requests.
 //! Without an order, nothing here runs.
 
+mod backups;
 mod source;
 mod target;
 
+pub(crate) use backups::Backup;
 pub(crate) use source::run_if_requested;
 pub(crate) use source::thaw_after_crash;
 
 use crate::engine::docker::Docker;
+use crate::engine::mount_namespace::in_host_namespace;
 use crate::transfer::Peers;
 use crate::waiting::send_if_new;
+use agent_core::container::ContainerId;
+use common::backup::BackupJob;
 use common::volume::replication::{ReplicationOrder, ReplicationReport};
-use common::{NodeId, ReplicationId};
+use common::volume::{VolumeKind, VolumeName};
+use common::{NodeId, ReplicationId, TaskId};
+use copier::InstallError;
+use runtime::files::if_exists;
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, watch};
+use std::{fs, io};
+use tokio::sync::{Mutex, oneshot, watch};
 use tonic::service::Routes;
+
+/// The folder with the copies, in the engine's data root or at the top of another mount.
+const COPIES: &str = ".skep-copies";
+/// A copy leaves this much of a disk to the node's own tasks.
+const FREE_BYTES_MIN: u64 = 64 << 20;
 
 type Orders = BTreeMap<ReplicationId, ReplicationOrder>;
 pub(crate) type Reports = BTreeMap<ReplicationId, Report>;
@@ -102,6 +117,14 @@ impl Replications {
         }
     }
 
+    pub(crate) fn backup(
+        &self,
+        job: BackupJob,
+        container_of: impl Fn(TaskId) -> Option<ContainerId>,
+    ) -> Backup {
+        Backup::new(self.scope.clone(), self.context.clone(), job, container_of)
+    }
+
     fn start_target(&mut self, order: ReplicationOrder) {
         let id = order.id;
         let (sender, orders) = watch::channel(order);
@@ -136,6 +159,57 @@ pub(crate) fn with_ages(reports: &Reports) -> BTreeMap<ReplicationId, Replicatio
 /// The name that the volume with this position in the order has in the copy.
 fn name_in_copy(position: usize) -> String {
     position.to_string()
+}
+
+/// Returns the folder for a copy of the volumes, on the mount where they are or will be. A volume
+/// that belongs on another mount than the others is copied once more when it is installed.
+fn copies_folder(data_root: &Path, volumes: &[VolumeName]) -> Result<PathBuf, InstallError> {
+    let in_data_root = data_root.join(COPIES);
+    let has_named = volumes.iter().any(|it| it.kind() == VolumeKind::Named);
+
+    if let Some(first) = volumes.first()
+        && !has_named
+        && let mount = copier::mount_point(Path::new(first.source()))?
+        && mount != copier::mount_point(&in_data_root)?
+    {
+        return Ok(mount.join(COPIES));
+    }
+    Ok(in_data_root)
+}
+
+/// Whether there is a file, or a folder with more than a new file system has.
+fn has_data(path: &Path) -> io::Result<bool> {
+    match if_exists(fs::metadata(path))? {
+        Some(found) if found.is_dir() => {
+            let is_of_file_system = |it: &fs::DirEntry| it.file_name() == "lost+found";
+            Ok(fs::read_dir(path)?.any(|it| !it.as_ref().is_ok_and(is_of_file_system)))
+        }
+        found => Ok(found.is_some()),
+    }
+}
+
+fn free_bytes(folder: &Path) -> io::Result<u64> {
+    let found = rustix::fs::statvfs(folder)?;
+    Ok(found.f_bavail.saturating_mul(found.f_frsize))
+}
+
+/// Starts blocking work on a thread of its own, which sees the files as Docker Engine does. A disk
+/// that hangs then blocks neither the agent nor its shutdown.
+fn on_host_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = io::Result<T>> + Send {
+    let (sender, result) = oneshot::channel();
+    let run = move || drop(sender.send(in_host_namespace(work)));
+    let started = std::thread::Builder::new()
+        .name("volume copy".to_owned())
+        .spawn(run)
+        .map(drop);
+
+    async move {
+        started?;
+        let ended = result.await;
+        ended.unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")))
+    }
 }
 
 /// Returns the message of an error with those of its causes.

@@ -9,6 +9,7 @@
 #[macro_use]
 mod macros;
 
+pub mod backup;
 pub mod cluster;
 pub mod config;
 pub mod container;

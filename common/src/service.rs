@@ -8,6 +8,7 @@ pub mod rebalancing;
 pub mod schedule;
 pub mod update;
 
+use crate::backup::BackupPolicy;
 use crate::container::{Access, ContainerSpec, HealthCheck, Mount, MountSource};
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
@@ -240,6 +241,8 @@ pub struct TaskSpec {
     /// The standbys that the service asks for, with the same keys as `volume_policies`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub standby_policies: BTreeMap<String, StandbyPolicy>,
+    #[serde(default, skip_serializing_if = "BackupPolicy::is_default")]
+    pub backup: BackupPolicy,
     /// Ports in host mode. The managers copy them from the service, because containers are created
     /// with them.
     #[serde(default)]
@@ -266,6 +269,7 @@ impl TaskSpec {
             networks: BTreeMap::new(),
             volume_policies: BTreeMap::new(),
             standby_policies: BTreeMap::new(),
+            backup: BackupPolicy::default(),
             host_ports: Vec::new(),
             force: 0,
         }

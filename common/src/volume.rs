@@ -133,7 +133,7 @@ pub struct Volume {
     pub holders: BTreeMap<NodeId, VolumeHolder>,
     /// The policy from `skep volume update`. That of a service overrides it.
     pub standby: Option<StandbyPolicy>,
-    /// Why the last move or failover was aborted.
+    /// Why the last move, failover or restore was aborted.
     pub move_failure: Option<String>,
 }
 
@@ -161,6 +161,7 @@ string_enum! {
         Command = "which a user has chosen",
         Move = "to which it was moved",
         Failover = "whose standby has taken over",
+        Restore = "on which it was restored from a backup",
     }
 }
 

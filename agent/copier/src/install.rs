@@ -4,6 +4,7 @@
 //! write to the folders above a place, so no symlink is followed on the way there. After a crash,
 //! call the same function again.
 
+use crate::replica::layout;
 use crate::sender::source::FILE_SUFFIX;
 use crate::{Options, Replica, ReplicaError, SendError, Sender, Volume};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, RenameFlags, Statx, StatxFlags};
@@ -90,6 +91,31 @@ pub fn install(promoted: &Path, name: &str, place: Place<'_>) -> Result<(), Inst
     rustix::fs::syncfs(&parent.folder).map_err(|it| disk(place.path, it))?;
     sync_file_system(promoted)?;
     remove_folder(&temporary_folder(promoted, name, place.path))
+}
+
+/// Makes a promoted replica of files that are on the same mount, such as from a backup. It takes
+/// them from their paths. After a crash, the replica has all of them or is not promoted.
+pub fn promote_files(folder: &Path, volumes: &[Volume]) -> Result<(), InstallError> {
+    let checkout = folder.join(layout::CHECKOUT);
+    remove_folder(&checkout)?;
+
+    for Volume { name, path } in volumes {
+        let from = Parent::open(path, Missing::Stop)?.ok_or_else(|| disk(path, Errno::NOENT))?;
+        let found = status(from.folder.as_fd(), from.name).map_err(|it| from.error(it))?;
+
+        let to = match FileType::from_raw_mode(found.stx_mode.into()) {
+            FileType::Directory => checkout.join(name),
+            FileType::RegularFile => checkout
+                .join(format!("{name}{FILE_SUFFIX}"))
+                .join(from.name),
+            _ => return Err(InstallError::NoFile(path.clone())),
+        };
+        Parent::create(&to)?.take(from.folder.as_fd(), from.name)?;
+    }
+
+    sync_file_system(folder)?;
+    fs::rename(&checkout, folder.join(layout::PROMOTED)).map_err(|it| disk(&checkout, it))?;
+    sync_file_system(folder)
 }
 
 /// Returns the top folder of the mount on which the path is, or would be created.

@@ -17,7 +17,9 @@ mod xattrs;
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
 pub use format::entry::Point;
-pub use install::{InstallError, Place, install, is_installed, is_occupied, mount_point};
+pub use install::{
+    InstallError, Place, install, is_installed, is_occupied, mount_point, promote_files,
+};
 pub use pause::cgroup::{CgroupFreezer, thaw_after_crash};
 pub use pause::{Pause, PauseError};
 pub use replica::Replica;

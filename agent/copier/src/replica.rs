@@ -9,7 +9,7 @@ mod checkout;
 pub(crate) mod disk;
 pub(crate) mod error;
 mod inventory;
-mod layout;
+pub(crate) mod layout;
 mod record;
 mod redo;
 mod store;

@@ -5,6 +5,7 @@ use crate::agent::logs::Logs;
 use crate::agent::task_io::{TaskIo, TaskIoRequest};
 use crate::engine::{ContainerEngine, docker::Docker};
 use crate::images::Images;
+use crate::replication::Backup;
 use crate::usage::Usage;
 use proto::v1::{frame, open_stream};
 use proto::{metadata::STREAM, v1, v1::dispatcher_client::DispatcherClient};
@@ -50,6 +51,7 @@ pub(crate) enum Answer<C> {
     Usage(Usage, v1::UsageRequest),
     LoadHistory(v1::LoadHistory),
     CreateVolume(Docker, Box<v1::CreateVolumeRequest>),
+    Backup(Box<Backup>),
     Unsupported,
 }
 
@@ -179,6 +181,7 @@ async fn run<C: ContainerEngine>(
                 Err(error) => frame::Of::Failure(error.to_string()),
             }
         }
+        Answer::Backup(backup) => Box::pin(backup.answer(from_manager)).await,
         Answer::Unsupported => frame::Of::Failure(UNSUPPORTED.to_owned()),
     };
 
@@ -213,6 +216,7 @@ async fn with_images(
         | Request::AccessTask(_)
         | Request::Usage(_)
         | Request::LoadHistory(_)
+        | Request::Backup(_)
         | Request::CreateVolume(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
     }
 }

@@ -1,6 +1,7 @@
 //! Starts and stops the manager of a node. `skep` implements it; `skep-agent` has no manager.
 
 use crate::node::member::MemberRecord;
+use common::backup::BackupRepository;
 use common::{NodeId, Version, node::NodeKind, secret::Secret};
 use runtime::{manager_files::ManagerFiles, tls::Credentials};
 use std::net::SocketAddr;
@@ -116,6 +117,8 @@ pub struct Recovery {
     pub parameters: InitParameters,
     /// `None` means that the cluster continues with the state on this machine.
     pub backup: Option<Secret>,
+    /// The nodes get the volumes that they lack from here.
+    pub repository: Option<BackupRepository>,
     /// The first entry of the Raft log that is discarded, because it cannot be applied.
     pub before_entry: Option<Version>,
     /// `None` means that this machine is not a member.

@@ -7,6 +7,7 @@ use super::{LocalNode, NodeError, ShutdownReason, join};
 use crate::engine::ContainerEngine;
 use crate::network::address;
 use common::Version;
+use common::backup::BackupRepository;
 use common::secret::Secret;
 use proto::v1;
 
@@ -29,9 +30,14 @@ where
 
         let mut init = request.init.unwrap_or_default();
         self.keep_addresses(&mut init.advertise_addr, &mut init.listen_addr);
+        let repository = request
+            .repository
+            .map(BackupRepository::try_from)
+            .transpose();
         let recovery = Recovery {
             parameters: init_parameters(&init)?,
             backup: request.backup.map(|it| Secret::new(it.state)),
+            repository: repository.map_err(|it| NodeError::Refused(it.to_string()))?,
             before_entry: request.before_entry.map(Version),
             node: self.member.as_ref().map(|it| it.credentials.current().node),
         };

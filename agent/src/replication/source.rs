@@ -5,9 +5,11 @@
 //! thaws the writers if the other is killed. This module passes the messages between that process,
 //! the engine and the target.
 
+mod local;
 mod process;
 mod protocol;
 
+pub(super) use local::copy_locally;
 pub(crate) use process::run_if_requested;
 pub(crate) use process::thaw_after_crash;
 
@@ -15,6 +17,7 @@ use super::{Context, Orders};
 use crate::engine::EngineError;
 use crate::engine::docker::Writer;
 use crate::transfer::REQUEST_BYTES_MAX;
+use common::formats::units::{display_bytes, display_duration};
 use common::volume::replication::{ReplicationOrder, ReplicationWork};
 use common::volume::{VolumeKind, VolumeName};
 use common::{ReplicationId, Version};
@@ -42,7 +45,7 @@ const MESSAGES_MAX: usize = 4;
 type ToTarget = mpsc::Sender<Result<v1::FromVolumeSource, Status>>;
 
 #[derive(Debug, thiserror::Error)]
-enum SourceError {
+pub(super) enum SourceError {
     #[error("the home has no order for this copy (check that it reaches the managers)")]
     NoOrder,
     #[error("the home has no {}", .0.describe())]
@@ -55,6 +58,23 @@ enum SourceError {
     Process(#[from] io::Error),
     #[error("the other node has ended the connection, or does not follow the protocol")]
     Target,
+    /// The process that reads the data has sent this text.
+    #[error("{0}")]
+    Reading(String),
+    #[error(
+        "the data changes too fast for a pause of {} (allow more with `skep backup setup \
+         --max-pause`)",
+        display_duration(*.0)
+    )]
+    TooBusy(Duration),
+    #[error(
+        "the disk has {} free, and a temporary copy needs {} more (free space there)",
+        display_bytes(*free_bytes),
+        display_bytes(*needed_bytes)
+    )]
+    NoSpace { needed_bytes: u64, free_bytes: u64 },
+    #[error(transparent)]
+    Replica(#[from] copier::ReplicaError),
 }
 
 pub(super) struct Service {

@@ -3,10 +3,11 @@
 //! Every kind of work can be repeated, because an agent that restarts gets the same order again. A
 //! new order interrupts waiting and copying, but not an installation.
 
+mod download;
 mod link;
 mod storage;
 
-use super::{Context, Report, Reports, describe};
+use super::{Context, FREE_BYTES_MIN, Report, Reports, describe};
 use crate::engine::EngineError;
 use common::Version;
 use common::formats::units::{display_bytes, display_duration};
@@ -28,8 +29,6 @@ use tokio::time::Instant;
 
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// A copy leaves this much of a disk to the node's own tasks.
-const FREE_BYTES_MIN: u64 = 64 << 20;
 
 #[derive(Debug, thiserror::Error)]
 enum TargetError {
@@ -67,6 +66,8 @@ enum TargetError {
     Install(#[from] InstallError),
     #[error(transparent)]
     Engine(#[from] EngineError),
+    #[error(transparent)]
+    Restic(#[from] runtime::restic::ResticError),
     #[error("cannot use {}", path.display())]
     Disk {
         path: PathBuf,
@@ -183,7 +184,17 @@ impl Target {
                 }
                 self.install(order).await.map(Some)
             }
-            ReplicationWork::Promote => self.install(order).await.map(Some),
+            ReplicationWork::Download => {
+                self.download(order).await?;
+                Ok(Some(Installation::default()))
+            }
+            ReplicationWork::Promote => {
+                if order.keeps_existing() && self.storage.needs_nothing(order).await? {
+                    return Ok(Some(Installation::default()));
+                }
+                self.download(order).await?;
+                self.install(order).await.map(Some)
+            }
             ReplicationWork::Remove => {
                 self.close_link().await;
                 self.report.report.point = None;
@@ -307,6 +318,19 @@ impl Target {
         if synced.is_consistent {
             report.point = Some(pending.point);
             self.report.point_since_boot = Some(pending.since_boot);
+        }
+    }
+
+    /// Does nothing unless the order is for a restore.
+    async fn download(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        let Some(restore) = &order.restore else {
+            return Ok(());
+        };
+
+        let downloading = download::download(&self.context, &self.storage, order, restore);
+        tokio::select! {
+            downloaded = Box::pin(downloading) => downloaded,
+            _ = self.orders.changed() => Err(TargetError::Interrupted),
         }
     }
 

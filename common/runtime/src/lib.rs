@@ -10,6 +10,7 @@ pub mod files;
 pub mod identity;
 pub mod manager_files;
 pub mod net;
+pub mod restic;
 pub mod sealing;
 pub mod store;
 pub mod supervisor;

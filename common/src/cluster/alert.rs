@@ -47,6 +47,8 @@ string_enum! {
         ReplicasMissing = "replicas-missing",
         /// A standby is missing, too old, or could not take over by itself.
         Standby = "standby",
+        /// A part of the last backup has failed, or a backup is late.
+        Backup = "backup",
         VolumeMoving = "volume-moving",
         /// A job runs, or a service changes although it has its replicas.
         Progressing = "progressing",
@@ -138,7 +140,9 @@ impl ProblemKind {
         match self {
             Kind::Quorum | Kind::FailoverDelayed | Kind::Versions => ProblemOrigin::Cluster,
             Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
-            Kind::FailoverPossible | Kind::Standby | Kind::VolumeMoving => ProblemOrigin::Volume,
+            Kind::FailoverPossible | Kind::Standby | Kind::Backup | Kind::VolumeMoving => {
+                ProblemOrigin::Volume
+            }
             Kind::Firewall
             | Kind::DiskFull
             | Kind::TooHot

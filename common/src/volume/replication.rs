@@ -2,9 +2,12 @@
 //!
 //! The managers store a [`Replication`]. Its two nodes get it as a [`ReplicationOrder`]. The target
 //! does the work, for which it connects to the source, and answers with a [`ReplicationReport`].
+//!
+//! A restore is a replication too. Its target gets the copy from a backup instead of the source.
 
 use super::VolumeName;
 use super::standby::StandbyPolicy;
+use crate::backup::{BackupRepository, Snapshot, SnapshotId};
 use crate::id::{NodeId, ReplicationId, Version};
 use crate::time::{Stamp, WallTime};
 use serde::{Deserialize, Serialize};
@@ -19,8 +22,9 @@ pub struct Replication {
     pub volumes: BTreeSet<VolumeName>,
     pub source: NodeId,
     pub target: NodeId,
-    /// It is `None` if the copy exists only for a move.
+    /// Without it, no newer standby replaces the copy.
     pub standby: Option<StandbyPolicy>,
+    pub restore: Option<Restore>,
     pub step: ReplicationStep,
     /// When the step has begun.
     pub since: Stamp,
@@ -29,9 +33,21 @@ pub struct Replication {
     pub version: Version,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    pub snapshot: SnapshotId,
+    /// The name in the snapshot, if the only volume gets another one.
+    pub saved_as: Option<VolumeName>,
+    /// It is zero if the size is unknown.
+    pub size_bytes: u64,
+    /// The target installs only the volumes that it lacks.
+    pub keeps_existing: bool,
+}
+
 /// ```text
-/// move       (Standby) -> Copying -> Stopping -> Finishing -> Removing
-/// failover    Standby  -> Fencing -> Promoting ------------> Removing
+/// move      (Standby)    -> Copying -> Stopping -> Finishing -> Removing
+/// failover   Standby     -> Fencing -> Promoting -------------> Removing
+/// restore    Downloading -> Fencing -> Promoting -------------> Removing
 /// ```
 ///
 /// The home changes with the last arrow. Before that, it has all its data.
@@ -45,11 +61,13 @@ pub enum ReplicationStep {
     Stopping,
     /// The target copies the last changes, and puts the volumes in their places.
     Finishing,
+    /// The target gets the volumes from a backup while their tasks run.
+    Downloading,
     /// The leader waits until the tasks on the former home have stopped.
     Fencing(Initiator),
     /// The target puts the volumes in their places, as they were at its last point.
     Promoting(Initiator),
-    /// The home or the group has changed. The copy stays as it is, until a new standby exists.
+    /// The home or the group has changed, or an installation was aborted. The copy stays as it is.
     Superseded,
     /// The target deletes what is left of its copy. A node deletes a copy for no other reason.
     Removing,
@@ -74,6 +92,13 @@ pub struct ReplicationOrder {
     pub work: ReplicationWork,
     pub every: Duration,
     pub max_pause: Duration,
+    pub restore: Option<RestoreOrder>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestoreOrder {
+    pub repository: BackupRepository,
+    pub restore: Restore,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,7 +117,9 @@ pub enum ReplicationWork {
     Keep,
     /// Copy the final state of the stopped tasks, and install the volumes.
     Finish,
-    /// Install the volumes from the last point.
+    /// Fill the copy from the snapshot.
+    Download,
+    /// Install the volumes from the last point, or from the snapshot.
     Promote,
     Remove,
 }
@@ -112,7 +139,7 @@ pub struct ReplicationReport {
     pub has_caught_up: bool,
     pub progress: Option<CopyProgress>,
     pub failure: Option<ReplicationFailure>,
-    /// It is set once the work `Finish`, `Promote` or `Remove` is done.
+    /// It is set once the work `Finish`, `Download`, `Promote` or `Remove` is done.
     pub result: Option<Installation>,
 }
 
@@ -163,12 +190,12 @@ impl ReplicationStep {
 
     /// Whether the target is about to become the home.
     pub fn changes_home(self) -> bool {
-        self.is_move() || self.is_failover()
+        self.is_move() || self.is_failover() || self == Self::Downloading
     }
 
     /// Whether no task may use the volumes.
     pub fn stops_tasks(self) -> bool {
-        self.changes_home() && self != Self::Copying
+        self.changes_home() && !matches!(self, Self::Copying | Self::Downloading)
     }
 
     /// Whether the target may have begun to put the volumes in their places.
@@ -177,7 +204,35 @@ impl ReplicationStep {
     }
 }
 
+impl ReplicationOrder {
+    /// Whether the target leaves the volumes as they are that have data there.
+    pub fn keeps_existing(&self) -> bool {
+        let restore = self.restore.as_ref();
+        restore.is_some_and(|it| it.restore.keeps_existing)
+    }
+}
+
+impl Restore {
+    pub fn of(snapshot: &Snapshot, volumes: &BTreeSet<VolumeName>) -> Restore {
+        let has_all = snapshot.volumes.is_subset(volumes);
+        Restore {
+            snapshot: snapshot.id.clone(),
+            saved_as: None,
+            size_bytes: if has_all { snapshot.size_bytes } else { 0 },
+            keeps_existing: false,
+        }
+    }
+}
+
 impl Replication {
+    /// Returns a text such as `moving to rasp3`, for a step that changes the home.
+    pub fn describe_change(&self, target_name: &str) -> String {
+        match self.restore {
+            Some(_) => format!("being restored on {target_name}"),
+            None => format!("moving to {target_name}"),
+        }
+    }
+
     pub fn overlaps(&self, volumes: &BTreeSet<VolumeName>) -> bool {
         !self.volumes.is_disjoint(volumes)
     }

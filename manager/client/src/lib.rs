@@ -37,6 +37,7 @@
 pub mod access;
 mod alerts;
 mod autolock;
+mod backups;
 pub mod build;
 mod ca;
 pub mod configs;
@@ -61,6 +62,7 @@ mod volumes;
 mod watch;
 
 pub use autolock::Autolock;
+pub use backups::VolumeRestore;
 pub use build::Build;
 pub use ca::{CaStatus, RotationStep};
 pub use connection::address::{Address, BadAddress, DEFAULT_SOCKET, Destination};

@@ -3,6 +3,7 @@
 use crate::connection::Client;
 use crate::error::Error;
 use crate::membership::Membership;
+use common::backup::BackupRepository;
 use proto::v1;
 use std::fmt;
 
@@ -23,6 +24,8 @@ pub struct Recovery {
 #[derive(Debug, Clone)]
 pub enum RecoverySource {
     Backup(Backup),
+    /// A state from a repository, which also has the volumes that the nodes lack.
+    Repository(Backup, Box<BackupRepository>),
     /// The state that the machine has as a manager.
     OwnState {
         /// This entry of the Raft log is discarded, and all later ones.
@@ -96,6 +99,10 @@ impl Recovery {
 
         match self.source {
             RecoverySource::Backup(Backup { state }) => request.backup = Some(v1::Backup { state }),
+            RecoverySource::Repository(Backup { state }, repository) => {
+                request.backup = Some(v1::Backup { state });
+                request.repository = Some(repository.as_ref().into());
+            }
             RecoverySource::OwnState { before_entry } => request.before_entry = before_entry,
         }
         request

@@ -87,6 +87,8 @@ pub struct Volume {
     pub labels: Pairs,
     pub policy: Option<VolumePolicy>,
     pub standby: Option<StandbyPolicy>,
+    /// It has `x-backup: false`.
+    pub is_excluded_from_backups: bool,
 }
 
 /// A secret or a config.

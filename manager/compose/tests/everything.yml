@@ -222,6 +222,7 @@ services:
           propagation: rshared
           x-this-node: false
           x-volume-policy: shared
+          x-backup: false
           x-standby:
             copies: 2
             every: 11s
@@ -252,6 +253,7 @@ services:
       requests: 50/s
       down_delay: 1m
     x-before-update: migrate --all
+    x-before-backup: dump --all
   db:
     image: db
     x-at-most-one: true
@@ -329,6 +331,7 @@ volumes:
     labels:
       a: b
     x-volume-policy: strict
+    x-backup: false
     x-standby:
       copies: 3
       every: 11s

@@ -4,6 +4,7 @@
 //! with the leader's reported state. None of them is needed to keep tasks running.
 
 pub mod alert_monitor;
+pub mod backups;
 pub mod builders;
 pub mod deployments;
 pub mod image_search;

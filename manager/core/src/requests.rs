@@ -4,6 +4,7 @@
 //! that they are based on, and `State::apply` refuses those that no longer fit.
 
 pub mod autoscaling;
+pub mod backups;
 pub mod configs;
 mod edit;
 pub mod image_updates;

@@ -4,6 +4,7 @@ pub mod addresses;
 pub mod alerts;
 pub(crate) mod apply;
 pub mod autoscaling;
+pub mod backups;
 pub mod ca_rotation;
 pub mod change;
 pub mod configs;
@@ -81,6 +82,7 @@ pub struct Tables {
     pub(crate) configs: BTreeMap<ConfigId, Arc<ConfigObject>>,
     pub(crate) volumes: BTreeMap<VolumeName, Arc<Volume>>,
     pub(crate) replications: Arc<replications::Replications>,
+    pub(crate) backups: Arc<backups::Backups>,
     pub(crate) networks: BTreeMap<NetworkId, Arc<Network>>,
     pub(crate) addresses: Addresses,
     pub(crate) logins: BTreeMap<Registry, Arc<RegistryLogin>>,

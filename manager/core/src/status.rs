@@ -1,6 +1,7 @@
 //! The status of services, tasks, nodes and stacks, as shown to users. Commands, scripts and exit
 //! codes all depend on these functions.
 
+mod backups;
 pub mod deployment;
 mod diagnosis;
 mod drain;

@@ -67,7 +67,11 @@ pub(crate) fn recovered_cluster(
         Some(_) | None => IdGen::from_seed(runtime::clock::seed()).node(),
     };
     let machine = new_node(id, &recovery.parameters)?;
-    let recovered = recovery::recover(state, machine)?;
+    let mut recovered = recovery::recover(state, machine)?;
+    if let Some(repository) = &recovery.repository {
+        let mut ids = IdGen::from_seed(runtime::clock::seed());
+        recovered.restore_volumes(repository, &mut ids)?;
+    }
 
     let subject = Subject {
         node: recovered.node,

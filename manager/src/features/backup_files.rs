@@ -93,7 +93,7 @@ pub fn change_passphrase(
     Ok(())
 }
 
-fn pack(state: &[u8], passphrase: Option<&Secret>) -> io::Result<Vec<u8>> {
+pub(super) fn pack(state: &[u8], passphrase: Option<&Secret>) -> io::Result<Vec<u8>> {
     run_blocking(|| backup_file::pack(state, passphrase)).map_err(io::Error::other)
 }
 

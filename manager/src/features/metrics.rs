@@ -79,7 +79,19 @@ pub fn add(metrics: &mut Metrics, cluster: &ClusterHandle) {
     );
     add_nodes(metrics, &state);
     add_services(metrics, &state, cluster.now());
+    add_backups(metrics, &state);
     add_alerts(metrics, &state);
+}
+
+fn add_backups(metrics: &mut Metrics, state: &State) {
+    let samples = state.volumes().filter_map(|volume| {
+        let newest = state.backups().snapshots_of(&volume.name).next()?;
+        let labels = labels(&[("volume", volume.name.as_str())]);
+        Some((labels, seconds(newest.time)))
+    });
+
+    let name = "skep_volume_last_backup_timestamp_seconds";
+    metrics.add(name, "The newest snapshot.", samples);
 }
 
 fn add_nodes(metrics: &mut Metrics, state: &State) {

@@ -8,6 +8,7 @@ pub(crate) mod alerts;
 pub(crate) mod autolock;
 pub(crate) mod autoscaling;
 pub mod backup_files;
+pub(crate) mod backups;
 pub mod ca;
 pub mod certificates;
 pub(crate) mod configs;

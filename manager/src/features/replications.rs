@@ -67,7 +67,7 @@ pub(crate) async fn set_policy(
     Ok(cluster.commit(changes).await?)
 }
 
-async fn propose<F>(
+pub(super) async fn propose<F>(
     cluster: &ClusterHandle,
     confirmation: Confirmation,
     decide: F,

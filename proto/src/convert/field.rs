@@ -34,6 +34,7 @@
 
 use super::Malformed;
 use crate::v1;
+use common::backup::{Location, SnapshotId};
 use common::config::{Blob, Digest};
 use common::image::ImageRef;
 use common::network::{PublicKey, Subnet};
@@ -117,7 +118,7 @@ macro_rules! texts {
     )*};
 }
 
-texts! { Constraint, Cron, ImageRef, IpAddr, Name, Subnet }
+texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, SnapshotId, Subnet }
 
 impl Field<u64> for Duration {
     fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {

@@ -5,6 +5,7 @@
 
 mod alert;
 mod autoscaling;
+mod backup;
 mod config;
 mod container;
 mod doctor;

@@ -7,7 +7,7 @@ use common::ReplicationId;
 use common::volume::VolumeName;
 use common::volume::replication::{
     CopyProgress, Installation, PointTime, ReplicatedVolume, ReplicationFailure, ReplicationOrder,
-    ReplicationReport, ReplicationWork,
+    ReplicationReport, ReplicationWork, Restore, RestoreOrder,
 };
 use common::volume::standby::{FailoverMode, StandbyPolicy, StandbyPolicyUpdate};
 use std::collections::BTreeMap;
@@ -17,6 +17,8 @@ same_messages! {
     "standby": StandbyPolicyUpdate;
     "order": ReplicationOrder;
     "order.volumes": ReplicatedVolume;
+    "order.restore": RestoreOrder;
+    "order.restore.restore": Restore;
     "report": ReplicationReport;
     "report.point": PointTime;
     "report.progress": CopyProgress;
@@ -26,7 +28,9 @@ same_messages! {
 
 enums! {
     "standby.failover": v1::FailoverMode = FailoverMode { Manual Auto }
-    "order.work": v1::replication_order::Work = ReplicationWork { Sync Keep Finish Promote Remove }
+    "order.work": v1::replication_order::Work = ReplicationWork {
+        Sync Keep Finish Download Promote Remove
+    }
 }
 
 impl Field<String> for VolumeName {

@@ -92,6 +92,10 @@ fn full_task_spec() -> TaskSpec {
         pids_max: Some(100),
         at_most_one: true,
         networks: full_networks(),
+        backup: common::backup::BackupPolicy {
+            excluded: ["cache".to_owned()].into(),
+            before: words("pg_dumpall -f all.sql"),
+        },
         standby_policies: [(
             "data".to_owned(),
             StandbyPolicy {

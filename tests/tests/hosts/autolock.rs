@@ -44,7 +44,7 @@ fn managers_start_only_with_the_unlock_key() {
     first.run(&["mkdir", "/var/lib/skep/backups"]).ok();
     skep(
         &lab,
-        "backup --no-passphrase /var/lib/skep/backups/daily-1.backup",
+        "backup save --no-passphrase /var/lib/skep/backups/daily-1.backup",
     )
     .ok();
     skep(&lab, "autolock on").ok();

@@ -5,6 +5,7 @@ mod addresses;
 mod at_most_one;
 mod autolock;
 mod autoscaling;
+mod backups;
 mod benchmarks;
 mod build;
 mod clocks;

@@ -18,10 +18,10 @@ fn deploy(lab: &Lab) {
 }
 
 /// Like a new SD card, but with the images.
-fn wipe(lab: &Lab, host: &Host) {
+pub(super) fn wipe(lab: &Lab, host: &Host) {
     host.kill_daemon(Signal::SIGKILL);
-    let script = "rm -r /var/lib/skep; docker rm -f $(docker ps -aq); docker network prune -f; \
-                  docker volume rm -f data";
+    let script = "rm -rf /var/lib/skep /var/lib/app; docker rm -f $(docker ps -aq)
+        docker network prune -f; docker volume ls -q | xargs -r docker volume rm";
     host.run(&["sh", "-c", script]).ok();
     lab.power_off(host.index());
     lab.power_on(host.index());
@@ -43,7 +43,7 @@ fn a_backup_restores_the_cluster_on_new_machines() {
         || ["service ls", "secret ls -q", "node ls -q", "volume ls"].map(|it| skep(&lab, it).ok());
     let before = lists();
     first.write_file("/root/key", runtime::clock::seed().to_string().as_bytes());
-    skep(&lab, "backup --passphrase-file /root/key /root/backup").ok();
+    skep(&lab, "backup save --passphrase-file /root/key /root/backup").ok();
     let restore = |options| {
         skep(
             &lab,

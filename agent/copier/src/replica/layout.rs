@@ -9,9 +9,9 @@ pub(super) const NEXT_POINT: &str = "point.new";
 pub(super) const OBJECTS: &str = "objects";
 pub(super) const REDO_LOG: &str = "redo";
 /// This folder has the volumes as ordinary folders, until the next block arrives.
-pub(super) const CHECKOUT: &str = "checkout";
+pub(crate) const CHECKOUT: &str = "checkout";
 /// The checkout gets this name when the replica ends.
-pub(super) const PROMOTED: &str = "volumes";
+pub(crate) const PROMOTED: &str = "volumes";
 /// This entry exists for a moment, to test whether the file system accepts its metadata.
 pub(super) const PROBE: &str = "probe";
 

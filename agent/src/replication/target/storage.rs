@@ -6,8 +6,9 @@
 
 use super::TargetError;
 use crate::engine::docker::Docker;
-use crate::engine::mount_namespace::in_host_namespace;
-use crate::replication::{Context, name_in_copy};
+use crate::replication::{
+    Context, copies_folder, free_bytes, has_data, name_in_copy, on_host_thread,
+};
 use common::volume::replication::{Installation, ReplicatedVolume, ReplicationOrder};
 use common::volume::{VolumeKind, VolumeName};
 use common::{ReplicationId, WallTime};
@@ -17,12 +18,9 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use tokio::sync::oneshot;
 
 /// The folder with the symlinks, in the node's data directory.
 const LINKS: &str = "copies";
-/// The folder with the copies, in the engine's data root or at the top of another mount.
-const COPIES: &str = ".skep-copies";
 
 pub(super) struct Storage {
     docker: Docker,
@@ -78,14 +76,67 @@ impl Storage {
         on_host(move || Ok(Replica::open(&folder)?)).await
     }
 
+    /// Returns the folder of the copy. Fails now, before a task stops, if a volume cannot go to its
+    /// place.
+    pub(super) async fn prepare_download(
+        &self,
+        order: &ReplicationOrder,
+    ) -> Result<PathBuf, TargetError> {
+        for volume in &order.volumes {
+            if let Some(path) = self.path_of(&volume.name).await?
+                && !self.is_kept(order, &volume.name).await?
+            {
+                is_occupied(path).await?;
+            }
+        }
+
+        let folder = match self.folder().await? {
+            Some(folder) => folder,
+            None => self.create(order).await?,
+        };
+        on_host(move || {
+            if !folder.is_dir() {
+                fs::create_dir(&folder).map_err(disk(&folder))?;
+            }
+            Ok(folder)
+        })
+        .await
+    }
+
+    /// Whether all volumes are kept, and none of them comes from an earlier attempt.
+    pub(super) async fn needs_nothing(
+        &self,
+        order: &ReplicationOrder,
+    ) -> Result<bool, TargetError> {
+        for volume in &order.volumes {
+            if !self.is_kept(order, &volume.name).await? {
+                return Ok(false);
+            }
+        }
+        Ok(!self.is_promoted().await?)
+    }
+
+    /// Whether the order leaves the data in the volume's place as it is.
+    async fn is_kept(
+        &self,
+        order: &ReplicationOrder,
+        name: &VolumeName,
+    ) -> Result<bool, TargetError> {
+        if order.keeps_existing()
+            && let Some(path) = self.path_of(name).await?
+        {
+            return on_host(move || has_data(&path).map_err(disk(&path))).await;
+        }
+        Ok(false)
+    }
+
     pub(super) async fn check_space(&self, needed_bytes: u64) -> Result<(), TargetError> {
         let link = self.link.clone();
 
         on_host(move || {
             let folder = fs::read_link(&link).map_err(disk(&link))?;
-            let found = rustix::fs::statvfs(&folder).map_err(|it| disk(&folder)(it.into()))?;
+            let free_bytes = free_bytes(&folder).map_err(disk(&folder))?;
 
-            let free_bytes = found.f_bavail.saturating_mul(found.f_frsize);
             if free_bytes >= needed_bytes {
                 return Ok(());
             }
@@ -114,6 +165,10 @@ impl Storage {
         let promoted = on_host(move || Ok(Replica::promote(&folder)?)).await?;
 
         for (position, (volume, path)) in order.volumes.iter().zip(paths).enumerate() {
+            if self.is_kept(order, &volume.name).await? {
+                continue;
+            }
+
             let name = name_in_copy(position);
             let aside = self
                 .prepare_aside(&promoted, &name, &volume.name, &path)
@@ -164,30 +219,12 @@ impl Storage {
 
     async fn create(&self, order: &ReplicationOrder) -> Result<PathBuf, TargetError> {
         let data_root = Box::pin(self.docker.free_space()).await?.folder;
-
-        // A volume that belongs on another mount is copied once more when it is installed.
-        let has_named = order
-            .volumes
-            .iter()
-            .any(|it| it.name.kind() == VolumeKind::Named);
-        let first_path = order
-            .volumes
-            .first()
-            .map(|it| PathBuf::from(it.name.source()));
+        let names: Vec<VolumeName> = order.volumes.iter().map(|it| it.name.clone()).collect();
 
         let id = self.id.to_string();
         let link = self.link.clone();
         on_host(move || {
-            let mut top = data_root.clone();
-            if let Some(path) = first_path
-                && !has_named
-                && let mount = copier::mount_point(&path)?
-                && mount != copier::mount_point(&data_root.join(COPIES))?
-            {
-                top = mount;
-            }
-
-            let folder = top.join(COPIES).join(id);
+            let folder = copies_folder(&data_root, &names)?.join(id);
             for path in [&folder, &link] {
                 create_folder_of(path).map_err(disk(path))?;
             }
@@ -272,27 +309,11 @@ impl Storage {
     }
 }
 
-/// Starts blocking work on a thread of its own, which sees the files as Docker Engine does. A disk
-/// that hangs then blocks neither the agent nor its shutdown.
 pub(super) fn on_host<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, TargetError> + Send + 'static,
 ) -> impl Future<Output = Result<T, TargetError>> + Send {
-    let (sender, result) = oneshot::channel();
-    let run = move || drop(sender.send(in_host_namespace(work)));
-    let started = std::thread::Builder::new()
-        .name("volume copy".to_owned())
-        .spawn(run)
-        .map(drop);
-
-    async move {
-        let root = Path::new("/");
-        started.map_err(disk(root))?;
-
-        let ended = result
-            .await
-            .unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")));
-        ended.map_err(disk(root))?
-    }
+    let running = on_host_thread(work);
+    async move { running.await.map_err(disk(Path::new("/")))? }
 }
 
 async fn is_occupied(path: PathBuf) -> Result<bool, TargetError> {
@@ -313,7 +334,7 @@ fn create_folder_of(path: &Path) -> io::Result<()> {
     sync_folder_of(folder)
 }
 
-fn disk(path: &Path) -> impl FnOnce(io::Error) -> TargetError {
+pub(super) fn disk(path: &Path) -> impl FnOnce(io::Error) -> TargetError {
     move |source| TargetError::Disk {
         path: path.to_owned(),
         source,

@@ -46,7 +46,7 @@ pub(super) async fn run(client: &Client, command: CaCommand) -> Result<(), CliEr
 
     wait(client).await?;
     out::line(
-        "The CA was replaced. Make a new backup with `skep backup`: nodes do not trust a cluster\n\
+        "The CA was replaced. Make a new backup with `skep backup run` or `save`: nodes do not trust a cluster\n\
          that is restored from an earlier one.",
     )
 }

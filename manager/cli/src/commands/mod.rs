@@ -4,6 +4,7 @@
 mod access;
 mod alert;
 mod autolock;
+mod backup;
 mod build;
 mod ca;
 mod cluster;
@@ -81,6 +82,9 @@ enum Command {
     Swarm(swarm::SwarmCommand),
     #[command(flatten)]
     Autolock(autolock::AutolockCommand),
+    /// Back up the volumes and the cluster state
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     #[command(flatten)]
     Recovery(recovery::RecoveryCommand),
     #[command(flatten)]
@@ -286,6 +290,7 @@ async fn call(
         Command::Cluster(given) => cluster::run(client, given).await,
         Command::Swarm(given) => swarm::run(client, given).await,
         Command::Autolock(given) => autolock::run(client, given).await,
+        Command::Backup(given) => Box::pin(backup::run(client, given)).await,
         Command::Recovery(given) => recovery::run(client, given).await,
         Command::Ca(given) => ca::run(client, given).await,
         Command::Operator(given) => operator::run(client, given).await,

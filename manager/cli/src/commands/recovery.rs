@@ -1,10 +1,12 @@
-//! `skep backup`, `restore`, `rejoin` and `init --force-new-cluster`.
+//! `skep backup save`, `restore`, `rejoin` and `init --force-new-cluster`.
 
+use super::backup::target::{self, SshFlags};
 use super::membership::MembershipFlags;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Backup, Client, Recovery, RecoverySource, Rejoin};
+use common::backup::{Location, SnapshotId};
 use common::formats::units::display_bytes;
 use common::secret::Secret;
 use console::Term;
@@ -15,26 +17,20 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RecoveryCommand {
-    /// Save the cluster's services, secrets and keys to a file
-    ///
-    /// A backup does not contain images or the data in volumes.
+    /// Restore a cluster from a backup, with this machine as its only manager
     #[command(after_help = "\
 Examples:
-  skep backup cluster.backup
-  skep backup --passphrase-file /root/passphrase /mnt/usb/cluster.backup
-  skep backup --no-passphrase - | age -r RECIPIENT > cluster.backup.age")]
-    Backup {
-        #[command(flatten)]
-        passphrase: Passphrase,
-        /// Do not encrypt the backup. Anyone who can read the file gets full access to the cluster
-        /// and its secrets
-        #[arg(long, conflicts_with = "passphrase_file")]
-        no_passphrase: bool,
-        /// File to write, or - for standard output
-        file: PathBuf,
-    },
-    /// Restore a cluster from a backup, with this machine as its only manager
+  skep restore --from sftp:pi@nas:/backups/skep --ssh-key ~/.ssh/nas   # with the volumes
+  skep restore cluster.backup                                          # from `skep backup save`")]
     Restore {
+        /// Use the target of `skep backup setup`, and also restore the volumes that nodes lack
+        #[arg(long, value_name = "TARGET", conflicts_with = "file")]
+        from: Option<Location>,
+        /// Use this snapshot of the cluster state, instead of the newest one
+        #[arg(long, value_name = "ID", requires = "from", conflicts_with = "file")]
+        snapshot: Option<SnapshotId>,
+        #[command(flatten)]
+        ssh: SshFlags,
         #[command(flatten)]
         passphrase: Passphrase,
         #[command(flatten)]
@@ -43,7 +39,8 @@ Examples:
         #[arg(long, short)]
         yes: bool,
         /// Backup file, or - for standard input
-        file: PathBuf,
+        #[arg(required_unless_present = "from")]
+        file: Option<PathBuf>,
     },
     /// Reconnect this node if its data directory is lost, or if the managers have new addresses
     ///
@@ -65,35 +62,46 @@ pub(super) struct Passphrase {
 
 pub(super) async fn run(client: &Client, command: RecoveryCommand) -> Result<(), CliError> {
     match command {
-        RecoveryCommand::Backup {
-            passphrase,
-            no_passphrase,
-            file,
-        } => {
-            let backup = client.backup().await?;
-            let passphrase = if no_passphrase {
-                None
-            } else {
-                Some(passphrase.choose()?)
-            };
-
-            let packed = backup_file::pack(&backup.state, passphrase.as_ref());
-            write(&file, &packed.map_err(CliError::failed)?)
-        }
         RecoveryCommand::Restore {
+            from,
+            snapshot,
+            ssh,
             passphrase,
             membership,
             yes,
             file,
         } => {
-            let recovery = Recovery {
-                source: RecoverySource::Backup(read_backup(&file, &passphrase)?),
-                membership: membership.into(),
+            let source = match from {
+                Some(location) => {
+                    let ask = || passphrase.read("Passphrase: ");
+                    let repository = target::repository(location, &ssh, ask)?;
+                    let state = Box::pin(target::read_state(repository.clone(), snapshot)).await?;
+                    RecoverySource::Repository(Backup { state }, Box::new(repository))
+                }
+                None => {
+                    let file = file.expect("clap requires it without --from");
+                    RecoverySource::Backup(read_backup(&file, &passphrase)?)
+                }
             };
+
+            let membership = membership.into();
+            let recovery = Recovery { source, membership };
             recover(client, recovery, yes).await
         }
         RecoveryCommand::Rejoin(options) => rejoin(client, options).await,
     }
+}
+
+pub(super) async fn save(
+    client: &Client,
+    passphrase: Option<&Passphrase>,
+    file: &Path,
+) -> Result<(), CliError> {
+    let backup = client.backup().await?;
+    let passphrase = passphrase.map(Passphrase::choose).transpose()?;
+
+    let packed = backup_file::pack(&backup.state, passphrase.as_ref());
+    write(file, &packed.map_err(CliError::failed)?)
 }
 
 /// Shows what a recovery would do, asks for a confirmation, and then recovers the cluster.
@@ -130,6 +138,10 @@ pub(super) async fn rejoin(client: &Client, options: RejoinOptions) -> Result<()
 }
 
 impl Passphrase {
+    pub(super) fn is_given(&self) -> bool {
+        self.passphrase_file.is_some()
+    }
+
     fn read(&self, question: &str) -> Result<Secret, CliError> {
         let text = match &self.passphrase_file {
             Some(file) => read(file)?,
@@ -145,7 +157,7 @@ impl Passphrase {
     }
 
     /// Reads a new passphrase. A user who types it must do so twice.
-    fn choose(&self) -> Result<Secret, CliError> {
+    pub(super) fn choose(&self) -> Result<Secret, CliError> {
         let passphrase = self.read("Passphrase for the backup: ")?;
         if self.passphrase_file.is_none() && passphrase != self.read("Repeat the passphrase: ")? {
             return Err(CliError::failed("the passphrases differ"));

@@ -63,6 +63,17 @@ run on their previous node again."
 Examples:
   skep volume failover shop_data    # says what will be lost, and asks")]
     Failover(moves::Failover),
+    /// Restore a volume from a backup, in its place or under a new name
+    #[command(after_help = "\
+Examples:
+  skep volume restore shop_data                         # says what it replaces, and asks
+  skep volume restore --at 48h --as shop_old shop_data  # the tasks keep running
+  skep volume restore --node rasp3 shop_data            # its home is lost
+
+In its place, the volumes that share a task with it come from the same snapshot. The data that they
+had stays until you remove it.")]
+    #[command(mut_arg("yes", |it| it.help("Do not ask before the data is replaced")))]
+    Restore(moves::Restore),
     /// Set the standbys of a volume, or the node whose copy its tasks use
     #[command(after_help = "\
 Examples:
@@ -146,6 +157,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
         }
         VolumeCommand::Mv(given) => moves::move_volume(client, given).await,
         VolumeCommand::Failover(given) => moves::fail_over(client, given).await,
+        VolumeCommand::Restore(given) => moves::restore(client, given).await,
         VolumeCommand::Update(given) => update(client, given).await,
         VolumeCommand::Rm {
             nodes,

@@ -1,6 +1,7 @@
 //! Renders responses as text or JSON. Pure functions: nothing here prints.
 
 pub(super) mod alerts;
+pub(super) mod backups;
 pub(super) mod cluster;
 pub(super) mod configs;
 pub(super) mod contexts;

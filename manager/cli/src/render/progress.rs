@@ -18,7 +18,7 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    pub(super) fn new(text: String, detail: String) -> Line {
+    pub(crate) fn new(text: String, detail: String) -> Line {
         Line { text, detail }
     }
 

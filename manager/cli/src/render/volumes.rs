@@ -30,6 +30,10 @@ pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
 }
 
 pub(crate) fn list(volumes: &[VolumeView]) -> List {
+    // The table is wide enough without an empty column.
+    let has_backups = volumes.iter().any(|it| it.last_backup.is_some());
+    let backup_heading = if has_backups { "LAST BACKUP" } else { "" };
+
     let columns: &[Column<'_, VolumeView>] = &[
         ("DRIVER", "Driver", &|it| volume_driver(it).into()),
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
@@ -37,6 +41,7 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
             nodes(it, |holder| holder.is_home).into()
         }),
         ("STANDBY", "Standby", &|it| copies(it).into()),
+        (backup_heading, "LastBackup", &|it| last_backup(it).into()),
         ("", "Size", &|it| size(it).into()),
         ("OTHER COPIES", "Copies", &|it| {
             nodes(it, |holder| !holder.is_home).into()
@@ -88,6 +93,7 @@ fn copy(copy: &VolumeCopy) -> String {
 
     let remark = match (copy.state(), age) {
         (CopyState::Moving | CopyState::FailingOver, _) => "becoming the home".to_owned(),
+        (CopyState::Restoring, _) => "restoring".to_owned(),
         _ if copy.node_down => "down".to_owned(),
         (CopyState::Outdated, Some(age)) => format!("outdated, {age}"),
         (CopyState::Outdated, None) => "outdated".to_owned(),
@@ -97,9 +103,15 @@ fn copy(copy: &VolumeCopy) -> String {
     format!("{} ({remark})", copy.node_name)
 }
 
-/// Only a copy measures the size, which is that of the whole group.
+fn last_backup(volume: &VolumeView) -> String {
+    let age = volume.last_backup_age_millis.map(Duration::from_millis);
+    age.map_or(String::new(), |it| format!("{} ago", display_age(it)))
+}
+
+/// Only a copy or a backup measures the size, which is that of the whole group.
 fn size(volume: &VolumeView) -> String {
     let bytes = volume.copies.iter().find_map(|it| it.size_bytes);
+    let bytes = bytes.or(volume.last_backup.as_ref().map(|it| it.size_bytes));
     bytes.map_or("N/A".to_owned(), |it| display_bytes(it).to_string())
 }
 
@@ -113,11 +125,20 @@ pub(crate) fn home(volume: &VolumeView) -> Option<NodeId> {
 
 /// Returns `None` unless the volume is changing its home.
 pub(crate) fn move_line(volume: &VolumeView) -> Option<Line> {
-    let is_moving =
-        |it: &&VolumeCopy| matches!(it.state(), CopyState::Moving | CopyState::FailingOver);
+    let is_moving = |it: &&VolumeCopy| {
+        matches!(
+            it.state(),
+            CopyState::Moving | CopyState::FailingOver | CopyState::Restoring
+        )
+    };
     let copy = volume.copies.iter().find(is_moving)?;
 
-    let text = format!("{} to {}", volume.name, copy.node_name);
+    let preposition = if copy.state() == CopyState::Restoring {
+        "on"
+    } else {
+        "to"
+    };
+    let text = format!("{} {preposition} {}", volume.name, copy.node_name);
     Some(Line::new(text, copy.activity.clone()))
 }
 
@@ -148,6 +169,11 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
         );
     }
     text
+}
+
+pub(crate) fn restored(volume: &VolumeView) -> String {
+    let home = nodes(volume, |it| it.is_home);
+    format!("{} is restored on {home}.", volume.name)
 }
 
 pub(crate) fn not_moved(volume: &VolumeView) -> String {
@@ -260,7 +286,7 @@ mod tests {
         "#]]
         .assert_eq(&list(&sample()[2..]).table());
         expect![[r#"
-            {"Copies":"","Driver":"local","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
+            {"Copies":"","Driver":"local","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","LastBackup":"","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
         "#]].assert_eq(&list(&sample()[..1]).json());
         expect![[r#"
             [

@@ -153,6 +153,8 @@ fn placement(task: &TaskSpec) -> Object {
         ("MaxReplicas", &task.replicas_max_per_node),
         ("VolumePolicies", &policies),
         ("Standbys", &standbys),
+        ("NotBackedUp", &Vec::from_iter(task.backup.excluded.clone())),
+        ("BeforeBackup", &task.backup.before),
     ])
 }
 

@@ -16,6 +16,8 @@ pub const VOLUME_SCOPE: &str = "local";
 pub fn volume(volume: &VolumeView) -> Object {
     let holders: Vec<Object> = volume.holders.iter().map(holder).collect();
     let copies: Vec<Object> = volume.copies.iter().map(copy).collect();
+    let last_backup = volume.last_backup.as_ref();
+    let last_backup = last_backup.map(|it| rfc3339(WallTime(it.time_millis)));
 
     object(&[
         ("CreatedAt", &time(volume.created)),
@@ -30,6 +32,7 @@ pub fn volume(volume: &VolumeView) -> Object {
         ("Group", &volume.group),
         ("StandbyPolicy", &volume.standby_policy),
         ("Copies", &copies),
+        ("LastBackup", &last_backup),
         ("MoveFailure", &volume.move_failure),
     ])
 }
@@ -40,6 +43,7 @@ fn copy(copy: &v1::VolumeCopy) -> Object {
         CopyState::Outdated => "outdated",
         CopyState::Moving => "moving",
         CopyState::FailingOver => "failing over",
+        CopyState::Restoring => "restoring",
     };
     let complete_until = copy.point.map(|it| rfc3339(WallTime(it.wall_millis)));
     let age = copy

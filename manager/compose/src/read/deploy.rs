@@ -83,6 +83,7 @@ pub(super) fn task(
             .filter(|it| *it > 0),
         volume_policies: super::mounts::policies_of_paths(service),
         standby_policies: super::mounts::standbys_of_paths(service),
+        backup: super::mounts::backup_policy(service),
         ..TaskSpec::of_container(container)
     }
 }

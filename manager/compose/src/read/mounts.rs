@@ -4,6 +4,7 @@ use super::fields::Fields;
 use super::invalid_value::InvalidValue;
 use crate::problem::{Fault, quote};
 use crate::yaml::node::{Value, parse_bool};
+use common::backup::BackupPolicy;
 use common::container::{
     Access, BindMount, MissingPath, Mount, MountSource, Propagation, TmpfsMount, VolumeMount,
 };
@@ -39,6 +40,19 @@ pub(super) fn standbys_of_paths(service: &Fields<'_>) -> BTreeMap<String, Standb
         Some((mount.non_empty_text("source")?, policy))
     };
     service.items("volumes").filter_map(entry).collect()
+}
+
+/// Reads `x-before-backup`, and the `x-backup` of bind mounts.
+pub(super) fn backup_policy(service: &Fields<'_>) -> BackupPolicy {
+    let excluded = service
+        .items("volumes")
+        .filter(|it| it.section("bind").flag("x-backup") == Some(false))
+        .filter_map(|it| it.non_empty_text("source"));
+
+    BackupPolicy {
+        excluded: excluded.collect(),
+        before: service.command("x-before-backup").unwrap_or_default(),
+    }
 }
 
 /// Reads `x-standby`, which is true, false, or a mapping with the settings.

@@ -53,6 +53,7 @@ pub(super) fn volume(stack: &str, key: &str, fields: &Fields<'_>) -> Volume {
         labels: fields.pairs("labels"),
         policy: fields.choice("x-volume-policy", VolumePolicy::VALUES),
         standby: super::mounts::standby(fields),
+        is_excluded_from_backups: fields.flag("x-backup") == Some(false),
     }
 }
 

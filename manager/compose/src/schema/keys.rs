@@ -53,6 +53,7 @@ static POOL: Object =
 
 static VOLUME: Object = object("a volume").with(&[
     ("name driver driver_opts labels x-volume-policy", Value),
+    ("x-backup", Flag),
     ("external", Mapping(&EXTERNAL)),
     ("x-standby", Mapping(&STANDBY)),
 ]);
@@ -115,7 +116,7 @@ pub(super) static SERVICE: Object = Object {
     options: OPTIONS,
     keys: &[
         (
-            "image container_name profiles scale restart x-before-update",
+            "image container_name profiles scale restart x-before-update x-before-backup",
             Value,
         ),
         ("cpus mem_limit mem_reservation pids_limit", Value),
@@ -277,7 +278,7 @@ static MOUNT: Object = object("a mount").with(&[
 
 static BIND: Object = object("`bind`").with(&[
     ("propagation x-volume-policy", Value),
-    ("create_host_path x-this-node", Flag),
+    ("create_host_path x-this-node x-backup", Flag),
     ("x-standby", Mapping(&STANDBY)),
     (
         "recursive",

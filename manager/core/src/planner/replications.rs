@@ -6,6 +6,7 @@
 
 pub(crate) mod failover;
 pub(crate) mod moves;
+mod restores;
 pub(crate) mod standbys;
 pub(crate) mod target;
 
@@ -90,7 +91,7 @@ pub(crate) fn is_in_use(state: &State) -> bool {
             .any(|it| !it.spec.task.standby_policies.is_empty())
 }
 
-/// Returns the decision about a move or failover, and `None` for other replications.
+/// Returns the decision about a move, failover or restore, and `None` for other replications.
 pub(crate) fn decide(
     draft: &Draft<'_>,
     groups: &[VolumeGroup],
@@ -102,6 +103,9 @@ pub(crate) fn decide(
     }
     if replication.step.is_failover() {
         return Some(failover::decide(draft, replication));
+    }
+    if replication.step == ReplicationStep::Downloading {
+        return Some(restores::while_downloading(draft, replication));
     }
     None
 }

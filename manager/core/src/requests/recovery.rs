@@ -1,12 +1,13 @@
 //! Disaster recovery: one machine continues a cluster as its only manager.
 
-use crate::requests::Answer;
+use crate::requests::{Answer, backups};
 use crate::state::State;
 use crate::state::change::Change;
-use common::NodeId;
+use common::backup::BackupRepository;
 use common::cluster::FEATURE_LEVEL;
 use common::node::{Node, NodeSpec, Role};
 use common::time::calendar::rfc3339;
+use common::{IdGen, NodeId};
 
 #[derive(Debug)]
 pub struct Recovered {
@@ -87,6 +88,22 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
         node,
         summary,
     })
+}
+
+impl Recovered {
+    /// Lets each home get the volumes that it lacks from the snapshots that the state lists.
+    pub fn restore_volumes(
+        &mut self,
+        repository: &BackupRepository,
+        ids: &mut IdGen,
+    ) -> Answer<()> {
+        let (changes, summary) = backups::restore_lost_volumes(&self.state, ids);
+
+        self.state = self.state.dry_run(changes)?;
+        self.state.continue_backups_in(repository);
+        self.summary.extend(summary);
+        Ok(())
+    }
 }
 
 fn set_role(node: &Node, role: Role) -> Change {

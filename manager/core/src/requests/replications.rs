@@ -13,11 +13,14 @@ use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use common::formats::units::display_duration;
 use common::node::{Availability, Node, NodeSpec};
+use common::task::Task;
 use common::time::calendar::rfc3339;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
 use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
 use common::volume::{Home, HomeReason, VolumeName};
 use common::{IdGen, NodeId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The changes of a request, and what a user must confirm before they are committed.
@@ -130,6 +133,18 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
         return conflict(format!("{name} is not moving"));
     };
 
+    // The tasks would start with some volumes of the snapshot, and some of today.
+    let replaces_data = replication
+        .restore
+        .as_ref()
+        .is_some_and(|it| !it.keeps_existing);
+    if replaces_data && replication.step.installs() {
+        return conflict(format!(
+            "the restore may have replaced some data already, so it must finish (see `skep volume \
+             inspect {name}`; if its node is lost, use `skep node rm`)"
+        ));
+    }
+
     Ok(vec![Change::Replication(ReplicationChange::Abort {
         id: replication.id,
         base: replication.version,
@@ -239,15 +254,16 @@ fn find_group(state: &State, given: &str) -> Answer<VolumeGroup> {
     ))
 }
 
-fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()> {
+pub(super) fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()> {
     let Some(replication) = group.changing_home(state) else {
         return Ok(());
     };
 
     let name = group.name();
     let target = node_name(state, replication.target);
+    let change = replication.describe_change(&target);
     conflict(format!(
-        "{name} is moving to {target}: wait for that, or run `skep volume mv --cancel {name}`"
+        "{name} is {change}: wait for that, or run `skep volume mv --cancel {name}`"
     ))
 }
 
@@ -384,14 +400,7 @@ fn failover_risks(
             "{home} is up: if its data is intact, `skep volume mv {name} {node}` loses nothing"
         ));
     } else {
-        let tasks = volume_groups::tasks_using(state, group.home, volumes);
-        for task in tasks.filter(|it| !failover::has_lease(draft, it)) {
-            risks.push(format!(
-                "if {home} is only cut off, {} still runs there with the old data until the node \
-                 is back: switch it off first",
-                slot_name(state, task)
-            ));
-        }
+        risks.extend(unleased_writer_risks(draft, group, volumes));
     }
 
     for missing in group.volumes.difference(volumes) {
@@ -405,4 +414,25 @@ fn failover_risks(
     }
     risks.extend(anonymous_volume_risks(draft, group));
     risks
+}
+
+/// Returns a risk for each task that nothing stops on a home that is down.
+pub(super) fn unleased_writer_risks(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    volumes: &BTreeSet<VolumeName>,
+) -> Vec<String> {
+    let state = draft.state;
+    let home = state.holder_name(group.name(), group.home);
+
+    let tasks = volume_groups::tasks_using(state, group.home, volumes);
+    let risk = |task: &Arc<Task>| {
+        format!(
+            "if {home} is only cut off, {} still runs there with the old data until the node is \
+             back: switch it off first",
+            slot_name(state, task)
+        )
+    };
+    let unleased = tasks.filter(|it| !failover::has_lease(draft, it));
+    unleased.map(risk).collect()
 }

@@ -2,6 +2,7 @@
 
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
+use crate::state::backups::BackupChange;
 use crate::state::deployments::DeploymentChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::operators::Operator;
@@ -225,6 +226,7 @@ pub enum Change {
     Alert(AlertChange),
     /// Changes standbys, moves and failovers of volumes.
     Replication(ReplicationChange),
+    Backup(BackupChange),
 }
 
 /// Changes to configs and secrets.

@@ -3,6 +3,7 @@
 
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
+use crate::state::backups::{BackupChange, BackupPart};
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
 use crate::state::deployments::DeploymentChange;
 use crate::state::image_updates::ImageUpdateChange;
@@ -157,6 +158,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::Network(change) => of_network(state, change)?,
         Change::Volume(change) => of_volume(state, change)?,
         Change::Replication(change) => of_replication(state, change)?,
+        Change::Backup(change) => of_backup(change)?,
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
         Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
         Change::SetNodeState {
@@ -302,7 +304,20 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
 
     Some(match change {
         // A change is described before it is checked, and this one will be refused.
-        ReplicationChange::Create { volumes, .. } if volumes.is_empty() => return None,
+        ReplicationChange::Create { volumes, .. } | ReplicationChange::Restore { volumes, .. }
+            if volumes.is_empty() =>
+        {
+            return None;
+        }
+        ReplicationChange::Restore {
+            volumes,
+            target,
+            restore,
+            ..
+        } => {
+            let detail = format!("snapshot {:.8} on {}", restore.snapshot, name_of(*target));
+            event("restore", volumes).with(detail)
+        }
         ReplicationChange::Create {
             volumes,
             source,
@@ -320,6 +335,7 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
 
             match step {
                 ReplicationStep::Copying => event("move").with(way),
+                ReplicationStep::Fencing(_) if replication.restore.is_some() => return None,
                 ReplicationStep::Fencing(_) => event("failover").with(way),
                 ReplicationStep::Removing => {
                     event("remove").with(format!("the standby on {}", name_of(replication.target)))
@@ -327,6 +343,7 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
                 ReplicationStep::Standby
                 | ReplicationStep::Stopping
                 | ReplicationStep::Finishing
+                | ReplicationStep::Downloading
                 | ReplicationStep::Promoting(_)
                 | ReplicationStep::Superseded => return None,
             }
@@ -351,6 +368,29 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
         | ReplicationChange::Drop { .. }
         | ReplicationChange::RequestDrain(_) => return None,
     })
+}
+
+/// The text of a failure is left out, because it can contain the names of files.
+fn of_backup(change: &BackupChange) -> Option<Entry> {
+    match change {
+        BackupChange::Configure(settings) => {
+            let location = settings.repository.location.to_string();
+            Some(entry(ObjectKind::Cluster, "update", "backups").with(location))
+        }
+        BackupChange::EndPart { part, result, .. } => {
+            let event = match part {
+                BackupPart::Volumes(volume) => entry(ObjectKind::Volume, "backup", volume),
+                BackupPart::State => entry(ObjectKind::Cluster, "backup", "state"),
+                BackupPart::Cleanup => return None,
+            };
+            match (&result.snapshot, &result.failure) {
+                (Some(snapshot), _) => Some(event.with(format!("snapshot {:.8}", snapshot.id))),
+                (None, Some(_)) => Some(event.with("failed")),
+                (None, None) => None,
+            }
+        }
+        BackupChange::Start | BackupChange::Retry => None,
+    }
 }
 
 fn of_node_spec(state: &State, node: NodeId, new: &NodeSpec) -> Option<Entry> {

@@ -43,6 +43,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Config(_)
         | Change::Volume(_)
         | Change::Replication(_)
+        | Change::Backup(_)
         | Change::Network(_)
         | Change::AddNode(_)
         | Change::SetNodeSpec { .. }

@@ -1,4 +1,4 @@
-//! The records of standbys, moves and failovers.
+//! The records of standbys, moves, failovers and restores.
 //!
 //! The rules that protect data are checked here, where no other change can come in between:
 //!
@@ -8,9 +8,10 @@
 //! - The target installs no volume that it has been asked to remove, and is not asked meanwhile.
 
 use crate::state::outcome::{Conflict, Event, Outcome};
-use crate::state::{State, homes, volume_groups};
+use crate::state::{State, volume_groups};
 use common::volume::replication::{
-    Installation, ReplicatedVolume, Replication, ReplicationOrder, ReplicationStep, ReplicationWork,
+    Initiator, Installation, ReplicatedVolume, Replication, ReplicationOrder, ReplicationStep,
+    ReplicationWork, Restore, RestoreOrder,
 };
 use common::volume::standby::StandbyPolicy;
 use common::volume::{Home, HomeReason, Retirement, VolumeHolderPhase, VolumeName};
@@ -42,6 +43,13 @@ pub enum ReplicationChange {
         source: NodeId,
         target: NodeId,
         standby: Option<StandbyPolicy>,
+    },
+    /// Volumes without a home get the target as their home at once.
+    Restore {
+        id: ReplicationId,
+        volumes: BTreeSet<VolumeName>,
+        target: NodeId,
+        restore: Restore,
     },
     SetStep {
         id: ReplicationId,
@@ -95,6 +103,7 @@ pub fn orders(state: &State, node: NodeId) -> Vec<ReplicationOrder> {
 fn order(state: &State, replication: &Replication) -> ReplicationOrder {
     let work = match replication.step {
         ReplicationStep::Standby | ReplicationStep::Copying => ReplicationWork::Sync,
+        ReplicationStep::Downloading => ReplicationWork::Download,
         ReplicationStep::Stopping | ReplicationStep::Fencing(_) | ReplicationStep::Superseded => {
             ReplicationWork::Keep
         }
@@ -116,10 +125,14 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
             has_old_copy: state.retirement_on(name, replication.target).is_some(),
         }
     };
-    let all = &replication.volumes;
-    let outermost = all
-        .iter()
-        .filter(|inner| !all.iter().any(|outer| homes::contains_path(outer, inner)));
+    let outermost = volume_groups::outermost(&replication.volumes);
+
+    let settings = state.backups().settings.as_ref();
+    let restore = replication.restore.clone().zip(settings);
+    let restore = restore.map(|(restore, settings)| RestoreOrder {
+        repository: settings.repository.clone(),
+        restore,
+    });
 
     ReplicationOrder {
         id: replication.id,
@@ -130,6 +143,7 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
         work,
         every: policy.every,
         max_pause: policy.max_pause,
+        restore,
     }
 }
 
@@ -208,11 +222,18 @@ impl State {
                     source: *source,
                     target: *target,
                     standby: *standby,
+                    restore: None,
                     step,
                     since: self.clock(),
                     version: self.version(),
                 })?;
             }
+            ReplicationChange::Restore {
+                id,
+                volumes,
+                target,
+                restore,
+            } => self.create_restore(*id, volumes, *target, restore)?,
             ReplicationChange::SetStep { id, base, step } => {
                 let replication = self.replication_at(*id, *base)?;
                 self.check_step(&replication, *step)?;
@@ -276,9 +297,61 @@ impl State {
         Ok(())
     }
 
+    fn create_restore(
+        &mut self,
+        id: ReplicationId,
+        volumes: &BTreeSet<VolumeName>,
+        target: NodeId,
+        restore: &Restore,
+    ) -> Result<(), Conflict> {
+        let first = volumes.first().ok_or(Conflict::Outdated)?;
+        if self.replication(id).is_some() {
+            return Err(Conflict::IdTaken(id.to_string()));
+        }
+        self.node(target).ok_or(Conflict::NoSuchNode(target))?;
+        for volume in volumes {
+            self.check_not_moving(volume)?;
+            if self.phase_on(volume, target) == Some(VolumeHolderPhase::Leaving) {
+                return Err(Conflict::VolumeBeingRemoved(volume.clone()));
+            }
+        }
+
+        for name in volumes {
+            if self.home(name).is_none() {
+                let phase = VolumeHolderPhase::Expected;
+                let volume = self.add_holder(name, &Default::default(), target, phase);
+                volume.home = Some(Home {
+                    node: target,
+                    reason: HomeReason::Restore,
+                });
+            }
+        }
+
+        // On a new machine, no task may start before its data is there.
+        let step = if restore.keeps_existing {
+            ReplicationStep::Promoting(Initiator::User)
+        } else {
+            ReplicationStep::Downloading
+        };
+        let replication = Replication {
+            id,
+            volumes: volumes.clone(),
+            source: self.home(first).unwrap_or(target),
+            target,
+            standby: None,
+            restore: Some(restore.clone()),
+            step,
+            since: self.clock(),
+            version: self.version(),
+        };
+        self.enter_step(replication, step);
+        Ok(())
+    }
+
     fn check_step(&self, replication: &Replication, next: ReplicationStep) -> Result<(), Conflict> {
         use ReplicationStep::{
-            Copying, Fencing, Finishing, Promoting, Removing, Standby, Stopping, Superseded,
+            Copying, Downloading, Fencing, Finishing, Promoting, Removing, Standby, Stopping,
+            Superseded,
         };
         let Replication {
             volumes, source, ..
@@ -297,7 +370,9 @@ impl State {
             (Stopping, Finishing) => {
                 volume_groups::tasks_using(self, *source, volumes).count() == 0
             }
-            (Standby, Superseded | Removing) | (Superseded, Removing) => true,
+            (Downloading, Fencing(_))
+            | (Standby, Superseded | Removing)
+            | (Superseded, Removing) => true,
             (_, _) => false,
         };
 
@@ -331,9 +406,17 @@ impl State {
         }
         let (reason, retirement) = if replication.step.is_move() {
             (HomeReason::Move, Retirement::Moved)
+        } else if replication.restore.is_some() {
+            (HomeReason::Restore, Retirement::Diverged)
         } else {
             (HomeReason::Failover, Retirement::Diverged)
         };
+
+        // The target still had its data, so nothing changes.
+        if replication.restore.is_some() && installation.installed.is_empty() {
+            self.enter_step(replication, ReplicationStep::Removing);
+            return Ok(());
+        }
 
         for name in &replication.volumes {
             self.record_set_aside(&replication, name, installation);
@@ -347,10 +430,26 @@ impl State {
                 volume.home = Some(Home { node, reason });
             }
             self.supersede_standbys(name);
+
+            if replication.restore.is_some() && !installation.set_aside.contains(name) {
+                self.keep_superseded(name);
+            }
         }
 
         self.enter_step(replication, ReplicationStep::Removing);
         Ok(())
+    }
+
+    /// The data from before a restore may be lost, except for these copies. They can be newer than
+    /// the snapshot, so only a user removes them.
+    fn keep_superseded(&mut self, volume: &VolumeName) {
+        for replication in self.replications_mut().by_id.values_mut() {
+            if replication.step == ReplicationStep::Superseded
+                && replication.volumes.contains(volume)
+            {
+                replication.standby = None;
+            }
+        }
     }
 
     fn abort(&mut self, replication: Replication, reason: &str) -> Result<(), Conflict> {
@@ -362,6 +461,13 @@ impl State {
         let is_unneeded = !is_standby && self.is_up(replication.source);
 
         let next = match replication.step {
+            // The repository still has what a restore has downloaded.
+            ReplicationStep::Downloading => ReplicationStep::Removing,
+            ReplicationStep::Fencing(_) | ReplicationStep::Promoting(_)
+                if replication.restore.is_some() =>
+            {
+                ReplicationStep::Removing
+            }
             ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Fencing(_)
                 if is_standby =>
             {
@@ -411,6 +517,8 @@ impl State {
             if is_elsewhere && !is_retired_since && installation.installed.contains(name) {
                 self.record_set_aside(&replication, name, installation);
                 self.set_retirement(name, target, Some(Retirement::Moved));
+            } else if replication.restore.is_some() {
+                self.record_set_aside(&replication, name, installation);
             }
         }
 

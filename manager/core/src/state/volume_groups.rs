@@ -176,6 +176,16 @@ impl VolumeGroup {
     }
 }
 
+/// Leaves out the paths that are inside another one.
+pub(crate) fn outermost(volumes: &BTreeSet<VolumeName>) -> impl Iterator<Item = &VolumeName> {
+    let is_inside = |inner| {
+        volumes
+            .iter()
+            .any(|outer| homes::contains_path(outer, inner))
+    };
+    volumes.iter().filter(move |it| !is_inside(it))
+}
+
 /// Returns the first named volume, or else the first path.
 pub fn main_volume(volumes: &BTreeSet<VolumeName>) -> &VolumeName {
     let named = volumes.iter().find(|it| it.kind() == VolumeKind::Named);

@@ -37,6 +37,7 @@ pub struct Protection {
 pub struct CopyView {
     pub node: NodeId,
     pub step: ReplicationStep,
+    pub is_restore: bool,
     /// The copy has all that was written before this time.
     pub point: Option<PointTime>,
     /// The size of the whole group.
@@ -80,6 +81,9 @@ pub fn unprotected_volumes(view: ClusterView<'_>) -> Vec<VolumeName> {
     let state = view.state;
     let mut groups = volume_groups::groups(state);
     groups.retain(|it| !it.writers.is_empty() && it.standby_policy(state).is_none());
+
+    let has_snapshot = |it: &VolumeName| state.backups().snapshots_of(it).next().is_some();
+    groups.retain(|it| !it.volumes.iter().any(has_snapshot));
     groups.iter().map(|it| it.name().clone()).collect()
 }
 
@@ -105,7 +109,7 @@ pub(super) fn remark(view: ClusterView<'_>, volume: &VolumeName) -> Option<Strin
         .replications_of(volume)
         .find(|it| it.step.changes_home())
     {
-        return Some(format!("moving to {}", node_name(state, moving.target)));
+        return Some(moving.describe_change(&node_name(state, moving.target)));
     }
 
     let standbys = state
@@ -148,6 +152,7 @@ fn copy_view(draft: &Draft<'_>, groups: &[VolumeGroup], replication: &Replicatio
     CopyView {
         node: replication.target,
         step: replication.step,
+        is_restore: replication.restore.is_some(),
         point: point.map(|it| PointTime {
             wall: it.wall,
             age: Some(it.age_at(draft.now.at)),
@@ -171,7 +176,7 @@ fn of_group(draft: &Draft<'_>, groups: &[VolumeGroup], group: &VolumeGroup) -> O
             ..problem(
                 ProblemKind::VolumeMoving,
                 group,
-                format!("{name} is moving to {target}"),
+                format!("{name} is {}", replication.describe_change(&target)),
             )
         });
     }

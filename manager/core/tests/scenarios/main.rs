@@ -3,6 +3,7 @@
 mod addresses;
 mod at_most_one;
 mod automatic_updates;
+mod backups;
 mod builders;
 mod ca_rotation;
 mod configs;

@@ -179,6 +179,16 @@ table::calls! {
             = autolock::change, Users, Leader, Privileged;
         get_backup(Empty) -> Backup
             = backups::get, Users, LeaderOrStale, Privileged;
+        set_up_backups(SetUpBackupsRequest) -> Empty
+            = backups::set_up, Users, Leader, Privileged;
+        start_backup(Empty) -> StartBackupResponse
+            = backups::start, Users, Leader, Privileged;
+        restore_volume(RestoreVolumeRequest) -> Empty
+            = backups::restore_volume, Users, Leader, Privileged;
+        check_backups(CheckBackupsRequest) -> Empty
+            = backups::check, Users, Leader, Privileged;
+        get_backup_status(Empty) -> BackupStatus
+            = backups::status, Users, LeaderOrStale, OnlyReads;
     }
 
     Ca {

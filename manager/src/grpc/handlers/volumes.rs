@@ -1,13 +1,14 @@
 //! The calls of `skep volume`.
 
+use super::backups::snapshot_view;
 use super::convert::confirmation;
 use crate::features::{replications, volumes};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, refused};
-use common::NodeId;
 use common::volume::replication::ReplicationStep;
 use common::volume::{PathState, Retirement, Volume, VolumeHolderPhase};
+use common::{NodeId, WallTime};
 use manager_core::requests::volumes::VolumeRemoval;
 use manager_core::requests::{self, RequestError};
 use manager_core::state::lookup;
@@ -122,6 +123,9 @@ fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1
     let mut holders: Vec<_> = nodes.map(|it| holder(cluster, volume, *it)).collect();
     holders.sort_by_key(|it| (!it.is_home, it.node_name.clone()));
 
+    let last_backup = cluster.state.backups().snapshots_of(&volume.name).next();
+    let age_millis = |time: WallTime| cluster.now.wall.0.saturating_sub(time.0);
+
     v1::VolumeView {
         name: volume.name.to_string(),
         driver: volume.options.driver.clone(),
@@ -139,6 +143,8 @@ fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1
             .map(|it| copy(cluster, it))
             .collect(),
         move_failure: volume.move_failure.clone().unwrap_or_default(),
+        last_backup: last_backup.map(|it| snapshot_view(cluster.state, it)),
+        last_backup_age_millis: last_backup.map(|it| age_millis(it.time)),
     }
 }
 
@@ -149,7 +155,12 @@ fn copy(cluster: ClusterView<'_>, copy: CopyView) -> v1::VolumeCopy {
         ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Finishing => {
             CopyState::Moving
         }
-        ReplicationStep::Fencing(_) | ReplicationStep::Promoting(_) => CopyState::FailingOver,
+        ReplicationStep::Fencing(_) | ReplicationStep::Promoting(_) if !copy.is_restore => {
+            CopyState::FailingOver
+        }
+        ReplicationStep::Downloading
+        | ReplicationStep::Fencing(_)
+        | ReplicationStep::Promoting(_) => CopyState::Restoring,
     };
 
     v1::VolumeCopy {

@@ -1,5 +1,6 @@
-//! `skep volume mv` and `skep volume failover`. The cluster does the work, and this only watches.
+//! `skep volume mv`, `failover` and `restore`. The cluster does the work, and this only watches.
 
+use crate::args::moment::Moment;
 use crate::commands::confirmation::ConfirmFlag;
 use crate::commands::waiting::{WaitFlags, WaitTarget};
 use crate::error::CliError;
@@ -8,14 +9,16 @@ use crate::render::volumes;
 use crate::terminal::out;
 use crate::terminal::progress::Screen;
 use clap::Args;
-use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, Watched};
+use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, VolumeRestore, Watched};
+use common::backup::SnapshotId;
+use common::{Name, WallTime};
 use proto::v1::VolumeView;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 #[derive(Debug, Args)]
 pub(in crate::commands) struct Move {
-    /// End the move or failover that is under way; the volume keeps its home
+    /// End the move, failover or restore that is under way; the volume keeps its home
     #[arg(long, conflicts_with = "node")]
     cancel: bool,
     #[command(flatten)]
@@ -39,6 +42,28 @@ pub(in crate::commands) struct Failover {
     #[command(flatten)]
     waiting: WaitFlags,
     /// Name of the volume, or path of the bind mount, as listed by `skep volume ls`
+    volume: String,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::commands) struct Restore {
+    /// Use the newest snapshot that is not after this time, such as 48h or 2026-03-01T12:00:00Z
+    #[arg(long, value_name = "TIME", conflicts_with = "snapshot")]
+    at: Option<Moment>,
+    /// Use this snapshot, as listed by `skep backup ls`
+    #[arg(long, value_name = "ID")]
+    snapshot: Option<SnapshotId>,
+    /// Create a new volume, and leave the existing one as it is
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: Option<Name>,
+    /// Node that gets the data [default: the home of the volume]
+    #[arg(long)]
+    node: Option<String>,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    waiting: WaitFlags,
+    /// Name of the volume, or path of the bind mount, as listed by `skep backup ls`
     volume: String,
 }
 
@@ -74,6 +99,47 @@ pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), Cl
     follow_with_services(client, before, &given.waiting).await
 }
 
+pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliError> {
+    // Lists round a time down to its second.
+    let end_of_second = |moment: Moment| {
+        let seconds = u64::try_from(moment.seconds(runtime::clock::wall()));
+        WallTime(
+            seconds
+                .unwrap_or_default()
+                .saturating_mul(1_000)
+                .saturating_add(999),
+        )
+    };
+    let name = given.new_name.as_ref().map(ToString::to_string);
+    let name = name.unwrap_or_else(|| given.volume.clone());
+    let request = VolumeRestore {
+        volume: given.volume,
+        snapshot: given.snapshot,
+        not_after: given.at.map(end_of_second),
+        new_name: given.new_name,
+        node: given.node,
+    };
+
+    let send = async |risks| client.restore_volume(&request, risks).await;
+    given.confirm.send(send).await?;
+
+    let Some(after) = watch(client, &[name], "restore", &given.waiting).await? else {
+        return Ok(());
+    };
+    for volume in &after {
+        if !volume.move_failure.is_empty() {
+            let VolumeView {
+                name, move_failure, ..
+            } = volume;
+            return Err(CliError::Failed(format!(
+                "{name} is not restored: {move_failure}"
+            )));
+        }
+        out::line(&volumes::restored(volume))?;
+    }
+    wait_for_services(client, after, &given.waiting).await
+}
+
 /// Carries out `--move-volumes`. Returns whether all volumes have moved while the user has waited.
 pub(in crate::commands) async fn empty_node(
     client: &Client,
@@ -104,10 +170,17 @@ async fn follow_with_services(
     before: Vec<VolumeView>,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let Some(after) = follow(client, &before, waiting).await? else {
-        return Ok(());
-    };
+    match follow(client, &before, waiting).await? {
+        Some(after) => wait_for_services(client, after, waiting).await,
+        None => Ok(()),
+    }
+}
 
+async fn wait_for_services(
+    client: &Client,
+    after: Vec<VolumeView>,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
     // The other volumes of the group may have further services.
     let group: Vec<String> = after.iter().flat_map(|it| it.group.clone()).collect();
     let mut all = after;
@@ -146,25 +219,10 @@ async fn follow(
     before: &[VolumeView],
     waiting: &WaitFlags,
 ) -> Result<Option<Vec<VolumeView>>, CliError> {
-    if waiting.detach {
-        return Ok(None);
-    }
-
-    let mut screen = Screen::open(waiting.verbosity());
-    let ended = tokio::select! {
-        ended = wait_for_end(client, before, &mut screen) => Some(ended),
-        () = tokio::time::sleep(waiting.limit()) => Some(Err(CliError::Failed(
-            "timed out; the move continues in the background (see `skep volume ls`)".to_owned(),
-        ))),
-        Ok(()) = tokio::signal::ctrl_c() => None,
-    };
-    screen.close();
-
-    let Some(ended) = ended else {
-        out::line("The move continues in the background. Use `skep volume ls` to check progress.")?;
+    let names: Vec<String> = before.iter().map(|it| it.name.clone()).collect();
+    let Some(after) = watch(client, &names, "move", waiting).await? else {
         return Ok(None);
     };
-    let after = ended?;
 
     let homes: BTreeMap<&str, _> = before
         .iter()
@@ -182,19 +240,49 @@ async fn follow(
     failure.map_or(Ok(Some(after)), Err)
 }
 
+/// Shows the progress of the `work`. Returns the volumes as they are at its end, or `None` if the
+/// user does not wait for that.
+async fn watch(
+    client: &Client,
+    names: &[String],
+    work: &str,
+    waiting: &WaitFlags,
+) -> Result<Option<Vec<VolumeView>>, CliError> {
+    if waiting.detach {
+        return Ok(None);
+    }
+
+    let mut screen = Screen::open(waiting.verbosity());
+    let ended = tokio::select! {
+        ended = wait_for_end(client, names, work, &mut screen) => Some(ended),
+        () = tokio::time::sleep(waiting.limit()) => Some(Err(CliError::Failed(format!(
+            "timed out; the {work} continues in the background (see `skep volume ls`)"
+        )))),
+        Ok(()) = tokio::signal::ctrl_c() => None,
+    };
+    screen.close();
+
+    if ended.is_none() {
+        out::line(&format!(
+            "The {work} continues in the background. Use `skep volume ls` to check progress."
+        ))?;
+    }
+    ended.transpose()
+}
+
 async fn wait_for_end(
     client: &Client,
-    volumes: &[VolumeView],
+    names: &[String],
+    work: &str,
     screen: &mut Screen,
 ) -> Result<Vec<VolumeView>, CliError> {
-    let names: Vec<String> = volumes.iter().map(|it| it.name.clone()).collect();
     let mut answered_at = Instant::now();
 
     loop {
         // The managers may be electing a leader, which does not end a move.
         let is_overdue = answered_at.elapsed() > UNAVAILABLE_LIMIT;
 
-        match client.current_volumes(&names).await {
+        match client.current_volumes(names).await {
             Ok(Some(found)) => {
                 let lines: Vec<Line> = found.iter().filter_map(volumes::move_line).collect();
                 if lines.is_empty() {
@@ -204,8 +292,9 @@ async fn wait_for_end(
                 answered_at = Instant::now();
             }
             Ok(None) if is_overdue => {
-                let text = "the cluster has no leader; the move continues once it has one";
-                return Err(CliError::Failed(text.to_owned()));
+                let text =
+                    format!("the cluster has no leader; the {work} continues once it has one");
+                return Err(CliError::Failed(text));
             }
             Err(error) if is_overdue || !error.is_lost_connection() => return Err(error.into()),
             Ok(None) | Err(_) => {}

@@ -4,6 +4,7 @@ use super::ServiceConverter;
 use crate::model::{Owner, Volume};
 use crate::problem::quote;
 use crate::spec::stack::{fault, stack_labels};
+use common::backup::BackupPolicy;
 use common::container::{BindMount, Mount, MountSource, VolumeMount, is_volume_name};
 use common::service::placeholder::has_placeholders;
 use common::volume::VolumePolicy;
@@ -76,6 +77,18 @@ impl ServiceConverter<'_> {
         let mut policies = self.service.task.standby_policies.clone();
         policies.extend(mounted.filter_map(|it| Some((it.owner.name().to_owned(), it.standby?))));
         policies
+    }
+
+    /// Adds the volumes with `x-backup: false` to the service's own policy.
+    pub(super) fn backup_policy(&self) -> BackupPolicy {
+        let mounted = self.mounted_volumes();
+        let excluded = mounted.filter(|it| it.is_excluded_from_backups);
+
+        let mut policy = self.service.task.backup.clone();
+        policy
+            .excluded
+            .extend(excluded.map(|it| it.owner.name().to_owned()));
+        policy
     }
 
     fn mounted_volumes(&self) -> impl Iterator<Item = &Volume> {

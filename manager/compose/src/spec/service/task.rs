@@ -19,6 +19,7 @@ impl ServiceConverter<'_> {
             networks: self.networks(),
             volume_policies: self.volume_policies(),
             standby_policies: self.standby_policies(),
+            backup: self.backup_policy(),
             ..self.service.task.clone()
         }
     }

@@ -200,6 +200,7 @@ pub(super) fn decide(draft: &Draft<'_>, replication: &Replication) -> Decision {
     match failure {
         _ if !is_target_up => Decision::wait(format!("waiting for {target}, which is down")),
         Some(failure) => Decision::wait(format!("trying again after a failure: {}", failure.text)),
+        None if replication.restore.is_some() => Decision::wait("restoring the snapshot"),
         None => Decision::wait("putting the volumes in their places"),
     }
 }

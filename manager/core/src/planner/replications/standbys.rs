@@ -154,8 +154,9 @@ fn remove_superseded(draft: &mut Draft<'_>, group: &VolumeGroup) {
     for replication in group.replications(draft.state) {
         // After a group has split, its standbys lack some of the copy's volumes.
         let is_replaced = replication.volumes.is_subset(&group.volumes);
+        let was_standby = replication.standby.is_some();
 
-        if replication.step == ReplicationStep::Superseded && is_replaced {
+        if replication.step == ReplicationStep::Superseded && was_standby && is_replaced {
             set_step(draft, replication, ReplicationStep::Removing);
         }
     }

@@ -98,6 +98,7 @@ impl World {
                 )
             }
             Change::Replication(_) => "a replication changes".to_owned(),
+            Change::Backup(_) => "the backups change".to_owned(),
             Change::DropService { service } => {
                 let name = &before.service(*service).expect("a service").spec.name;
                 format!("service {name} dropped")

@@ -28,6 +28,7 @@
 //!                          replicas`, and `status web 2` after a command that created version 2
 //! ```
 
+mod backups;
 mod data;
 mod describe;
 mod replications;
@@ -126,7 +127,7 @@ fn service_spec(name: &str, settings: &[&str]) -> ServiceSpec {
 impl World {
     fn step(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
-        if self.data_step(&words) || self.replication_step(&words) {
+        if self.data_step(&words) || self.replication_step(&words) || self.backup_step(&words) {
             return;
         }
         match words.as_slice() {

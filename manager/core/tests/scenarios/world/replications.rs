@@ -5,14 +5,19 @@
 //! failover data
 //! standby data manual      also: auto, off, and reset, which removes the policy
 //! b synced                 the node reports on its copies; also: refused, by an emptied home
+//! b installed              the node has done its current step, and has set nothing aside
+//! retirement data a        prints whether the node has an old copy
 //! replications             prints the volumes, the target and the step of each
 //! ```
 
 use super::World;
-use common::volume::replication::{PointTime, ReplicationFailure, ReplicationReport};
+use common::ReplicationId;
+use common::volume::VolumeName;
+use common::volume::replication::{Installation, PointTime, ReplicationFailure, ReplicationReport};
 use common::volume::standby::{FailoverMode, StandbyPolicyUpdate};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::replications;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 impl World {
@@ -33,6 +38,12 @@ impl World {
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
             [node, "synced"] => self.report_copies(node, None),
             [node, "refused"] => self.report_copies(node, Some("the home is empty")),
+            [node, "installed"] => self.report_installations(node),
+            ["retirement", volume, node] => {
+                let volume = self.state.volume(&VolumeName::new(*volume));
+                let holder = &volume.expect("it exists").holders[&self.node(node).id];
+                self.show(&[format!("{:?}", holder.retirement)]);
+            }
             ["replications"] => self.show_replications(),
             _ => return false,
         }
@@ -73,9 +84,29 @@ impl World {
             report.version = it.version;
             (it.id, report)
         });
+        self.send_reports(node, reports.collect());
+    }
+
+    fn report_installations(&mut self, node: &str) {
+        let reports = self.state.replications().map(|it| {
+            let report = ReplicationReport {
+                version: it.version,
+                result: Some(Installation {
+                    installed: it.volumes.clone(),
+                    ..Installation::default()
+                }),
+                ..ReplicationReport::default()
+            };
+            (it.id, report)
+        });
+        self.send_reports(node, reports.collect());
+    }
+
+    fn send_reports(&mut self, node: &str, reports: BTreeMap<ReplicationId, ReplicationReport>) {
         let node = self.node(node).id;
+        let now = self.stamp();
         self.reported
-            .set_replications(&self.state, node, reports.collect(), now);
+            .set_replications(&self.state, node, reports, now);
         self.planner.on_replications_reported();
     }
 

@@ -1,0 +1,355 @@
+//! Runs the program restic, in version 0.14 or newer.
+//!
+//! It uses no cache, and its temporary files are in memory, so it writes nothing to an SD card.
+//! Dropping a call kills it.
+
+use common::backup::{BackupRepository, S3_VARIABLES, SftpServer, SnapshotId};
+use common::formats::text::one_line;
+use common::secret::Secret;
+use serde::Deserialize;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::{fs, io};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, Command};
+
+/// With these, restic needs less than half of its usual memory.
+const SMALL_MACHINE: [(&str, &str); 3] = [
+    ("GOMAXPROCS", "1"),
+    ("GOGC", "20"),
+    ("RESTIC_PACK_SIZE", "4"),
+];
+/// Without these, `ssh` would wait forever for a password, or for a server that is gone.
+const SSH_OPTIONS: &str = "-o BatchMode=yes -o ConnectTimeout=30 -o ServerAliveInterval=30";
+const ERROR_BYTES_MAX: u64 = 16 << 10;
+const ERROR_LINES_MAX: usize = 3;
+
+/// Starts a process. An agent does that in another mount namespace.
+pub type Spawn = fn(&mut Command) -> io::Result<Child>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ResticError {
+    #[error("restic is not installed (sudo apt install restic)")]
+    NotInstalled,
+    #[error("the passphrase does not open the repository")]
+    WrongPassword,
+    #[error(
+        "there is no repository in {0} (mount the disk; each node with data needs the same folder, \
+         so use SFTP for a disk on one machine)"
+    )]
+    NoFolder(String),
+    #[error("restic: {0}")]
+    Failed(String),
+    #[error("restic has printed no valid result (install version 0.14 or newer)")]
+    UnexpectedOutput,
+    #[error("cannot run restic: {0}")]
+    Io(#[from] io::Error),
+}
+
+#[derive(Debug)]
+pub struct Restic {
+    repository: BackupRepository,
+    /// This private folder has the key for SSH, and restic's temporary files.
+    folder: PathBuf,
+    spawn: Spawn,
+}
+
+/// What `restic backup --json` prints at its end.
+#[derive(Deserialize)]
+struct Summary {
+    snapshot_id: String,
+}
+
+#[derive(Deserialize)]
+struct ListedSnapshot {
+    id: String,
+}
+
+impl Restic {
+    /// `run_dir` should be on a tmpfs.
+    pub fn new(repository: BackupRepository, run_dir: &Path, spawn: Spawn) -> io::Result<Restic> {
+        let folder = run_dir.join(format!("restic-{:016x}", crate::clock::seed()));
+        fs::DirBuilder::new().mode(0o700).create(&folder)?;
+        let restic = Restic {
+            repository,
+            folder,
+            spawn,
+        };
+
+        if let Some(ssh) = &restic.repository.ssh {
+            restic.write_file("key", ssh.private_key.reveal())?;
+            restic.write_file("known_hosts", ssh.known_hosts.as_bytes())?;
+        }
+        Ok(restic)
+    }
+
+    /// Creates the repository unless it exists, and lets the password open it like the passphrase.
+    pub async fn prepare(&self, passphrase: &Secret) -> Result<(), ResticError> {
+        let as_user = |arguments: &[&str]| {
+            let mut command = self.command(arguments);
+            command.env("RESTIC_PASSWORD", OsStr::from_bytes(passphrase.reveal()));
+            command
+        };
+
+        match self.run(as_user(&["cat", "config"]), &[]).await {
+            Ok(_) => {
+                if self
+                    .run(self.command(&["cat", "config"]), &[])
+                    .await
+                    .is_ok()
+                {
+                    return Ok(());
+                }
+            }
+            // This refuses to replace a repository, and fails too if the server does not answer.
+            Err(ResticError::Failed(_) | ResticError::NoFolder(_)) => {
+                self.run(as_user(&["init"]), &[]).await?;
+            }
+            Err(error) => return Err(error),
+        }
+
+        let file = self.write_file("password", self.repository.password.reveal())?;
+        let mut add = as_user(&["key", "add", "--user", "skep", "--new-password-file"]);
+        add.arg(file);
+        self.run(add, &[]).await.map(drop)
+    }
+
+    /// Saves what the folder contains, so that it is at the top of the snapshot.
+    pub async fn save_folder(
+        &self,
+        folder: &Path,
+        tags: impl IntoIterator<Item = impl ToString>,
+    ) -> Result<SnapshotId, ResticError> {
+        // A write through `mmap` may leave a file's times as they are, so all files are read.
+        let mut command = self.command(&["backup", "--json", "--quiet", "--force", "."]);
+        command.current_dir(folder);
+        for tag in tags {
+            command.arg(format!("--tag={}", tag.to_string().replace(',', "_")));
+        }
+
+        snapshot_id(&self.run(command, &[]).await?)
+    }
+
+    pub async fn save_file(
+        &self,
+        name: &str,
+        content: &[u8],
+        tag: &str,
+    ) -> Result<SnapshotId, ResticError> {
+        let mut command = self.command(&["backup", "--json", "--quiet", "--stdin"]);
+        command.args(["--stdin-filename", name, "--tag", tag]);
+
+        snapshot_id(&self.run(command, content).await?)
+    }
+
+    /// Fails like any other call if the repository does not open.
+    pub async fn remove_stale_locks(&self) -> Result<(), ResticError> {
+        self.run(self.command(&["unlock"]), &[]).await.map(drop)
+    }
+
+    /// Restores these paths of the snapshot, each below the `target`.
+    pub async fn restore(
+        &self,
+        snapshot: &SnapshotId,
+        paths: &[String],
+        target: &Path,
+    ) -> Result<(), ResticError> {
+        let mut command = self.command(&["restore", "--no-lock", "--quiet", "--target"]);
+        command.arg(target).arg(snapshot.to_string());
+        for path in paths {
+            command.arg(format!("--include=/{}", escape_pattern(path)));
+        }
+
+        // Version 0.14 lacks this flag, and fills the holes of files with zeros.
+        let help = self.run(self.command(&["restore", "--help"]), &[]).await?;
+        if String::from_utf8_lossy(&help).contains("--sparse") {
+            command.arg("--sparse");
+        }
+        self.run(command, &[]).await.map(drop)
+    }
+
+    /// Returns the newest snapshot with the tag, if there is one.
+    pub async fn newest(&self, tag: &str) -> Result<Option<SnapshotId>, ResticError> {
+        let command = self.command(&["snapshots", "--no-lock", "--json", "--tag", tag]);
+        let output = self.run(command, &[]).await?;
+        let listed: Vec<ListedSnapshot> =
+            serde_json::from_slice(&output).map_err(|_| ResticError::UnexpectedOutput)?;
+
+        // restic sorts them by their time, with the oldest first.
+        let newest = listed.last().map(|it| it.id.parse());
+        newest
+            .transpose()
+            .map_err(|_| ResticError::UnexpectedOutput)
+    }
+
+    pub async fn read_file(
+        &self,
+        snapshot: &SnapshotId,
+        name: &str,
+    ) -> Result<Vec<u8>, ResticError> {
+        let snapshot = snapshot.to_string();
+        let command = self.command(&["dump", "--no-lock", "--quiet", &snapshot, name]);
+        self.run(command, &[]).await
+    }
+
+    /// Deletes the snapshots, and the data that no other one needs.
+    pub async fn forget(&self, snapshots: &[SnapshotId]) -> Result<(), ResticError> {
+        let mut command = self.command(&["forget", "--quiet", "--prune"]);
+        command.args(snapshots.iter().map(ToString::to_string));
+        self.run(command, &[]).await.map(drop)
+    }
+
+    pub async fn check(&self, reads_data: bool) -> Result<(), ResticError> {
+        let mut command = self.command(&["check", "--quiet"]);
+        command.args(reads_data.then_some("--read-data"));
+        self.run(command, &[]).await.map(drop)
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let repository = &self.repository;
+        let mut command = Command::new("restic");
+        command.arg("--no-cache");
+        command.arg(format!("--repo={}", repository.location));
+        if let Some(server) = repository.location.sftp_server() {
+            command.arg(format!(
+                "--option=sftp.command={}",
+                self.ssh_command(server)
+            ));
+        }
+        command.args(arguments);
+
+        // These would take precedence over the repository and its password.
+        for name in ["REPOSITORY_FILE", "PASSWORD_FILE", "PASSWORD_COMMAND"] {
+            command.env_remove(format!("RESTIC_{name}"));
+        }
+
+        // Other users can read the arguments of a process, but not its environment.
+        let password = OsStr::from_bytes(repository.password.reveal());
+        command.env("RESTIC_PASSWORD", password);
+        for name in S3_VARIABLES {
+            if let Some(value) = repository.environment.get(name) {
+                command.env(name, OsStr::from_bytes(value.reveal()));
+            }
+        }
+
+        command.envs(SMALL_MACHINE).env("TMPDIR", &self.folder);
+        command
+    }
+
+    fn ssh_command(&self, server: SftpServer<'_>) -> String {
+        let mut words = vec![format!("ssh {SSH_OPTIONS}")];
+
+        if self.repository.ssh.is_some() {
+            let folder = self.folder.display();
+            words.push(format!("-F none -i '{folder}/key' -o IdentitiesOnly=yes"));
+            words.push(format!("-o 'UserKnownHostsFile={folder}/known_hosts'"));
+        }
+        words.extend(server.user.map(|it| format!("-l {it}")));
+        words.extend(server.port.map(|it| format!("-p {it}")));
+        words.push(format!("{} -s sftp", server.host));
+        words.join(" ")
+    }
+
+    /// Returns the standard output.
+    async fn run(&self, mut command: Command, input: &[u8]) -> Result<Vec<u8>, ResticError> {
+        command.stdin(Stdio::piped());
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.kill_on_drop(true);
+
+        let mut child = (self.spawn)(&mut command).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => ResticError::NotInstalled,
+            _ => ResticError::Io(error),
+        })?;
+
+        // If memory runs out, restic should go before a database. It has inherited the protection
+        // of the daemon.
+        if let Some(pid) = child.id() {
+            drop(fs::write(format!("/proc/{pid}/oom_score_adj"), "500"));
+        }
+
+        let mut stdin = child.stdin.take().expect("it is piped");
+        let stderr = child.stderr.take().expect("it is piped");
+        // If restic does not read its input, it has failed and says why.
+        let write_input = async move { drop(stdin.write_all(input).await) };
+
+        let ((), errors, output) =
+            tokio::join!(write_input, read_errors(stderr), child.wait_with_output());
+        let output = output?;
+
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        match errors?.trim() {
+            "" => Err(ResticError::Failed(output.status.to_string())),
+            errors => Err(self.explain(errors)),
+        }
+    }
+
+    fn explain(&self, errors: &str) -> ResticError {
+        let location = &self.repository.location;
+        if errors.contains("wrong password") {
+            return ResticError::WrongPassword;
+        }
+        if location.is_folder() && errors.contains("Is there a repository") {
+            return ResticError::NoFolder(location.to_string());
+        }
+
+        let lines = errors.lines().map(|it| it.trim_start_matches("Fatal: "));
+        let lines = lines.take_while(|it| !it.starts_with("Is there a repository"));
+        let lines: Vec<&str> = lines.filter(|it| !it.is_empty()).collect();
+        ResticError::Failed(one_line(
+            &lines[..lines.len().min(ERROR_LINES_MAX)].join("; "),
+        ))
+    }
+
+    fn write_file(&self, name: &str, content: &[u8]) -> io::Result<PathBuf> {
+        let path = self.folder.join(name);
+        let mut options = fs::File::options();
+        let mut file = options
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)?;
+
+        io::Write::write_all(&mut file, content)?;
+        Ok(path)
+    }
+}
+
+impl Drop for Restic {
+    fn drop(&mut self) {
+        drop(fs::remove_dir_all(&self.folder));
+    }
+}
+
+/// Keeps only the beginning, because restic may print an error for each file.
+async fn read_errors(mut stderr: impl AsyncRead + Unpin) -> io::Result<String> {
+    let mut errors = Vec::new();
+    let mut beginning = (&mut stderr).take(ERROR_BYTES_MAX);
+    beginning.read_to_end(&mut errors).await?;
+
+    tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await?;
+    Ok(String::from_utf8_lossy(&errors).into_owned())
+}
+
+fn snapshot_id(output: &[u8]) -> Result<SnapshotId, ResticError> {
+    let mut lines = output.split(|it| *it == b'\n');
+    let summary = lines.find_map(|it| serde_json::from_slice::<Summary>(it).ok());
+
+    let id = summary.and_then(|it| it.snapshot_id.parse().ok());
+    id.ok_or(ResticError::UnexpectedOutput)
+}
+
+fn escape_pattern(path: &str) -> String {
+    let mut pattern = String::new();
+    for character in path.chars() {
+        if r"\*?[".contains(character) {
+            pattern.push('\\');
+        }
+        pattern.push(character);
+    }
+    pattern
+}

@@ -1,0 +1,194 @@
+//! Decides what the leader does next for the backups.
+
+use crate::state::backups::{BackupChange, BackupPart, PartResult};
+use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::{State, lookup};
+use common::backup::{
+    BackupHook, BackupJob, BackupSettings, BackupWork, SavedSnapshot, Snapshot, SnapshotsToForget,
+    VolumesToSave,
+};
+use common::task::TaskState;
+use common::time::millis;
+use common::volume::{VolumeHolderPhase, VolumeName};
+use common::{NodeId, WallTime};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A part that has failed is repeated after this time, such as when its node has rebooted.
+const RETRY_AFTER: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Nothing is to do until the state changes, or until this time.
+    Wait(Option<WallTime>),
+    Commit(BackupChange),
+    Work(Box<Assignment>),
+}
+
+/// A part of a run that a node must carry out.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Assignment {
+    pub run: u64,
+    pub part: BackupPart,
+    pub node: NodeId,
+    pub job: BackupJob,
+    /// The volumes that the snapshot is going to have.
+    pub volumes: BTreeSet<VolumeName>,
+}
+
+pub fn next_step(state: &State, leader: NodeId, now: WallTime) -> Step {
+    let backups = state.backups();
+    let Some(settings) = &backups.settings else {
+        return Step::Wait(None);
+    };
+    let Some(part) = backups.current_part().cloned() else {
+        return start_if_due(state, now);
+    };
+
+    let mut assignment = Assignment {
+        run: backups.run,
+        part,
+        node: leader,
+        job: BackupJob {
+            repository: settings.repository.clone(),
+            work: BackupWork::SaveState,
+        },
+        volumes: BTreeSet::new(),
+    };
+    let planned = match assignment.part.clone() {
+        BackupPart::Volumes(volume) => plan_volumes(state, settings, &volume, &mut assignment),
+        BackupPart::State => Ok(()),
+        BackupPart::Cleanup => plan_cleanup(state, settings, &mut assignment),
+    };
+
+    match planned {
+        Ok(()) => Step::Work(Box::new(assignment)),
+        Err(result) => Step::Commit(assignment.end(*result)),
+    }
+}
+
+impl Assignment {
+    pub fn is_pending(&self, state: &State) -> bool {
+        let backups = state.backups();
+        backups.run == self.run && backups.pending.contains(&self.part)
+    }
+
+    /// `time` is when the job has begun.
+    pub fn result_of(&self, state: &State, saved: SavedSnapshot, time: WallTime) -> PartResult {
+        let empty = &saved.empty & &self.volumes;
+
+        let had_data = |volume: &&VolumeName| {
+            let previous = state.backups().snapshots_of(volume).next();
+            previous.is_some_and(|it| !it.empty.contains(volume))
+        };
+        let emptied = empty.iter().find(had_data).map(|it| {
+            format!(
+                "{it} is empty, unlike in its previous snapshot (check that its disk is mounted)"
+            )
+        });
+
+        PartResult {
+            snapshot: Some(Snapshot {
+                id: saved.id,
+                time,
+                volumes: self.volumes.clone(),
+                empty,
+                has_failed_hook: saved.hook_failure.is_some(),
+                node: self.node,
+                size_bytes: saved.size_bytes,
+            }),
+            failure: emptied.or(saved.hook_failure),
+            ..PartResult::default()
+        }
+    }
+
+    pub fn end(self, result: PartResult) -> BackupChange {
+        let Assignment { run, part, .. } = self;
+        BackupChange::EndPart { run, part, result }
+    }
+}
+
+fn start_if_due(state: &State, now: WallTime) -> Step {
+    let backups = state.backups();
+    let Some(scheduled_at) = backups.scheduled_at(now) else {
+        return Step::Wait(None);
+    };
+    if scheduled_at <= now {
+        return Step::Commit(BackupChange::Start);
+    }
+    if backups.parts_to_retry().next().is_none() {
+        return Step::Wait(Some(scheduled_at));
+    }
+
+    let retry_at = WallTime(backups.ended_at.0.saturating_add(millis(RETRY_AFTER)));
+    if retry_at <= now {
+        return Step::Commit(BackupChange::Retry);
+    }
+    Step::Wait(Some(scheduled_at.min(retry_at)))
+}
+
+/// The error is the result of a part that ends without work for a node.
+type Planned = Result<(), Box<PartResult>>;
+
+fn plan_volumes(
+    state: &State,
+    settings: &BackupSettings,
+    volume: &VolumeName,
+    assignment: &mut Assignment,
+) -> Planned {
+    let group = volume_groups::group_of(state, volume).ok_or_else(Box::default)?;
+
+    let mut volumes = &group.volumes - &state.backups().excluded;
+    volumes.retain(|it| state.phase_on(it, group.home) == Some(VolumeHolderPhase::Kept));
+    if volumes.is_empty() {
+        return Err(Box::default());
+    }
+
+    if group.changing_home(state).is_some() {
+        return Err(PartResult::failed("it is being moved or restored").into());
+    }
+    if !state.is_up(group.home) {
+        let home = state.holder_name(volume, group.home);
+        return Err(PartResult::failed(format!("{home} is down")).into());
+    }
+
+    assignment.node = group.home;
+    assignment.job.work = BackupWork::SaveVolumes(VolumesToSave {
+        volumes: volume_groups::outermost(&volumes).cloned().collect(),
+        hooks: hooks(state, &group),
+        max_pause: settings.max_pause,
+    });
+    assignment.volumes = volumes;
+    Ok(())
+}
+
+/// A hook runs in one task of its service. Without a task, nothing changes the files either.
+fn hooks(state: &State, group: &VolumeGroup) -> Vec<BackupHook> {
+    let hook_of = |id| {
+        let command = &state.service(id)?.spec.task.backup.before;
+        let mut tasks = volume_groups::tasks_using(state, group.home, &group.volumes);
+        let task = tasks.find(|it| it.service == id && it.status.state == TaskState::Running)?;
+
+        (!command.is_empty()).then(|| BackupHook {
+            task: task.id,
+            service: lookup::service_name(state, id),
+            command: command.clone(),
+        })
+    };
+    group.services.iter().copied().filter_map(hook_of).collect()
+}
+
+fn plan_cleanup(state: &State, settings: &BackupSettings, assignment: &mut Assignment) -> Planned {
+    let backups = state.backups();
+    let snapshots = settings.retention.expired(&backups.snapshots);
+
+    // The last state in the repository may list expired snapshots as the newest ones.
+    let is_state_saved = !backups.failures.contains_key(&BackupPart::State);
+    let is_restoring = state.replications().any(|it| it.restore.is_some());
+    if snapshots.is_empty() || !is_state_saved || is_restoring {
+        return Err(Box::default());
+    }
+
+    assignment.job.work = BackupWork::Forget(SnapshotsToForget { snapshots });
+    Ok(())
+}

@@ -1,0 +1,356 @@
+//! Requests for backups, and for restoring volumes from them.
+
+use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
+use super::{Answer, conflict, invalid};
+use crate::planner::draft::Draft;
+use crate::planner::replications::{failover, target};
+use crate::state::backups::BackupChange;
+use crate::state::change::Change;
+use crate::state::lookup::{self, node_name, service_name};
+use crate::state::replications::ReplicationChange;
+use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::{State, homes};
+use common::backup::{
+    BackupRepository, BackupSettings, BackupSettingsUpdate, Snapshot, SnapshotId,
+};
+use common::secret::Secret;
+use common::time::calendar::rfc3339;
+use common::volume::replication::Restore;
+use common::volume::{VolumeHolderPhase, VolumeName};
+use common::{IdGen, Name, NodeId, WallTime};
+use std::collections::BTreeSet;
+
+const NOT_SET_UP: &str = "there is no target for backups: run `skep backup setup TARGET`";
+
+#[derive(Debug, Clone, Default)]
+pub struct VolumeRestore {
+    pub volume: String,
+    pub snapshot: Option<SnapshotId>,
+    pub not_after: Option<WallTime>,
+    /// With it, the snapshot becomes a new volume, and the given one stays as it is.
+    pub new_name: Option<Name>,
+    pub node: Option<String>,
+}
+
+pub fn settings(state: &State) -> Answer<&BackupSettings> {
+    match &state.backups().settings {
+        Some(settings) => Ok(settings),
+        None => conflict(NOT_SET_UP),
+    }
+}
+
+/// Returns the new settings. The nodes get `random_password` if the repository is another one.
+pub fn update_settings(
+    state: &State,
+    update: &BackupSettingsUpdate,
+    random_password: Secret,
+) -> Answer<BackupSettings> {
+    let mut settings = match &update.repository {
+        Some(given) => with_repository(state, given, random_password)?,
+        None => settings(state)?.clone(),
+    };
+    update.apply_to(&mut settings);
+
+    if settings.retention.last == 0 {
+        return invalid("--keep-last must be at least 1");
+    }
+    if settings.max_pause.is_zero() {
+        return invalid("--max-pause must be longer than 0s");
+    }
+    Ok(settings)
+}
+
+fn with_repository(
+    state: &State,
+    given: &BackupRepository,
+    random_password: Secret,
+) -> Answer<BackupSettings> {
+    let passphrase = given.password.clone();
+    let mut repository = BackupRepository {
+        password: random_password,
+        ..given.clone()
+    };
+    let Some(current) = &state.backups().settings else {
+        return Ok(BackupSettings::new(repository, passphrase));
+    };
+
+    let is_restoring = state.replications().any(|it| it.restore.is_some());
+    if current.repository.location == given.location {
+        // restic tries only the first twenty passwords of a repository.
+        repository.password = current.repository.password.clone();
+    } else if is_restoring {
+        return conflict("a volume is being restored from the current target: wait for that");
+    }
+
+    Ok(BackupSettings {
+        repository,
+        passphrase,
+        ..current.clone()
+    })
+}
+
+pub fn start(state: &State) -> Answer<Change> {
+    settings(state)?;
+    Ok(Change::Backup(BackupChange::Start))
+}
+
+pub fn repository_to_check(state: &State) -> Answer<BackupRepository> {
+    // restic locks the whole repository for a check.
+    if !state.backups().pending.is_empty() {
+        return conflict("a backup is running: check the repository when it has ended");
+    }
+    Ok(settings(state)?.repository.clone())
+}
+
+/// Starts to restore a volume. In its place, the others of its group come from the same snapshot.
+pub fn restore(draft: &Draft<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Answer<Proposal> {
+    let state = draft.state;
+    settings(state)?;
+
+    let name = VolumeName::new(given.volume.trim_end_matches('/'));
+    let snapshot = find_snapshot(state, &name, given)?;
+    let target = match &given.node {
+        Some(node) => lookup::node(state, node)?.id,
+        None => state.home(&name).unwrap_or(snapshot.node),
+    };
+    if !state.is_up(target) {
+        return conflict(format!(
+            "{} is down: start it, or choose another node with --node",
+            state.holder_name(&name, target)
+        ));
+    }
+
+    let (saved, mut risks) = match &given.new_name {
+        Some(_) => ([name.clone()].into(), Vec::new()),
+        None => plan_in_place(draft, &name, snapshot, target)?,
+    };
+    risks.extend(doubts(snapshot, &saved));
+
+    let mut restore = Restore::of(snapshot, &saved);
+    let mut volumes = saved;
+    if let Some(new_name) = &given.new_name {
+        restore.saved_as = Some(name);
+        volumes = [unused_name(state, new_name)?].into();
+    }
+
+    let change = ReplicationChange::Restore {
+        id: ids.replication(),
+        volumes,
+        target,
+        restore,
+    };
+    Ok(Proposal {
+        changes: vec![Change::Replication(change)],
+        risks,
+    })
+}
+
+fn find_snapshot<'a>(
+    state: &'a State,
+    volume: &VolumeName,
+    given: &VolumeRestore,
+) -> Answer<&'a Snapshot> {
+    let is_wanted = |it: &&Snapshot| {
+        it.volumes.contains(volume)
+            && given.snapshot.as_ref().is_none_or(|id| id.matches(&it.id))
+            && given.not_after.is_none_or(|time| it.time <= time)
+    };
+
+    match state.backups().snapshots.iter().rfind(is_wanted) {
+        Some(snapshot) => Ok(snapshot),
+        None if state.backups().snapshots_of(volume).next().is_none() => {
+            conflict(format!("{volume} has no snapshot (see `skep backup ls`)"))
+        }
+        None => conflict(format!(
+            "{volume} has no such snapshot (see `skep backup ls {volume}`)"
+        )),
+    }
+}
+
+/// A restore that has failed leaves a record without data, whose name may be used again.
+fn unused_name(state: &State, name: &Name) -> Answer<VolumeName> {
+    let name = VolumeName::new(name.as_str());
+    let is_used = state.volume(&name).is_some_and(|volume| {
+        let mut phases = volume.holders.values().map(|it| it.phase);
+        !volume.owners.is_empty() || phases.any(|it| it != VolumeHolderPhase::Expected)
+    });
+
+    if is_used {
+        return conflict(format!("the volume {name} exists: choose another name"));
+    }
+    Ok(name)
+}
+
+/// Returns the volumes to restore, and the risks of that.
+fn plan_in_place(
+    draft: &Draft<'_>,
+    name: &VolumeName,
+    snapshot: &Snapshot,
+    target: NodeId,
+) -> Answer<(BTreeSet<VolumeName>, Vec<String>)> {
+    let state = draft.state;
+
+    let Some(group) = volume_groups::group_of(state, name) else {
+        if state.home(name).is_some() {
+            return conflict(format!(
+                "{name} has a driver or options now: restore it under another name with --as"
+            ));
+        }
+        let mut volumes = snapshot.volumes.clone();
+        volumes.retain(|it| state.home(it).is_none());
+
+        let node = node_name(state, target);
+        let risk = format!(
+            "{} on {node} goes back to {}",
+            list(&volumes),
+            rfc3339(snapshot.time)
+        );
+        return Ok((volumes, vec![risk]));
+    };
+    check_not_moving(state, &group)?;
+    let volumes = saved_in(snapshot, &group.volumes);
+
+    if target != group.home
+        && let Err(cause) = target::check_can_run(draft, &group, target)
+        && !cause.is_temporary()
+    {
+        return conflict(format!("{} {cause}", node_name(state, target)));
+    }
+
+    let risks = risks_in_place(draft, &group, &volumes, snapshot, target);
+    Ok((volumes, risks))
+}
+
+fn risks_in_place(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    volumes: &BTreeSet<VolumeName>,
+    snapshot: &Snapshot,
+    target: NodeId,
+) -> Vec<String> {
+    let state = draft.state;
+    let home = state.holder_name(group.name(), group.home);
+
+    let mut risks = vec![format!(
+        "the data of {} goes back to {}; the current data stays on {home} until you remove it",
+        list(volumes),
+        rfc3339(snapshot.time)
+    )];
+    if target != group.home {
+        risks.push(format!("{} becomes the home", node_name(state, target)));
+    }
+    for service in &group.services {
+        risks.push(format!("{} restarts", service_name(state, *service)));
+    }
+
+    if !state.is_up(group.home) {
+        risks.extend(unleased_writer_risks(draft, group, volumes));
+        if let Some(newest) = failover::candidates(draft, group).first() {
+            risks.push(format!(
+                "{} has a standby of {}, which `skep volume failover {}` would use",
+                node_name(state, newest.replication.target),
+                rfc3339(newest.point.wall),
+                group.name()
+            ));
+        }
+    }
+
+    for missing in group.volumes.difference(volumes) {
+        let missing = missing.describe();
+        risks.push(format!(
+            "the snapshot lacks {missing}, which stays on {home} as it is"
+        ));
+    }
+    risks
+}
+
+/// For a restored cluster: each home gets the volumes that it lacks from their newest snapshot.
+/// Returns the changes, and sentences that describe them.
+pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Change>, Vec<String>) {
+    let mut changes = Vec::new();
+    let mut summary = Vec::new();
+
+    for replication in state.replications().filter(|it| it.step.changes_home()) {
+        changes.push(Change::Replication(ReplicationChange::Abort {
+            id: replication.id,
+            base: replication.version,
+            reason: "the cluster was restored".to_owned(),
+        }));
+    }
+
+    for group in volume_groups::groups(state) {
+        let home = state.holder_name(group.name(), group.home);
+        let mut left = group.volumes.clone();
+
+        // Volumes that have joined the group since may be in snapshots of their own.
+        for snapshot in state.backups().snapshots.iter().rev() {
+            let volumes = saved_in(snapshot, &left);
+            if volumes.is_empty() || state.node(group.home).is_none() {
+                continue;
+            }
+            left = &left - &volumes;
+
+            let time = rfc3339(snapshot.time);
+            summary.push(format!("{home} gets {} as of {time}.", list(&volumes)));
+            for doubt in doubts(snapshot, &volumes) {
+                summary.push(format!("Warning: {doubt}."));
+            }
+
+            let restore = Restore {
+                keeps_existing: true,
+                ..Restore::of(snapshot, &volumes)
+            };
+            changes.push(Change::Replication(ReplicationChange::Restore {
+                id: ids.replication(),
+                volumes,
+                target: group.home,
+                restore,
+            }));
+        }
+
+        if !left.is_empty() {
+            summary.push(format!(
+                "Not restored: {} on {home}. If it is lost, tasks wait for `skep volume rm --forget`.",
+                list(&left)
+            ));
+        }
+    }
+
+    let not_saved = state.not_saved_volumes();
+    if !not_saved.is_empty() {
+        summary.push(format!("In no backup: {}.", list(&not_saved)));
+    }
+
+    summary.push("A node that still has a volume keeps it. Images are in no backup.".to_owned());
+    (changes, summary)
+}
+
+/// Returns why these volumes of the snapshot may not have what a user expects.
+fn doubts(snapshot: &Snapshot, volumes: &BTreeSet<VolumeName>) -> Vec<String> {
+    let id = &snapshot.id;
+    let empty = snapshot.empty.intersection(volumes);
+    let mut doubts: Vec<String> = empty
+        .map(|it| format!("{it} is empty in the snapshot {id:.8}"))
+        .collect();
+
+    if snapshot.has_failed_hook {
+        doubts.push(format!(
+            "`x-before-backup` has failed for the snapshot {id:.8}"
+        ));
+    }
+    doubts
+}
+
+/// Returns those of `all` that the snapshot has, also as a path inside another one.
+fn saved_in(snapshot: &Snapshot, all: &BTreeSet<VolumeName>) -> BTreeSet<VolumeName> {
+    let listed = all & &snapshot.volumes;
+    let is_saved = |volume: &&VolumeName| {
+        listed.contains(volume) || listed.iter().any(|it| homes::contains_path(it, volume))
+    };
+    all.iter().filter(is_saved).cloned().collect()
+}
+
+fn list(volumes: &BTreeSet<VolumeName>) -> String {
+    let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();
+    names.join(", ")
+}

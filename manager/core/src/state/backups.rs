@@ -1,0 +1,309 @@
+//! The settings of backups, the snapshots that exist, and how far the current run is.
+//!
+//! A run is stored, so a new leader continues it. Its parts are done one after the other, which
+//! keeps restic's locks from conflicting.
+
+use crate::state::outcome::{Conflict, Event, Outcome};
+use crate::state::{State, homes, volume_groups};
+use common::WallTime;
+use common::backup::{BackupRepository, BackupSettings, Snapshot, SnapshotId};
+use common::volume::{Volume, VolumeKind, VolumeName};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Backups {
+    pub settings: Option<BackupSettings>,
+    /// The oldest comes first.
+    pub snapshots: Vec<Snapshot>,
+    /// The number of the current run, or of the last one.
+    pub run: u64,
+    /// What the current run has yet to do.
+    pub pending: BTreeSet<BackupPart>,
+    pub failures: BTreeMap<BackupPart, BackupFailure>,
+    /// When the last run of all parts has started. It is `None` for a new repository.
+    pub started_at: Option<WallTime>,
+    /// When the last part has ended.
+    pub ended_at: WallTime,
+    /// These had `x-backup: false` at the start of a run. They keep it after `stack rm`.
+    pub excluded: BTreeSet<VolumeName>,
+}
+
+/// The parts of a run, in their order. The state lists the snapshots of the volumes, so it follows
+/// them.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum BackupPart {
+    /// The group of this volume.
+    Volumes(VolumeName),
+    State,
+    /// Deletes the expired snapshots.
+    Cleanup,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupFailure {
+    /// The cause and the remedy. It can contain the names of files.
+    pub text: String,
+    /// The part has made a snapshot all the same, so it is not repeated.
+    pub has_snapshot: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupChange {
+    Configure(Box<BackupSettings>),
+    /// Starts a run of all parts. One that is under way starts again.
+    Start,
+    /// Starts a run of the parts that have failed.
+    Retry,
+    EndPart {
+        run: u64,
+        part: BackupPart,
+        result: PartResult,
+    },
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartResult {
+    pub snapshot: Option<Snapshot>,
+    pub forgotten: Vec<SnapshotId>,
+    pub failure: Option<String>,
+}
+
+impl Backups {
+    /// Returns the snapshots that have the volume, the newest first.
+    pub fn snapshots_of<'a>(
+        &'a self,
+        volume: &'a VolumeName,
+    ) -> impl Iterator<Item = &'a Snapshot> {
+        let newest_first = self.snapshots.iter().rev();
+        newest_first.filter(|it| it.volumes.contains(volume))
+    }
+
+    /// Returns when the schedule starts the next run.
+    pub fn scheduled_at(&self, now: WallTime) -> Option<WallTime> {
+        let settings = self.settings.as_ref()?;
+        let schedule = settings.schedule.as_ref()?;
+        let next_after = |time| schedule.next(&settings.zone, time);
+
+        match self.started_at {
+            None => Some(now),
+            // The clock was wrong then, or is now. That must not stop the backups.
+            Some(started_at) if Some(started_at) > next_after(now) => Some(now),
+            Some(started_at) => next_after(started_at),
+        }
+    }
+
+    /// A volume that has failed before may hang again, so it does not hold up the others.
+    pub fn current_part(&self) -> Option<&BackupPart> {
+        let is_sound_volume = |it: &&BackupPart| {
+            matches!(it, BackupPart::Volumes(_)) && !self.failures.contains_key(it)
+        };
+        let mut parts = self.pending.iter();
+        parts.find(is_sound_volume).or(self.pending.first())
+    }
+
+    pub fn parts_to_retry(&self) -> impl Iterator<Item = &BackupPart> {
+        let failures = self.failures.iter();
+        failures.filter_map(|(part, it)| (!it.has_snapshot).then_some(part))
+    }
+}
+
+impl PartResult {
+    pub fn failed(failure: impl ToString) -> PartResult {
+        PartResult {
+            failure: Some(failure.to_string()),
+            ..PartResult::default()
+        }
+    }
+}
+
+impl BackupFailure {
+    /// Unlike the text, this quotes neither a container nor a node.
+    pub fn summary(&self, part: &BackupPart) -> String {
+        match part {
+            _ if self.has_snapshot => format!("the backup of {part} may be incomplete"),
+            BackupPart::Cleanup => format!("cannot delete {part}"),
+            BackupPart::Volumes(_) | BackupPart::State => format!("cannot back up {part}"),
+        }
+    }
+}
+
+impl BackupPart {
+    /// Returns a text such as `saving shop_data`.
+    pub fn activity(&self) -> String {
+        match self {
+            BackupPart::Volumes(_) | BackupPart::State => format!("saving {self}"),
+            BackupPart::Cleanup => format!("deleting {self}"),
+        }
+    }
+}
+
+impl fmt::Display for BackupPart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            BackupPart::Volumes(volume) => volume.fmt(f),
+            BackupPart::State => f.write_str("the cluster state"),
+            BackupPart::Cleanup => f.write_str("expired snapshots"),
+        }
+    }
+}
+
+impl State {
+    pub fn backups(&self) -> &Backups {
+        &self.tables.backups
+    }
+
+    /// Returns the volumes that have data on a node, and that skep cannot save although no user has
+    /// excluded them: each node has its own, or they have a driver or options.
+    pub fn not_saved_volumes(&self) -> BTreeSet<VolumeName> {
+        let is_saved = |it: &Volume| it.home.is_some() && volume_groups::is_copyable(it);
+        let not_saved = self
+            .volumes()
+            .filter(|it| it.name.kind() != VolumeKind::Device && !is_saved(it))
+            .filter(|it| self.services_with_volume(&it.name).next().is_some())
+            .filter(|it| !it.holders.is_empty());
+
+        let names: BTreeSet<VolumeName> = not_saved.map(|it| it.name.clone()).collect();
+        &names - &self.excluded_from_backups()
+    }
+
+    fn excluded_from_backups(&self) -> BTreeSet<VolumeName> {
+        let mut excluded = self.backups().excluded.clone();
+        excluded.retain(|it| {
+            self.volume(it).is_some() && self.services_with_volume(it).next().is_none()
+        });
+
+        for service in self.services() {
+            let sources = &service.spec.task.backup.excluded;
+            for volume in homes::volumes_of_service(self, service) {
+                if sources.contains(volume.source.text) {
+                    excluded.insert(volume.name);
+                }
+            }
+        }
+        excluded
+    }
+}
+
+// Mutations: only `apply` calls these methods.
+impl State {
+    pub(crate) fn change_backups(&mut self, change: &BackupChange) -> Outcome {
+        match change {
+            BackupChange::Configure(settings) => self.configure_backups(settings),
+            BackupChange::Start => self.start_backup()?,
+            BackupChange::Retry => {
+                let parts = self.backups().parts_to_retry().cloned().collect();
+                if !self.backups().pending.is_empty() {
+                    return Err(Conflict::Outdated);
+                }
+                self.start_parts(parts);
+            }
+            BackupChange::EndPart { run, part, result } => self.end_part(*run, part, result)?,
+        }
+        Ok(Event::VolumesChanged)
+    }
+
+    fn configure_backups(&mut self, settings: &BackupSettings) {
+        let backups = self.backups_mut();
+        let location = backups.settings.as_ref().map(|it| &it.repository.location);
+
+        if location != Some(&settings.repository.location) {
+            *backups = Backups {
+                run: backups.run,
+                excluded: std::mem::take(&mut backups.excluded),
+                ..Backups::default()
+            };
+        }
+        backups.settings = Some(settings.clone());
+    }
+
+    fn start_backup(&mut self) -> Result<(), Conflict> {
+        self.backups().settings.as_ref().ok_or(Conflict::Outdated)?;
+
+        let excluded = self.excluded_from_backups();
+        let mut parts = BTreeSet::from([BackupPart::Cleanup]);
+        for group in volume_groups::groups(self) {
+            let volumes = &group.volumes - &excluded;
+            if !volumes.is_empty() {
+                let name = volume_groups::main_volume(&volumes);
+                parts.insert(BackupPart::Volumes(name.clone()));
+            }
+        }
+
+        let now = self.clock().wall;
+        let backups = self.backups_mut();
+        backups.excluded = excluded;
+        backups.started_at = Some(now);
+        backups
+            .failures
+            .retain(|it, _| parts.contains(it) || *it == BackupPart::State);
+
+        self.start_parts(parts);
+        Ok(())
+    }
+
+    fn start_parts(&mut self, parts: BTreeSet<BackupPart>) {
+        let backups = self.backups_mut();
+        backups.run += 1;
+        backups.pending = parts;
+
+        // Only a saved state makes the new snapshots known to `skep restore`.
+        backups.pending.insert(BackupPart::State);
+    }
+
+    fn end_part(
+        &mut self,
+        run: u64,
+        part: &BackupPart,
+        result: &PartResult,
+    ) -> Result<(), Conflict> {
+        if self.backups().run != run || !self.backups().pending.contains(part) {
+            return Err(Conflict::Outdated);
+        }
+
+        // The leader repeats the part on the new home.
+        if let Some(snapshot) = &result.snapshot
+            && let mut volumes = snapshot.volumes.iter()
+            && volumes.any(|it| self.home(it) != Some(snapshot.node))
+        {
+            return Err(Conflict::Outdated);
+        }
+
+        let now = self.clock().wall;
+        let backups = self.backups_mut();
+        backups.pending.remove(part);
+        backups.ended_at = now;
+        backups.snapshots.extend(result.snapshot.clone());
+        backups
+            .snapshots
+            .retain(|it| !result.forgotten.contains(&it.id));
+
+        backups.failures.remove(part);
+        if let Some(text) = result.failure.clone() {
+            let has_snapshot = result.snapshot.is_some();
+            let failure = BackupFailure { text, has_snapshot };
+            backups.failures.insert(part.clone(), failure);
+        }
+        Ok(())
+    }
+
+    /// Call this for a state from the repository, which was saved in the middle of a run. The
+    /// repository may have another address now, or be a copy.
+    pub(crate) fn continue_backups_in(&mut self, repository: &BackupRepository) {
+        let backups = self.backups_mut();
+        backups.pending.clear();
+
+        if let Some(settings) = &mut backups.settings {
+            settings.repository = BackupRepository {
+                password: settings.repository.password.clone(),
+                ..repository.clone()
+            };
+        }
+    }
+
+    fn backups_mut(&mut self) -> &mut Backups {
+        Arc::make_mut(&mut self.tables.backups)
+    }
+}

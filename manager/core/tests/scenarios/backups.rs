@@ -1,0 +1,73 @@
+//! Backups continue after failures, and no restore destroys the only newer copy.
+
+use crate::world::play;
+
+/// Plays the commands after a backup of the volume `data` on `a`. Returns the last output.
+fn after_backup(commands: &str) -> String {
+    let output = play(&format!(
+        "node a
+         service db replicas=1 volume=data
+         settle
+         volumes a data
+         node b
+         backup setup
+         backup
+         {commands}"
+    ));
+    let last = output.rsplit("--\n").next().unwrap_or_default();
+    last.trim_end().to_owned()
+}
+
+#[test]
+fn only_what_has_failed_is_repeated_an_hour_later() {
+    let failed = "down a\nbackup start\nbackup";
+    assert_eq!(
+        after_backup(failed),
+        "saving data: a is down\nsaving the cluster state"
+    );
+
+    let back = format!("{failed}\nup a");
+    assert_eq!(
+        after_backup(&format!("{back}\nadvance 59m\nbackup")),
+        "idle"
+    );
+    assert_eq!(
+        after_backup(&format!("{back}\nadvance 61m\nbackup")),
+        "saving data\nsaving the cluster state"
+    );
+}
+
+#[test]
+fn a_restore_stops_the_task_only_after_the_download() {
+    let downloading = "restore data a\nplan";
+    let step = |commands: &str| after_backup(&format!("{commands}\nplan\nreplications"));
+    assert_eq!(step(downloading), "data on a: Downloading");
+
+    let downloaded = format!("{downloading}\na installed\nplan");
+    assert_eq!(step(&downloaded), "data on a: Fencing(User)");
+    assert_eq!(
+        step(&format!("{downloaded}\nplan\ndb.1 shutdown")),
+        "data on a: Promoting(User)"
+    );
+}
+
+#[test]
+fn a_standby_outlives_the_restore_of_its_lost_home() {
+    let restored = "standby data manual\nplan\nb synced\nplan
+        restore-cluster\nplan\ndb.1 shutdown\na installed\nplan\nplan\na installed\nplan";
+    let with_new_standby = format!("{restored}\nb synced\nplan\nreplications");
+
+    assert_eq!(
+        after_backup(&with_new_standby),
+        "data on b: Standby\ndata on b: Superseded"
+    );
+}
+
+#[test]
+fn no_old_copy_expires_after_the_cluster_is_restored() {
+    let moved = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan";
+    let old_copy = |commands| after_backup(&format!("{moved}\n{commands}retirement data a"));
+
+    assert_eq!(old_copy(""), "Some(Moved)");
+    assert_eq!(old_copy("restore-cluster\n"), "Some(Diverged)");
+}

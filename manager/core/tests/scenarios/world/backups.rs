@@ -1,0 +1,122 @@
+//! The commands of scenarios that concern backups.
+//!
+//! ```text
+//! backup setup
+//! backup start             a user starts a run
+//! backup                   does all that is due, and prints it; all jobs of nodes succeed
+//! restore data a
+//! restore-cluster          like `skep restore --from`, on the node a
+//! ```
+
+use super::World;
+use common::backup::{BackupRepository, BackupSettings, BackupWork, Snapshot};
+use common::secret::Secret;
+use manager_core::features::backups::{Assignment, Step, next_step};
+use manager_core::planner::draft::Draft;
+use manager_core::requests::backups::{self, VolumeRestore};
+use manager_core::requests::recovery::recover;
+use manager_core::state::backups::{BackupChange, PartResult};
+use manager_core::state::change::Change;
+use manager_core::state::outcome::Event;
+
+impl World {
+    /// Returns whether it is one of these commands.
+    pub(super) fn backup_step(&mut self, words: &[&str]) -> bool {
+        match words {
+            ["backup", "setup"] => self.set_up_backups(),
+            ["backup", "start"] => self.commit(vec![Change::Backup(BackupChange::Start)]),
+            ["backup"] => self.run_backups(),
+            ["restore", volume, node] => self.restore_volume(volume, node),
+            ["restore-cluster"] => self.restore_cluster(),
+            _ => return false,
+        }
+        true
+    }
+
+    fn set_up_backups(&mut self) {
+        let repository = BackupRepository {
+            location: "/backups".parse().expect("it is a folder"),
+            password: Secret::default(),
+            environment: Default::default(),
+            ssh: None,
+        };
+        let mut settings = BackupSettings::new(repository, Secret::default());
+        settings.schedule = Some("@yearly".parse().expect("it is a schedule"));
+
+        let change = BackupChange::Configure(Box::new(settings));
+        self.commit(vec![Change::Backup(change)]);
+    }
+
+    fn run_backups(&mut self) {
+        let mut lines = Vec::new();
+
+        for _ in 0..20 {
+            let change = match next_step(&self.state, self.node("b").id, self.stamp().wall) {
+                Step::Wait(_) => break,
+                Step::Commit(change) => change,
+                Step::Work(assignment) => {
+                    lines.push(assignment.part.activity());
+                    let result = self.succeed(&assignment);
+                    assignment.end(result)
+                }
+            };
+
+            if let BackupChange::EndPart { part, result, .. } = &change
+                && let Some(failure) = &result.failure
+            {
+                lines.push(format!("{}: {failure}", part.activity()));
+            }
+            self.commit(vec![Change::Backup(change)]);
+        }
+
+        if lines.is_empty() {
+            lines.push("idle".to_owned());
+        }
+        self.show(&lines);
+    }
+
+    fn succeed(&self, assignment: &Assignment) -> PartResult {
+        let mut result = PartResult::default();
+        if let BackupWork::Forget(expired) = &assignment.job.work {
+            result.forgotten.clone_from(&expired.snapshots);
+            return result;
+        }
+
+        let id = format!("{:08}", self.state.version().0);
+        result.snapshot = Some(Snapshot {
+            id: id.parse().expect("it has eight digits"),
+            time: self.stamp().wall,
+            volumes: assignment.volumes.clone(),
+            node: assignment.node,
+            empty: Default::default(),
+            has_failed_hook: false,
+            size_bytes: 1,
+        });
+        result
+    }
+
+    fn restore_volume(&mut self, volume: &str, node: &str) {
+        let given = VolumeRestore {
+            volume: volume.to_owned(),
+            node: Some(node.to_owned()),
+            ..VolumeRestore::default()
+        };
+
+        let mut unused = common::IdGen::from_seed(2);
+        let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut unused);
+        let proposal = backups::restore(&draft, &given, &mut self.ids);
+        self.commit(proposal.expect("it has a snapshot").changes);
+    }
+
+    fn restore_cluster(&mut self) {
+        let machine = common::node::Node::clone(self.node("a"));
+        let mut recovered = recover(&self.state, machine).expect("it is a node");
+        let settings = backups::settings(&self.state).expect("backups are set up");
+        let restoring = recovered.restore_volumes(&settings.repository, &mut self.ids);
+        restoring.expect("the changes fit the state");
+
+        self.state = recovered.state;
+        self.planner.on_event(&self.state, Event::Resync);
+        self.version = self.state.version().0;
+    }
+}

@@ -1,0 +1,239 @@
+//! Backups in a repository of restic. The leader follows `manager_core::features::backups`, and
+//! agents run restic: the home of a volume for its data, and the leader's own agent for the rest.
+
+use super::error::{OperationError, OperationResult};
+use super::risks::Confirmation;
+use super::{backup_files, replications, time_zones};
+use crate::cluster::ClusterHandle;
+use crate::cluster::node_streams::{NodeStreamError, StreamResult};
+use common::backup::{
+    BackupJob, BackupRepository, BackupSettingsUpdate, BackupWork, SavedSnapshot,
+};
+use common::formats::text::one_line;
+use common::secret::Secret;
+use common::{IdGen, NodeId};
+use manager_core::features::backups::{Assignment, Step, next_step};
+use manager_core::planner::draft::Draft;
+use manager_core::requests::backups::{self as requests, VolumeRestore};
+use manager_core::state::backups::{BackupChange, PartResult};
+use manager_core::state::change::Change;
+use manager_core::state::{State, lookup};
+use proto::v1::{self, frame, open_stream::Request};
+use std::time::Duration;
+
+/// The wall clock can jump, so the schedule is checked at least this often.
+const SLEEP_MAX: Duration = Duration::from_secs(600);
+const COMMIT_RETRY: Duration = Duration::from_secs(2);
+/// restic tries for a quarter of an hour to reach a server, which a user should not wait for.
+const PREPARE_LIMIT: Duration = Duration::from_secs(120);
+/// A job that hangs must end before the next daily run. restic keeps what it has uploaded.
+const JOB_LIMIT: Duration = Duration::from_secs(20 * 3_600);
+const PIECE_BYTES: usize = 64 << 10;
+
+/// Runs while this manager leads.
+pub(crate) async fn run(cluster: ClusterHandle) {
+    let mut states = cluster.states();
+
+    loop {
+        let now = cluster.now().wall;
+        let step = next_step(&states.borrow_and_update(), cluster.node(), now);
+
+        let change = match step {
+            Step::Commit(change) => change,
+            Step::Work(assignment) => {
+                let result = tokio::select! {
+                    result = Box::pin(carry_out(&cluster, &assignment)) => result,
+                    // A user has started another run, or has chosen another target.
+                    _ = states.wait_for(|it| !assignment.is_pending(it)) => continue,
+                };
+                assignment.end(result)
+            }
+            Step::Wait(until) => {
+                let time = until.map(|it| Duration::from_millis(it.0.saturating_sub(now.0)));
+                let sleep = tokio::time::sleep(time.unwrap_or_default().min(SLEEP_MAX));
+                tokio::select! {
+                    changed = states.changed() => if changed.is_err() {
+                        return;
+                    },
+                    () = sleep, if time.is_some() => {}
+                }
+                continue;
+            }
+        };
+
+        if let Err(error) = cluster.commit(vec![Change::Backup(change)]).await {
+            tracing::info!(%error, "cannot record a step of the backup; repeating it");
+            tokio::time::sleep(COMMIT_RETRY).await;
+        }
+    }
+}
+
+pub(crate) async fn set_up(
+    cluster: &ClusterHandle,
+    update: BackupSettingsUpdate,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let random = hex::encode(runtime::clock::random_bytes::<32>());
+    let random = Secret::new(random.into_bytes());
+
+    let mut settings = requests::update_settings(&cluster.state(), &update, random)?;
+    time_zones::resolve(&mut settings.zone)?;
+
+    if let Some(given) = update.repository {
+        if confirmation == Confirmation::Missing {
+            check_has_no_other_cluster(cluster, given).await?;
+        }
+
+        let work = BackupWork::Prepare(settings.passphrase.clone());
+        ask_own_agent(cluster, settings.repository.clone(), work, PREPARE_LIMIT).await?;
+    }
+
+    let change = BackupChange::Configure(Box::new(settings));
+    Ok(cluster.commit(vec![Change::Backup(change)]).await?)
+}
+
+/// After a disaster, a user may set up a new cluster instead of restoring the old one.
+async fn check_has_no_other_cluster(
+    cluster: &ClusterHandle,
+    repository: BackupRepository,
+) -> OperationResult {
+    let current = cluster.state().backups().settings.clone();
+    if current.is_some_and(|it| it.repository.location == repository.location) {
+        return Ok(());
+    }
+
+    // A repository that does not open has nothing to lose, or fails in the next step.
+    let work = BackupWork::FindState;
+    let job = BackupJob { repository, work };
+    let Ok(Some(found)) = ask(cluster, cluster.node(), &job, &[], PREPARE_LIMIT).await else {
+        return Ok(());
+    };
+
+    let id = found.id;
+    let risk = format!(
+        "the repository has backups already, which this cluster will not list; to get them back, \
+         use `skep restore --from` instead, or later with `--snapshot {id:.8}`"
+    );
+    Err(OperationError::NeedsConfirmation { risks: vec![risk] })
+}
+
+/// Returns the number of the new run, or of a later one.
+pub(crate) async fn start(cluster: &ClusterHandle) -> OperationResult<u64> {
+    let change = requests::start(&cluster.state())?;
+    cluster.commit(vec![change]).await?;
+    Ok(cluster.state().backups().run)
+}
+
+pub(crate) async fn check(cluster: &ClusterHandle, reads_data: bool) -> OperationResult {
+    let repository = requests::repository_to_check(&cluster.state())?;
+    let work = BackupWork::Check { reads_data };
+    ask_own_agent(cluster, repository, work, JOB_LIMIT).await
+}
+
+pub(crate) async fn restore_volume(
+    cluster: &ClusterHandle,
+    given: VolumeRestore,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let decide = move |draft: &Draft<'_>, ids: &mut IdGen| requests::restore(draft, &given, ids);
+    replications::propose(cluster, confirmation, decide).await
+}
+
+async fn carry_out(cluster: &ClusterHandle, assignment: &Assignment) -> PartResult {
+    let node = assignment.node;
+    let time = cluster.now().wall;
+
+    let mut content = Vec::new();
+    if assignment.job.work == BackupWork::SaveState {
+        match state_file(&cluster.state()) {
+            Ok(file) => content = file,
+            Err(error) => return PartResult::failed(error),
+        }
+    }
+
+    match (
+        ask(cluster, node, &assignment.job, &content, JOB_LIMIT).await,
+        &assignment.job.work,
+    ) {
+        (Ok(None), BackupWork::Forget(expired)) => PartResult {
+            forgotten: expired.snapshots.clone(),
+            ..PartResult::default()
+        },
+        (Ok(Some(mut saved)), _) => {
+            saved.hook_failure = saved.hook_failure.map(|it| limited(&it));
+            assignment.result_of(&cluster.state(), saved, time)
+        }
+        (Ok(None), _) => PartResult::failed(NodeStreamError::Unexpected),
+        (Err(cause), _) => {
+            let error = node_error(cluster, node, cause);
+            PartResult::failed(limited(&error.to_string()))
+        }
+    }
+}
+
+/// Workers can read the repository, so the state is encrypted once more, with the passphrase.
+fn state_file(state: &State) -> std::io::Result<Vec<u8>> {
+    let settings = requests::settings(state).map_err(std::io::Error::other)?;
+    let encoded = backup_files::encode(state).map_err(std::io::Error::other)?;
+    backup_files::pack(&encoded, Some(&settings.passphrase))
+}
+
+/// The text of a node reaches the Raft log and a terminal.
+fn limited(text: &str) -> String {
+    proto::limits::text(one_line(text))
+}
+
+async fn ask_own_agent(
+    cluster: &ClusterHandle,
+    repository: BackupRepository,
+    work: BackupWork,
+    limit: Duration,
+) -> OperationResult {
+    let node = cluster.node();
+    let job = BackupJob { repository, work };
+
+    let answer = ask(cluster, node, &job, &[], limit).await;
+    answer.map(drop).map_err(|it| node_error(cluster, node, it))
+}
+
+fn node_error(cluster: &ClusterHandle, node: NodeId, cause: NodeStreamError) -> OperationError {
+    let node_name = lookup::node_name(&cluster.state(), node);
+    OperationError::Node { node_name, cause }
+}
+
+async fn ask(
+    cluster: &ClusterHandle,
+    node: NodeId,
+    job: &BackupJob,
+    content: &[u8],
+    limit: Duration,
+) -> StreamResult<Option<SavedSnapshot>> {
+    let streams = cluster.streams();
+    streams.wait_for_reconnect(node).await;
+    let mut stream = streams.open(node, Request::Backup(job.into())).await?;
+
+    let to_node = stream.to_node.clone();
+    let send_content = async {
+        let pieces = content.chunks(PIECE_BYTES);
+        let pieces = pieces.map(|it| frame::Of::Content(it.to_vec()));
+        for of in pieces.chain([frame::Of::Complete(v1::Empty {})]) {
+            drop(to_node.send(v1::Frame { of: Some(of) }).await);
+        }
+
+        // The agent may fail without reading the content, so only its answer ends the job.
+        tokio::time::sleep(limit).await;
+    };
+
+    let answer = tokio::select! {
+        answer = stream.next() => answer?,
+        () = send_content => return Err(NodeStreamError::NoAnswer(limit)),
+    };
+    match answer {
+        None => Ok(None),
+        Some(frame::Of::SavedSnapshot(saved)) => match saved.try_into() {
+            Ok(saved) => Ok(Some(saved)),
+            Err(_) => Err(NodeStreamError::Unexpected),
+        },
+        Some(_) => Err(NodeStreamError::Unexpected),
+    }
+}

@@ -1,0 +1,221 @@
+//! Backups with restic: single volumes come back, and so does a cluster whose disks are all lost.
+
+use crate::recovery::wipe;
+use tests::cluster::{
+    WAIT_LIMIT, boot, form, ready, rows, skep, status, text, token, wait_running,
+};
+use tests::hosts::{Host, Lab};
+
+const COMPOSE: &str = r#"
+services:
+  db:
+    image: box:1
+    command: [graceful]
+    x-before-backup: [/testbox, touch, /data/dump]
+    deploy: {placement: {constraints: [node.hostname == HOME]}}
+    volumes:
+      - rows:/data
+      - cache:/cache
+      - /var/lib/app/files [1]:/files
+      - /var/lib/app/settings:/settings
+volumes:
+  rows:
+  cache: {x-backup: false}
+"#;
+
+const CREATE_FILES: &str = "mkdir -p '/var/lib/app/files [1]/shared' && cd /var/lib/app &&
+    echo setting >settings && cd files* && head -c 3000000 /dev/urandom >large &&
+    ln large hard && ln -s /etc/passwd link && truncate -s 9M sparse && touch 'odd name' &&
+    mkfifo fifo && chown 70:71 . shared large && chmod 2750 shared &&
+    python3 -c \"import os; os.setxattr('large', 'user.note', b'kept')\"";
+
+const LIST_FILES: &str = "cd /var/lib/app &&
+    find 'files [1]' settings -printf '%p %y %m %U %G %n %l %T@\\n' | sort && cat settings &&
+    cd 'files [1]' && cksum large sparse &&
+    python3 -c \"import os; print(os.getxattr('large', 'user.note'))\"";
+
+const PASSPHRASE: &str = "--passphrase-file /root/passphrase";
+
+fn deploy(lab: &Lab, home: &Host) {
+    let manager = lab.host(1);
+    let passphrase = runtime::clock::seed().to_string();
+    manager.write_file("/root/passphrase", passphrase.as_bytes());
+
+    let compose = COMPOSE.replace("HOME", home.name());
+    manager.write_file("/root/app.yml", compose.as_bytes());
+    home.shell(CREATE_FILES).ok();
+    skep(lab, "stack deploy -q -c /root/app.yml app").ok();
+}
+
+fn in_volume(host: &Host, volume: &str, script: &str) -> String {
+    let folder = format!("$(docker volume inspect -f '{{{{.Mountpoint}}}}' {volume})");
+    host.shell(&format!("cd \"{folder}\" && {script}")).ok()
+}
+
+fn snapshots_of_rows(lab: &Lab) -> Vec<String> {
+    let listed = rows(lab.host(1), &["backup", "ls", "app_rows"]);
+    listed.iter().map(|it| text(it, "ID").to_owned()).collect()
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
+    let lab = boot("backups", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    deploy(&lab, host);
+    let files = host.shell(LIST_FILES).ok();
+    let refusal = skep(&lab, "backup run").refused();
+    assert!(refusal.contains("skep backup setup"), "{refusal}");
+
+    in_volume(host, "app_rows", "echo first >row");
+    let keep_two = "--keep-last 2 --keep-daily 0 --keep-weekly 0 --keep-monthly 0";
+    let setup = format!("backup setup {PASSPHRASE} {keep_two} /srv/backups");
+    let saved = skep(&lab, &setup).ok();
+    assert!(saved.contains("app_rows"), "{saved}");
+    assert!(!saved.contains("app_cache"), "{saved}");
+
+    // The document describes this way without skep.
+    let restic = "restic --no-cache -q -r /srv/backups -p /root/passphrase";
+    let plain = format!(
+        "{restic} restore latest --tag app_rows --target /root/plain >/dev/null &&
+        cd /root/plain/volumes && cat app_rows/row && ls . app_rows"
+    );
+    assert_eq!(
+        host.shell(&plain).ok(),
+        "first\n.:\napp_rows\n\napp_rows:\ndump\nrow"
+    );
+
+    in_volume(host, "app_rows", "echo second >row");
+    skep(&lab, "backup run").ok();
+    let first = snapshots_of_rows(&lab).remove(0);
+    let copy = format!("volume restore --snapshot {first} --as copy app_rows");
+    skep(&lab, &copy).ok();
+    assert_eq!(in_volume(host, "copy", "cat row"), "first");
+    skep(&lab, "volume rm copy").ok();
+
+    in_volume(host, "app_rows", "echo third >row");
+    host.shell("rm /var/lib/app/files*/large").ok();
+    let question = skep(&lab, "volume restore app_rows").refused();
+    assert!(question.contains("goes back to"), "{question}");
+
+    skep(&lab, "volume restore --yes app_rows").ok();
+    let in_task = skep(&lab, "exec app_db /testbox cat /data/row").ok();
+    assert_eq!(in_task, "second");
+    assert_eq!(host.shell(LIST_FILES).ok(), files);
+    let listed = skep(&lab, "volume ls -q").lines();
+    let set_aside = listed.iter().find(|it| it.starts_with("app_rows-old-"));
+    let set_aside = set_aside.expect("the replaced data is listed");
+    assert_eq!(in_volume(host, set_aside, "cat row"), "third");
+
+    // A target that is gone is a problem until a backup succeeds. That one replaces the first.
+    host.shell("mv /srv/backups /srv/unmounted").ok();
+    let failure = skep(&lab, "backup run").refused();
+    assert!(failure.contains("there is no repository"), "{failure}");
+    let status = || skep(&lab, "status").stdout;
+    assert!(status().contains("cannot back up app_rows"), "{}", status());
+
+    host.shell("mv /srv/unmounted /srv/backups").ok();
+    skep(&lab, "backup run").ok();
+    assert!(!status().contains("cannot back up"), "{}", status());
+    assert!(!snapshots_of_rows(&lab).contains(&first));
+    let in_repository = host.shell(&format!("{restic} list snapshots")).ok();
+    assert!(!in_repository.contains(&first), "{in_repository}");
+    skep(&lab, "backup check --read-data").ok();
+
+    // An empty volume is suspicious once, and a restore does not use it unnoticed.
+    host.shell("rm -r /var/lib/app/files*/*").ok();
+    let failure = skep(&lab, "backup run").refused();
+    assert!(failure.contains("files [1] is empty, unlike"), "{failure}");
+    let question = skep(&lab, "volume restore app_rows").refused();
+    assert!(question.contains("is empty in the snapshot"), "{question}");
+
+    let leftovers = "ls -A $(docker info -f '{{.DockerRootDir}}')/.skep-copies
+        find /run/skep -name 'restic-*'";
+    lab.wait_for("the temporary files are gone", WAIT_LIMIT, || {
+        host.shell(leftovers).ok().is_empty()
+    });
+}
+
+/// Returns the arguments for an SFTP target on the `server`, for a user on the `client`.
+fn start_sftp_server(lab: &Lab, server: &Host, client: &Host) -> String {
+    let create_key = "ssh-keygen -q -t ed25519 -N '' -f /root/nas && cat /root/nas.pub";
+    let key = client.shell(create_key).ok();
+    let create_user = format!(
+        "mkdir -p /etc/dropbear; useradd -m -d /srv/nas -p x -s /bin/sh nas
+        mkdir /srv/nas/.ssh; echo '{key}' >/srv/nas/.ssh/authorized_keys"
+    );
+    server.shell(&create_user).ok();
+    let dropbear = ["dropbear", "-FER", "-p", "2222"];
+    server.start_program("sshd", &dropbear.map(str::to_owned));
+
+    let address = server.address();
+    let log_in = format!(
+        "ssh -i /root/nas -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=/root/hosts \
+         -p 2222 nas@{address} true"
+    );
+    lab.wait_for("SSH", WAIT_LIMIT, || client.shell(&log_in).is_ok());
+
+    format!("sftp://nas@{address}:2222//srv/nas/skep --ssh-key /root/nas --known-hosts /root/hosts")
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_cluster_comes_back_with_its_data_and_replaces_none_that_has_survived() {
+    let lab = boot("restore-from", 3);
+    form(&lab, 1);
+    let [manager, home, survivor] = [1, 2, 3].map(|it| lab.host(it));
+    deploy(&lab, home);
+    let notes = "service create -q --name notes --constraint node.hostname==rasp3 \
+        --mount src=notes,dst=/data box:1 graceful";
+    skep(&lab, notes).ok();
+    in_volume(home, "app_rows", "echo saved >row");
+    in_volume(survivor, "notes", "echo saved >note");
+    let files = home.shell(LIST_FILES).ok();
+
+    let target = start_sftp_server(&lab, survivor, manager);
+    skep(&lab, &format!("backup setup {PASSPHRASE} {target}")).ok();
+    in_volume(survivor, "notes", "echo newer >note");
+
+    for host in [manager, home] {
+        wipe(&lab, host);
+    }
+    // The repository has another address, and the new machine has a new file system for its files.
+    survivor.shell("mv /srv/nas/skep /srv/nas/moved").ok();
+    let target = target.replace("/nas/skep", "/nas/moved");
+    home.shell("mkdir -p '/var/lib/app/files [1]/lost+found'")
+        .ok();
+
+    let restore = format!("restore {PASSPHRASE} --from {target}");
+    let question = skep(&lab, &restore);
+    assert!(!question.is_ok());
+    for line in [
+        "rasp2 gets /var/lib/app/files [1]",
+        "Not restored: app_cache on rasp2",
+    ] {
+        assert!(question.stdout.contains(line), "{}", question.stdout);
+    }
+
+    skep(&lab, &format!("{restore} --yes")).ok();
+    lab.wait_for("the new machine is missed", WAIT_LIMIT, || {
+        status(manager, "rasp2") == "Down"
+    });
+    let token = token(manager, "manager");
+    home.skep(&["rejoin", "--manager-token", &token, manager.address()])
+        .ok();
+    lab.wait_for("all nodes are back", WAIT_LIMIT, || ready(manager) == 3);
+
+    lab.wait_for("the restores have ended", 2 * WAIT_LIMIT, || {
+        !skep(&lab, "volume ls").ok().contains("restoring")
+    });
+    assert_eq!(home.shell(LIST_FILES).ok(), files);
+    assert_eq!(in_volume(survivor, "notes", "cat note"), "newer");
+
+    // A task does not start without a volume, even if that was in no backup.
+    skep(&lab, "volume rm --forget app_cache").ok();
+    wait_running(&lab, manager, "app_db", 1);
+    wait_running(&lab, manager, "notes", 1);
+    let in_task = skep(&lab, "exec app_db /testbox cat /data/row").ok();
+    assert_eq!(in_task, "saved");
+    skep(&lab, "backup run").ok();
+}
