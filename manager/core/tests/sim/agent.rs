@@ -21,6 +21,7 @@ use agent_core::reports::{Outbox, TaskReport};
 use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
 use common::node::overload::Overload;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
+use common::volume::replication::ReplicationOrder;
 use common::{NodeId, TaskId, Timestamp};
 use manager_core::leader::{AgentCommand, Digests, Disconnect, Heartbeat, Input, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,6 +93,8 @@ pub(crate) struct Agent {
     volumes_to_remove: BTreeSet<String>,
     /// The containers of the last list. None while there is no valid list.
     listed: Option<BTreeSet<TaskId>>,
+    /// `crate::replications` carries them out.
+    pub(crate) replications: Vec<ReplicationOrder>,
     is_leaving: bool,
     /// Nodes that do not respond to this one.
     unresponsive_since: BTreeMap<NodeId, u64>,
@@ -124,6 +127,7 @@ impl Agent {
             volumes: None,
             volumes_to_remove: BTreeSet::new(),
             listed: None,
+            replications: Vec::new(),
             is_leaving: false,
             unresponsive_since: BTreeMap::new(),
         }
@@ -482,8 +486,7 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             agent.volumes_to_remove = names;
             watch::report_images(world, node);
         }
-        // The users of the simulation ask for no moves and no standbys.
-        AgentCommand::Replications(orders) => assert_eq!(orders, []),
+        AgentCommand::Replications(orders) => agent.replications = orders,
         AgentCommand::InspectPaths(paths) => {
             let engine = &world.machine(node).engine;
             let paths = paths

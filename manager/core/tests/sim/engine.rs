@@ -112,6 +112,10 @@ impl Engine {
         &self.volumes
     }
 
+    pub(crate) fn add_volume(&mut self, name: &str) {
+        self.volumes.insert(name.to_owned());
+    }
+
     pub(crate) fn path_state(&self, path: &str) -> PathState {
         if self.paths.contains(path) {
             PathState::Content

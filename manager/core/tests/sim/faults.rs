@@ -65,7 +65,29 @@ pub(crate) fn inject(world: &mut World) {
     }
 }
 
-fn any(world: &mut World) -> NodeId {
+/// Injects or ends a fault of a machine or of the network. It changes no service and no member.
+pub(crate) fn disturb_node(world: &mut World, id: NodeId) {
+    match world.rng.below(14) {
+        0 | 1 => lose_machine(world, id),
+        2 => lose_agent(world, id),
+        3 => toggle_cable(world, id),
+        4 => lose_leader(world),
+        5 => freeze(world, id),
+        6 => toggle_link(world, id),
+        7 => isolate_from_managers(world),
+        8 => world.log.fail_until(world.now + 2_000),
+        9 => restart_engine(world, id),
+        _ => heal(world),
+    }
+}
+
+pub(crate) fn heal(world: &mut World) {
+    world.cut_links.clear();
+    world.machines.values_mut().for_each(|it| it.is_cut = false);
+    power_on(world);
+}
+
+pub(crate) fn any(world: &mut World) -> NodeId {
     let at = world.rng.below(world.machines.len() as u64) as usize;
     world
         .machines

@@ -24,6 +24,7 @@ mod log;
 mod machine;
 mod network;
 mod outages;
+mod replications;
 mod schedules;
 mod ticks;
 mod users;

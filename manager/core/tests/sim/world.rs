@@ -170,7 +170,8 @@ impl World {
 
     /// For scripted tests: two workers, all images, and the time after the random faults.
     pub(crate) fn without_faults(seed: u64) -> World {
-        let mut world = World::empty(seed, WallClocks::Wrong, false);
+        let trace = crate::number("SKEP_SIM_SEED") == Some(seed);
+        let mut world = World::empty(seed, WallClocks::Wrong, trace);
         world.now = FAULTS_MS;
         bootstrap::create_cluster(&mut world, 2);
         world.registry.images = bootstrap::all_images();

@@ -11,9 +11,9 @@ use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::rebalancing::TaskMove;
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
-use manager_core::state::State;
 use manager_core::state::change::{Batch, Change};
 use manager_core::state::rebalancing::RebalancingChange;
+use manager_core::state::{State, homes};
 use std::time::Duration;
 
 const OUTAGE_WAIT_MIN: Duration = Duration::from_secs(15);
@@ -68,7 +68,14 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
     let node = after.node(task.placement.node()?)?;
     let wait = wait_on(node, service, task)?;
 
+    // A user has chosen how long the failover of a volume waits.
+    let volumes = homes::volumes_of_task(after, task);
+    let is_leaving = volumes
+        .iter()
+        .any(|it| after.stopping_replication(&it.name).is_some());
+
     let has_other_reason = node.spec.availability == Availability::Drain
+        || is_leaving
         || service.update.is_some()
         || service.rebalancing.task_move.is_some()
         || service.is_of_earlier_run(task.created);
