@@ -106,9 +106,12 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         working-directory: target/packages
-        run: >-
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file RELEASE-NOTES.md
-          ./*.deb ./*.tar.gz SHA256SUMS SHA256SUMS.asc install.sh skep.asc
+        # The release exists already if a later step has failed, and the job runs again.
+        run: |
+          gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1 ||
+            gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file RELEASE-NOTES.md
+          gh release upload --clobber "$GITHUB_REF_NAME" \
+            ./*.deb ./*.tar.gz SHA256SUMS SHA256SUMS.asc install.sh skep.asc
 
       - uses: actions/upload-pages-artifact@v4
         with:
