@@ -47,7 +47,7 @@ fn unprotected_line(volumes: &[String], columns: Option<usize>) -> String {
         [only] => format!("{only} exists"),
         [first, others @ ..] => format!("{first} and {} more exist", others.len()),
     };
-    let text = format!("{what} on one disk only (see `skep volume update --help`)");
+    let text = format!("{what} on one disk only (see `skep backup setup --help`)");
     wrapped("Data:     ", &text, columns)
 }
 

@@ -7,6 +7,7 @@ use crate::state::homes::{self, TaskVolume, Tie};
 use common::service::Service;
 use common::status::VolumeLocation;
 use common::task::Task;
+use common::time::calendar::rfc3339;
 
 /// The list is cut here, because a service with a volume per slot can have thousands.
 const LOCATIONS_MAX: usize = 20;
@@ -82,6 +83,9 @@ fn location(
     };
     if let Some(remark) = replications::remark(view, name) {
         place += &format!("; {remark}");
+    }
+    if let Some(snapshot) = state.backups().snapshots_of(name).next() {
+        place += &format!("; last backup {}", rfc3339(snapshot.time));
     }
 
     let explanation = match volume.tie {

@@ -71,3 +71,11 @@ fn no_old_copy_expires_after_the_cluster_is_restored() {
     assert_eq!(old_copy(""), "Some(Moved)");
     assert_eq!(old_copy("restore-cluster\n"), "Some(Diverged)");
 }
+
+#[test]
+fn the_remedy_for_lost_data_is_its_backup() {
+    let why = after_backup("db.1 failed\nvolumes a\nplan\nadvance 10s\nplan\nremedies db");
+
+    assert!(why.contains("skep volume restore data"), "{why}");
+    assert!(!why.contains("--forget"), "{why}");
+}

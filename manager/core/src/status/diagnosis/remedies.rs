@@ -13,6 +13,7 @@ use common::service::constraint::Constraint;
 use common::service::{Mode, RestartCondition, Service};
 use common::status::{Remedy, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
+use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
 
@@ -40,10 +41,20 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
 fn replace_data(state: &State, volume: &VolumeName) -> Remedy {
     if state
         .replications_of(volume)
-        .any(|it| it.step != ReplicationStep::Removing)
+        .any(|it| it.step != ReplicationStep::Removing && it.restore.is_none())
     {
         let purpose = "use the standby, which lacks the last changes";
         return remedy(purpose, format!("skep volume failover {}", quoted(volume)));
+    }
+
+    if let Some(snapshot) = state.backups().snapshots_of(volume).next() {
+        let purpose = format!("restore the backup of {}", rfc3339(snapshot.time));
+        let is_home_up = state.home(volume).is_some_and(|it| state.is_up(it));
+        let node = if is_home_up { "" } else { "--node NODE " };
+        return remedy(
+            purpose,
+            format!("skep volume restore {node}{}", quoted(volume)),
+        );
     }
 
     let purpose = "give up the data, and start with an empty volume";

@@ -6,6 +6,7 @@
 //! backup                   does all that is due, and prints it; all jobs of nodes succeed
 //! restore data a
 //! restore-cluster          like `skep restore --from`, on the node a
+//! remedies db              prints the commands that `skep why` suggests
 //! ```
 
 use super::World;
@@ -28,6 +29,7 @@ impl World {
             ["backup"] => self.run_backups(),
             ["restore", volume, node] => self.restore_volume(volume, node),
             ["restore-cluster"] => self.restore_cluster(),
+            ["remedies", name] => self.show_remedies(name),
             _ => return false,
         }
         true
@@ -106,6 +108,14 @@ impl World {
         let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut unused);
         let proposal = backups::restore(&draft, &given, &mut self.ids);
         self.commit(proposal.expect("it has a snapshot").changes);
+    }
+
+    fn show_remedies(&mut self, service: &str) {
+        let service = self.state.service_named(service).expect("a service");
+        let diagnosis = manager_core::status::diagnose(self.view(), service, None);
+
+        let remedies = diagnosis.findings.into_iter().flat_map(|it| it.remedies);
+        self.show(&remedies.map(|it| it.command).collect::<Vec<_>>());
     }
 
     fn restore_cluster(&mut self) {
