@@ -36,7 +36,7 @@ use common::doctor::Check;
 use common::image::NodeImage;
 use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
-use common::node::{DownReason, NodeDescription, NodeKind, NodeState};
+use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeState};
 use common::task::Observation;
 use common::task::lease::QUORUM_ACK_AGE_MAX;
 use common::volume::PathState;
@@ -187,7 +187,7 @@ impl Leader {
     ) -> Leader {
         let mut liveness = Liveness::new(own, now.at);
         for node in state.nodes() {
-            liveness.watch(node.id, node.spec.down_after, now.at);
+            watch(&mut liveness, node, now);
         }
 
         match previous_leader {
@@ -425,7 +425,7 @@ impl Leader {
 
     fn node_changed(&mut self, id: NodeId, now: Stamp) {
         match self.state.node(id) {
-            Some(node) => self.liveness.watch(id, node.spec.down_after, now.at),
+            Some(node) => watch(&mut self.liveness, node, now),
             None => {
                 self.liveness.forget(id);
                 self.reported.forget_node(id);
@@ -713,4 +713,14 @@ enum UpSignal {
     Connected,
     /// Its agent has sent a heartbeat that reports no engine failure.
     HealthyEngine,
+}
+
+fn watch(liveness: &mut Liveness, node: &Node, now: Stamp) {
+    let is_new = liveness.last_contact(node.id).is_none();
+    liveness.watch(node.id, node.spec.down_after, now.at);
+
+    // After a join, the agent starts as after a restart, which takes seconds on a slow board.
+    if is_new && node.status.state == NodeState::Joining {
+        liveness.expect_restart(node.id);
+    }
 }

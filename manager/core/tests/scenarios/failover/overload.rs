@@ -256,3 +256,16 @@ fn a_node_keeps_the_description_of_its_engine_until_that_answers_again() {
         assert_eq!(node.description, with_engine);
     }
 }
+
+#[test]
+fn a_node_that_has_just_joined_gets_time_to_start_its_agent() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.cut(&[3]);
+    cluster.join();
+
+    let waited_ms = cluster.run_until(|it| {
+        let node = it.state.node(NodeId(3)).expect("it has joined");
+        node.status.state.is_down()
+    });
+    assert!((29_000..35_000).contains(&waited_ms), "{waited_ms}");
+}
