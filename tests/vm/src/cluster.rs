@@ -112,8 +112,9 @@ fn deploy_shop(lab: &Lab<'_>) {
 }
 
 pub(crate) fn nodes_that_were_down(lab: &Lab<'_>) -> String {
-    let list = "skep events --filter type=node --filter event=down --format '{{.Name}}'";
-    manager(lab).shell(list).ok()
+    let list = "skep events --filter type=node --filter event=down";
+    let with_reasons = format!("{list} --format '{{{{.Time}}}} {{{{.Name}}}}: {{{{.Detail}}}}'");
+    manager(lab).shell(&with_reasons).ok()
 }
 
 /// An emulated machine is often `Ready (overloaded)`, which counts too.
