@@ -1,5 +1,8 @@
 //! Configs and secrets: small files that the cluster stores and mounts into containers.
+//!
+//! The files that a deployment sends along for relative paths are two further kinds of them.
 
+use crate::file_tree::FILE_TREES_BYTES_MAX;
 use crate::id::{ConfigId, Version};
 use crate::name::Name;
 use crate::secret::Secret;
@@ -43,6 +46,10 @@ string_enum! {
     pub enum ConfigKind {
         Config = "config",
         Secret = "secret",
+        /// A `FileTree` that is mounted read-only. It is encrypted, because it may contain keys.
+        Files = "files",
+        /// An encrypted `FileTree` from which a node creates a path, if it does not have that yet.
+        InitialData = "initial data",
     }
 }
 
@@ -52,6 +59,14 @@ impl ConfigKind {
         match self {
             ConfigKind::Config => CONFIG_BYTES_MAX,
             ConfigKind::Secret => SECRET_BYTES_MAX,
+            ConfigKind::Files | ConfigKind::InitialData => FILE_TREES_BYTES_MAX,
+        }
+    }
+
+    pub fn is_encrypted(self) -> bool {
+        match self {
+            ConfigKind::Config => false,
+            ConfigKind::Secret | ConfigKind::Files | ConfigKind::InitialData => true,
         }
     }
 }
@@ -64,28 +79,47 @@ impl ConfigKind {
 pub enum ConfigContent {
     Config(Blob),
     Secret(Blob),
+    Files(Blob),
+    InitialData(Blob),
 }
 
 impl ConfigContent {
+    /// `blob` must be encrypted if the kind requires that.
+    pub fn new(kind: ConfigKind, blob: Blob) -> ConfigContent {
+        match kind {
+            ConfigKind::Config => ConfigContent::Config(blob),
+            ConfigKind::Secret => ConfigContent::Secret(blob),
+            ConfigKind::Files => ConfigContent::Files(blob),
+            ConfigKind::InitialData => ConfigContent::InitialData(blob),
+        }
+    }
+
     pub fn kind(&self) -> ConfigKind {
         match self {
             ConfigContent::Config(_) => ConfigKind::Config,
             ConfigContent::Secret(_) => ConfigKind::Secret,
+            ConfigContent::Files(_) => ConfigKind::Files,
+            ConfigContent::InitialData(_) => ConfigKind::InitialData,
         }
     }
 
     /// Returns the stored bytes, which are encrypted for a secret.
     pub fn blob(&self) -> &Blob {
         match self {
-            ConfigContent::Config(blob) | ConfigContent::Secret(blob) => blob,
+            ConfigContent::Config(blob)
+            | ConfigContent::Secret(blob)
+            | ConfigContent::Files(blob)
+            | ConfigContent::InitialData(blob) => blob,
         }
     }
 
     /// Returns the length of the content before encryption.
     pub fn length(&self) -> usize {
-        match self {
-            ConfigContent::Config(blob) => blob.bytes().len(),
-            ConfigContent::Secret(sealed) => sealed.bytes().len().saturating_sub(SEAL_BYTES),
+        let stored = self.blob().bytes().len();
+        if self.kind().is_encrypted() {
+            stored.saturating_sub(SEAL_BYTES)
+        } else {
+            stored
         }
     }
 }
@@ -158,7 +192,7 @@ pub struct ConfigRef {
     /// The name of the config or secret, for display.
     pub name: Name,
     /// The path in the container: absolute, or relative to the default directory of its kind. If it
-    /// is empty in a request, the name is used.
+    /// is empty in a request, the name is used. For initial data, it is the path on the node.
     pub target: String,
     pub uid: u32,
     pub gid: u32,
@@ -187,7 +221,9 @@ impl ConfigRef {
             return self.target.clone();
         }
         match self.kind {
-            ConfigKind::Config => format!("/{}", self.target),
+            ConfigKind::Config | ConfigKind::Files | ConfigKind::InitialData => {
+                format!("/{}", self.target)
+            }
             ConfigKind::Secret => format!("/run/secrets/{}", self.target),
         }
     }

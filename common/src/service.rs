@@ -37,6 +37,8 @@ pub const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
 pub const ONE_OFF_LABEL: &str = "skep.one-off";
 /// Docker's label with the image as the compose file names it.
 pub const STACK_IMAGE_LABEL: &str = "com.docker.stack.image";
+/// The directory on the nodes in which the relative paths of the service's Compose file are.
+pub const STACK_DIRECTORY_LABEL: &str = "skep.stack.directory";
 /// Marks the jobs of `x-before-update`. They belong to a stack only while it is deployed.
 pub const UPDATE_HOOK_LABEL: &str = "skep.before-update";
 

@@ -1,14 +1,17 @@
 //! The configs and secrets of tasks: cached as the managers sent them, and written to a tmpfs for
-//! as long as a task may read them.
+//! as long as a task may read them. The same holds for the files that a deployment sends along.
 
 mod folder;
+mod initial_data;
 
 use crate::engine::OperationResult;
 use agent_core::container::{Operation, OperationFailure};
-use common::config::{ConfigContent, ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Extent};
+use common::config::{ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Extent};
 use common::container::{Access, BindMount, Mount, MountSource};
+use common::file_tree::FileTree;
 use common::task::assignment::Assignment;
 use common::{ConfigId, TaskId, secret::Secret};
+use runtime::codec::{self, CodecError};
 use runtime::sealing::{SealingError, SecretsKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -58,7 +61,7 @@ impl ConfigStore {
         let has_only_configs = self
             .held
             .values()
-            .all(|it| it.content.kind() == ConfigKind::Config);
+            .all(|it| !it.content.kind().is_encrypted());
         if has_only_configs {
             self.key = None;
         }
@@ -141,6 +144,8 @@ enum ConfigWriteError {
     NoKey,
     #[error(transparent)]
     Sealing(#[from] SealingError),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
     #[error(
         "{} is on a disk, but secrets must stay in memory, and no tmpfs can be mounted there \
          ({source}): start skep with a --run-dir on a tmpfs, such as /run/skep", path.display()
@@ -172,24 +177,19 @@ impl ConfigMounts {
 
     fn write_all(&self, mounts: &mut Vec<Mount>) -> Result<(), (&ConfigRef, ConfigWriteError)> {
         for (number, (config_ref, delivery)) in self.configs.iter().enumerate() {
-            let path = self
-                .write(number, config_ref, delivery.as_ref())
-                .map_err(|it| (config_ref, it))?;
-            mounts.push(Mount {
-                target: config_ref.path(),
-                access: Access::ReadOnly,
-                source: MountSource::Bind(BindMount::of_path(path.display().to_string())),
-            });
+            let mount = self.write(number, config_ref, delivery.as_ref());
+            mounts.extend(mount.map_err(|it| (config_ref, it))?);
         }
         Ok(())
     }
 
+    /// Returns the mount that the container needs for it. It has one for initial data already.
     fn write(
         &self,
         number: usize,
         config_ref: &ConfigRef,
         delivery: Option<&DeliveredConfig>,
-    ) -> Result<PathBuf, ConfigWriteError> {
+    ) -> Result<Option<Mount>, ConfigWriteError> {
         let delivery = delivery.ok_or(ConfigWriteError::NotSent)?;
         let fails = |path: &Path| {
             let path = path.to_owned();
@@ -201,22 +201,47 @@ impl ConfigMounts {
             folder::remove(&self.root, self.task).map_err(fails(&self.root))?;
         }
         let folder = folder::make(&self.root, self.task).map_err(fails(&self.root))?;
-
-        let content = match &delivery.content {
-            ConfigContent::Config(blob) => Zeroizing::new(blob.bytes().to_vec()),
-            ConfigContent::Secret(sealed) => {
-                self.storage.clone().map_err(|source| {
-                    let path = self.root.clone();
-                    ConfigWriteError::OnDisk { path, source }
-                })?;
-                let key = self.key.as_ref().ok_or(ConfigWriteError::NoKey)?;
-                SecretsKey::new(key)?.unseal(&delivery.name, sealed)?
-            }
-        };
-
         let path = folder.join(number.to_string());
-        folder::write(&path, &content, config_ref).map_err(fails(&path))?;
-        Ok(path)
+        let content = self.plain_content(delivery)?;
+
+        match config_ref.kind {
+            ConfigKind::Config | ConfigKind::Secret => {
+                folder::write(&path, &content, config_ref).map_err(fails(&path))?;
+            }
+            ConfigKind::Files => {
+                let tree: FileTree = codec::decode(&content)?;
+                runtime::file_tree::write(&tree, &path).map_err(fails(&path))?;
+            }
+            ConfigKind::InitialData => {
+                let tree: FileTree = codec::decode(&content)?;
+                let on_node = PathBuf::from(config_ref.path());
+                initial_data::create_if_missing(&tree, &on_node).map_err(fails(&on_node))?;
+                return Ok(None);
+            }
+        }
+
+        Ok(Some(Mount {
+            target: config_ref.path(),
+            access: Access::ReadOnly,
+            source: MountSource::Bind(BindMount::of_path(path.display().to_string())),
+        }))
+    }
+
+    fn plain_content(
+        &self,
+        delivery: &DeliveredConfig,
+    ) -> Result<Zeroizing<Vec<u8>>, ConfigWriteError> {
+        let blob = delivery.content.blob();
+        if !delivery.content.kind().is_encrypted() {
+            return Ok(Zeroizing::new(blob.bytes().to_vec()));
+        }
+
+        self.storage.clone().map_err(|source| {
+            let path = self.root.clone();
+            ConfigWriteError::OnDisk { path, source }
+        })?;
+        let key = self.key.as_ref().ok_or(ConfigWriteError::NoKey)?;
+        Ok(SecretsKey::new(key)?.unseal(&delivery.name, blob)?)
     }
 }
 

@@ -6,6 +6,7 @@ pub mod clock;
 pub mod codec;
 pub mod command_line;
 pub mod doctor;
+pub mod file_tree;
 pub mod files;
 pub mod identity;
 pub mod manager_files;

@@ -79,10 +79,12 @@ impl SecretsKey {
         name: &Name,
         content: &[u8],
     ) -> Result<ConfigContent, SealingError> {
-        match kind {
-            ConfigKind::Config => Ok(ConfigContent::Config(content.to_vec().into())),
-            ConfigKind::Secret => Ok(ConfigContent::Secret(self.seal(name, content)?)),
-        }
+        let blob = if kind.is_encrypted() {
+            self.seal(name, content)?
+        } else {
+            Blob::from(content.to_vec())
+        };
+        Ok(ConfigContent::new(kind, blob))
     }
 
     /// Binds the encrypted secret to its name, so that it cannot replace another secret.

@@ -35,7 +35,7 @@ pub struct BindMount {
     /// `None` means the engine's default, `rprivate`.
     pub propagation: Option<Propagation>,
     pub recursion: Recursion,
-    /// The path was relative to a Compose file, so only the node that deployed the file has it.
+    /// The path was relative to a Compose file, so it means one directory on one node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_relative: bool,
 }

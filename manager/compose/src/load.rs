@@ -10,13 +10,17 @@ use crate::source::{Position, Sources, tidy};
 use crate::yaml::node::YamlNode;
 use crate::yaml::render;
 use crate::{read, schema};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 #[derive(Debug)]
 pub struct Loaded {
     pub project: Project,
     pub warnings: Vec<Problem>,
+    /// The project directory.
+    pub directory: PathBuf,
+    /// Whether the user's files may be read for the project.
+    pub is_trusted: bool,
     resolved: YamlNode,
     sources: Sources,
     strictness: Strictness,
@@ -81,6 +85,8 @@ pub fn load(request: &Request, files: &dyn FileReader) -> Result<Loaded, Problem
     Ok(Loaded {
         project,
         warnings,
+        directory: project_directory(request),
+        is_trusted: files.is_project_trusted(),
         resolved,
         sources,
         strictness: request.strictness,
@@ -155,20 +161,22 @@ fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlN
     Ok((project, tree))
 }
 
+fn project_directory(request: &Request) -> PathBuf {
+    let current = &request.current_directory;
+    let directory = match (&request.project_directory, request.files.first()) {
+        (Some(directory), _) => current.join(directory),
+        (None, Some(first)) if first != Path::new(STANDARD_INPUT) => parent(&current.join(first)),
+        (None, _) => current.clone(),
+    };
+    tidy(&directory)
+}
+
 fn file_context(loader: &mut Loader<'_>, request: &Request) -> Result<FileContext, Fault> {
-    let Some(first) = request.files.first() else {
+    if request.files.is_empty() {
         return Err(Fault::named_at(None, "no compose file given").hint("pass one with -c FILE"));
-    };
+    }
 
-    let first_directory = match first.to_str() {
-        Some(STANDARD_INPUT) => request.current_directory.clone(),
-        Some(_) | None => parent(&request.current_directory.join(first)),
-    };
-    let directory = match &request.project_directory {
-        Some(directory) => tidy(&request.current_directory.join(directory)),
-        None => tidy(&first_directory),
-    };
-
+    let directory = project_directory(request);
     let shell = Rc::new(Environment::new(request.environment.clone()));
     let env_files = request
         .env_files

@@ -11,6 +11,11 @@ pub trait FileReader {
     /// Returns the contents of a file. The loader uses at most `bytes_max` bytes, so the reader may
     /// truncate longer files. The path is absolute, or [`STANDARD_INPUT`], which is read only once.
     fn read(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError>;
+
+    /// Whether the project may use the user's other files. A downloaded one may not.
+    fn is_project_trusted(&self) -> bool {
+        true
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,11 +6,13 @@
 mod builds;
 mod configs;
 mod networks;
+mod relative_paths;
 mod service;
 mod stack;
 
 pub use builds::{BuildMode, Builds, DueBuild, builds};
 pub use configs::{DeclaredConfig, configs};
+pub use relative_paths::{PathRemark, SentFiles, Surroundings, has_relative_paths};
 
 use crate::load::Loaded;
 use crate::problem::{Fault, Problem, Problems, Report};
@@ -18,6 +20,7 @@ use common::Name;
 use common::NodeId;
 use common::network::NetworkSpec;
 use common::service::ServiceSpec;
+use relative_paths::RelativePaths;
 use service::ServiceConverter;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,27 +32,33 @@ pub struct Specs {
     pub migrations: BTreeMap<Name, Vec<String>>,
     /// The networks that the stack creates.
     pub networks: Vec<NetworkSpec>,
+    /// The content of the relative paths that are sent along.
+    pub files: Vec<SentFiles>,
+    /// What becomes of relative paths, for the plan.
+    pub remarks: Vec<PathRemark>,
+    /// The node that has the relative paths which are not sent along, if it is this machine.
+    pub node: Option<NodeId>,
     pub warnings: Vec<Problem>,
 }
 
-/// Returns all problems at once instead of only the first. `node` is the node on which the command
-/// runs, if this machine is a node. Relative paths exist there.
-pub fn services(loaded: &Loaded, node: Option<NodeId>) -> Result<Specs, Problems> {
+/// Returns all problems at once instead of only the first.
+pub fn services(loaded: &Loaded, surroundings: &Surroundings<'_>) -> Result<Specs, Problems> {
     let report = Report::default();
+    let mut relative_paths = RelativePaths::new(loaded, surroundings, &report);
 
     let mut services = Vec::new();
     let mut migrations = BTreeMap::new();
     for (key, service) in &loaded.project.services {
         let converter = ServiceConverter {
             loaded,
-            node,
             key,
             service,
             report: &report,
         };
-        let Some(spec) = converter.spec() else {
+        let Some(mut spec) = converter.spec() else {
             continue;
         };
+        relative_paths.apply(key, &mut spec);
 
         if let Some(command) = &service.before_update {
             migrations.insert(spec.name.clone(), command.clone());
@@ -64,11 +73,20 @@ pub fn services(loaded: &Loaded, node: Option<NodeId>) -> Result<Specs, Problems
         report.warn(Fault::named_at(None, text));
     }
 
+    let RelativePaths {
+        files,
+        remarks,
+        node,
+        ..
+    } = relative_paths;
     let warnings = loaded.finish(report)?;
     Ok(Specs {
         services,
         migrations,
         networks,
+        files,
+        remarks,
+        node,
         warnings,
     })
 }

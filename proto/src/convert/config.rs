@@ -18,7 +18,7 @@ same_messages! {
 }
 
 enums! {
-    "config.kind": v1::ConfigKind = ConfigKind { Config Secret }
+    "config.kind": v1::ConfigKind = ConfigKind { Config Secret Files InitialData }
 }
 
 /// Implements `Debug` without the fields, because they contain secrets or keys.
@@ -45,11 +45,8 @@ macro_rules! config_messages {
             type Error = Malformed;
 
             fn try_from(wire: v1::$wire) -> Result<$ours, Malformed> {
-                let blob = Blob::from(wire.content);
-                let content = match Field::read(wire.kind, "config.kind")? {
-                    ConfigKind::Config => ConfigContent::Config(blob),
-                    ConfigKind::Secret => ConfigContent::Secret(blob),
-                };
+                let kind = Field::read(wire.kind, "config.kind")?;
+                let content = ConfigContent::new(kind, Blob::from(wire.content));
 
                 $(let $field = Field::read(wire.$theirs, concat!("config.", stringify!($field)))?;)*
                 Ok($ours { content, $($field),* })
@@ -111,7 +108,9 @@ impl ConfigView {
     pub fn with_content(config: &ConfigObject) -> ConfigView {
         let content = match &config.content {
             ConfigContent::Config(blob) => Some(blob.clone()),
-            ConfigContent::Secret(_) => None,
+            ConfigContent::Secret(_) | ConfigContent::Files(_) | ConfigContent::InitialData(_) => {
+                None
+            }
         };
         ConfigView {
             content,

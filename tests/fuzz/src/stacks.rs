@@ -1,6 +1,6 @@
 //! The Compose files of the loader's tests, and their conversion to what a manager receives.
 
-use common::config::{ConfigContent, ConfigKind, Digest, NewConfig};
+use common::config::{ConfigContent, Digest, NewConfig};
 use common::stack::StackSpec;
 use common::{Name, NodeId};
 use compose::spec::DeclaredConfig;
@@ -75,7 +75,8 @@ pub(crate) fn message(loaded: &Loaded) -> Option<v1::StackSpec> {
         .name
         .parse()
         .expect("the loader has checked the name");
-    let specs = compose::spec::services(loaded, Some(NODE)).ok()?;
+    let surroundings = compose::spec::Surroundings::of_node(NODE);
+    let specs = compose::spec::services(loaded, &surroundings).ok()?;
     let configs = compose::spec::configs(loaded).ok()?;
 
     Some(v1::StackSpec {
@@ -107,11 +108,7 @@ pub(crate) fn example() -> StackSpec {
 }
 
 fn new_config(declared: DeclaredConfig, stack: &Name) -> NewConfig {
-    let blob = vec![0; 64].into();
-    let content = match declared.kind {
-        ConfigKind::Config => ConfigContent::Config(blob),
-        ConfigKind::Secret => ConfigContent::Secret(blob),
-    };
+    let content = ConfigContent::new(declared.kind, vec![0; 64].into());
 
     let DeclaredConfig { name, labels, .. } = declared;
     NewConfig {

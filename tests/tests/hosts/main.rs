@@ -38,6 +38,7 @@ mod quickstart;
 mod readiness;
 mod recovery;
 mod registry;
+mod relative_paths;
 mod release;
 mod remote;
 mod removal;

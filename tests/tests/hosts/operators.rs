@@ -62,13 +62,6 @@ fn operators_have_the_access_that_they_were_given() {
     laptop
         .shell("head -c 1M /dev/zero >big; skep -c alice cp big web:/")
         .ok();
-    let relative = "printf 'services: {db: {image: box:1, volumes: [./db:/data]}}' | \
-                    skep -c alice stack deploy -c - shop";
-    let refusal = laptop.shell(relative).refused();
-    assert!(
-        refusal.contains("this machine is not a node of the cluster"),
-        "{refusal}"
-    );
     let author = "skep -c viewer events --filter service=web --format {{.User}}";
     assert_eq!(laptop.shell(author).ok(), "alice");
     for allowed in [

@@ -1,6 +1,7 @@
 //! Tests: what tasks find of their configs and secrets, and that nothing is left afterwards.
 
 use super::*;
+use common::config::ConfigContent;
 use common::container::ContainerSpec;
 use common::service::TaskSpec;
 use common::task::{DesiredState, Slot};

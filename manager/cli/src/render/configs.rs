@@ -46,7 +46,9 @@ pub(crate) fn list(
     // Only secrets have this column, and it is always empty.
     let driver: Column<'_, ConfigView> = match kind {
         ConfigKind::Secret => ("DRIVER", "Driver", &|_| "".into()),
-        ConfigKind::Config => ("", "", &|_| "".into()),
+        ConfigKind::Config | ConfigKind::Files | ConfigKind::InitialData => {
+            ("", "", &|_| "".into())
+        }
     };
 
     let columns: &[Column<'_, ConfigView>] = &[

@@ -86,6 +86,7 @@ pub(crate) fn pretty(view: &ServiceView) -> String {
         ("Mounts", container.mounts.iter().map(mount).collect()),
         ("Secrets", config_refs(container, ConfigKind::Secret)),
         ("Configs", config_refs(container, ConfigKind::Config)),
+        ("Files", config_refs(container, ConfigKind::Files)),
         ("Capabilities", capabilities(&container.kernel)),
         ("", lines(&[("Sysctls", &container.kernel.sysctls)])),
         ("Ulimits", ulimits(&container.kernel)),

@@ -255,6 +255,8 @@ fn flatten_list(path: &str, items: Vec<Value>, fields: &mut BTreeMap<String, Val
         let (key, item) = with_name(path, &item).unwrap_or((index.to_string(), item));
         let path = match (path, item.get("kind").and_then(Value::as_str)) {
             ("task.container.config_refs", Some("Secret")) => "task.container.secrets",
+            ("task.container.config_refs", Some("Files")) => "task.container.files",
+            ("task.container.config_refs", Some("InitialData")) => "task.container.initial_data",
             ("task.container.config_refs", _) => "task.container.configs",
             (path, _) => path,
         };

@@ -53,7 +53,7 @@ impl Client {
         let loaded = compose::load(&request, &reader).map_err(|it| self.compose_error(it))?;
         self.report_compose_warnings(&loaded.warnings);
 
-        if !reader.downloaded.is_empty() && uses_local_files(&loaded.project) {
+        if !loaded.is_trusted && uses_local_files(&loaded.project) {
             return Err(Error::DownloadUsesLocalFiles);
         }
         Ok(loaded)
@@ -225,6 +225,10 @@ struct LocalFiles {
 }
 
 impl FileReader for LocalFiles {
+    fn is_project_trusted(&self) -> bool {
+        self.downloaded.is_empty()
+    }
+
     fn read(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError> {
         if path == Path::new(STANDARD_INPUT) {
             let open = self.standard_input.ok_or(FileError::Missing)?;
@@ -236,7 +240,7 @@ impl FileReader for LocalFiles {
 
         let file = std::fs::File::open(path).map_err(|it| file_error(&it))?;
         let is_named = || path.canonicalize().is_ok_and(|it| self.named.contains(&it));
-        if !self.downloaded.is_empty() && !is_named() {
+        if !self.is_project_trusted() && !is_named() {
             return Err(FileError::Unreadable(NO_LOCAL_FILES.to_owned()));
         }
         // Reading a directory fails too, but with a less helpful error.

@@ -10,10 +10,11 @@ use crate::views::convert_all;
 use common::config::{ConfigKind, NewConfig};
 use common::image::{ImageRef, ResolveImage};
 use common::stack::{NetworkPlan, ServicePlan, StackSpec};
+use common::status::VolumeLocation;
 use common::{Name, NodeId};
 use compose::Loaded;
 use compose::model::Content;
-use compose::spec::DeclaredConfig;
+use compose::spec::{DeclaredConfig, PathRemark, SentFiles, Specs, Surroundings};
 use proto::v1;
 use zeroize::Zeroizing;
 
@@ -40,6 +41,7 @@ pub enum Purpose {
 pub struct PreparedStack {
     client: Client,
     spec: StackSpec,
+    remarks: Vec<PathRemark>,
     resolve_image: ResolveImage,
 }
 
@@ -81,11 +83,11 @@ impl Client {
         purpose: Purpose,
     ) -> Result<PreparedStack, Error> {
         let declared = compose::spec::configs(loaded).map_err(|it| self.compose_error(it))?;
-        let configs = self.read_configs(declared, purpose).await?;
+        let mut configs = self.read_configs(declared, purpose).await?;
 
-        let node = self.own_node().await?;
-        let specs = compose::spec::services(loaded, node).map_err(|it| self.compose_error(it))?;
+        let specs = self.specs(loaded).await?;
         self.report_compose_warnings(&specs.warnings);
+        configs.extend(self.seal_files(specs.files).await?);
 
         let name = loaded.project.name.parse();
         let spec = StackSpec {
@@ -96,17 +98,58 @@ impl Client {
             networks: specs.networks,
             prune: options.prune,
             is_partial: options.is_partial,
-            node,
+            node: specs.node,
         };
         Ok(PreparedStack {
             client: self.clone(),
             spec,
+            remarks: specs.remarks,
             resolve_image: options.resolve_image,
         })
     }
 
-    /// Returns the node that has the files to which relative paths refer. Over a remote connection,
-    /// `self` is the manager that answers, and the files are on another machine.
+    async fn specs(&self, loaded: &Loaded) -> Result<Specs, Error> {
+        let mut services = Vec::new();
+        let mut paths_with_data = Vec::new();
+        if compose::spec::has_relative_paths(loaded) {
+            let views = self.services().await?.value;
+            services.extend(views.into_iter().map(|it| it.service.spec));
+
+            let volumes = self.volumes(&[]).await?.into_iter();
+            let with_home = volumes.filter(|it| !it.home_reason.is_empty());
+            paths_with_data.extend(with_home.map(|it| it.name));
+        }
+
+        let surroundings = Surroundings {
+            node: self.own_node().await?,
+            services: &services,
+            paths_with_data: &paths_with_data,
+            read: runtime::file_tree::read,
+        };
+        compose::spec::services(loaded, &surroundings).map_err(|it| self.compose_error(it))
+    }
+
+    async fn seal_files(&self, files: Vec<SentFiles>) -> Result<Vec<NewConfig>, Error> {
+        if files.is_empty() {
+            return Ok(Vec::new());
+        }
+        let key = self.sealing_key().await?;
+
+        let seal = |files: SentFiles| {
+            let encoded = runtime::codec::encode(&files.tree);
+            let plaintext = Zeroizing::new(encoded.expect("it has only texts, numbers and bytes"));
+            let header = ConfigHeader {
+                kind: files.kind,
+                name: files.name,
+                labels: files.labels,
+            };
+            configs::seal(&key, header, &plaintext)
+        };
+        files.into_iter().map(seal).collect()
+    }
+
+    /// Returns the node on which this program runs. Over a remote connection, `self` would be the
+    /// manager that answers.
     async fn own_node(&self) -> Result<Option<NodeId>, Error> {
         match self.address() {
             Address::Socket(_) => {}
@@ -180,13 +223,32 @@ impl PreparedStack {
             plan_only: true,
             ..request(&self.spec, self.resolve_image, Risks::Refuse)
         };
-        StackPlan::read(self.client.send_stack(request).await?)
+        let mut plan = StackPlan::read(self.client.send_stack(request).await?)?;
+
+        self.add_remarks(&mut plan);
+        Ok(plan)
     }
 
     /// Hands the stack to the cluster, which then runs its migrations and replaces its tasks.
     pub async fn deploy(&self, risks: Risks) -> Result<Accepted, Error> {
         let request = request(&self.spec, self.resolve_image, risks);
-        Accepted::read(self.client.send_stack(request).await?)
+        let mut accepted = Accepted::read(self.client.send_stack(request).await?)?;
+
+        self.add_remarks(&mut accepted.plan);
+        Ok(accepted)
+    }
+
+    /// Only the client has the relative paths as the Compose files name them.
+    fn add_remarks(&self, plan: &mut StackPlan) {
+        for service in &mut plan.services {
+            let remarks = self.remarks.iter().filter(|it| it.service == service.name);
+            let locations = remarks.map(|it| VolumeLocation {
+                volume: it.path.clone(),
+                home: String::new(),
+                explanation: it.text.clone(),
+            });
+            service.volumes.splice(..0, locations);
+        }
     }
 }
 

@@ -8,16 +8,15 @@ use super::stack::{fault, parse_name, stack, stack_labels};
 use crate::load::Loaded;
 use crate::model::{self, Service};
 use crate::problem::{Fault, Report};
+use common::Name;
 use common::name::BadName;
 use common::service::{Dependency, DependencyCondition, STACK_IMAGE_LABEL, ServiceSpec};
-use common::{Name, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Converts one service.
 pub(super) struct ServiceConverter<'a> {
     pub(super) loaded: &'a Loaded,
-    pub(super) node: Option<NodeId>,
     pub(super) key: &'a str,
     pub(super) service: &'a Service,
     pub(super) report: &'a Report,

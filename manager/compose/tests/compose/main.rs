@@ -7,6 +7,7 @@ mod hostile;
 mod keys;
 mod malformed;
 mod model;
+mod relative_paths;
 mod selection;
 mod spec_networks;
 mod specs;

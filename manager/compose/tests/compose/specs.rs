@@ -6,7 +6,7 @@ use common::NodeId;
 use common::container::ContainerSpec;
 use common::network::NetworkSpec;
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use compose::spec::{self, Specs};
+use compose::spec::{self, Specs, Surroundings};
 use compose::{Loaded, Problems, Request, Strictness};
 use expect_test::{Expect, expect, expect_file};
 use serde_json::Value;
@@ -15,7 +15,7 @@ use std::fmt::Write;
 const NODE: NodeId = NodeId(7);
 
 pub(super) fn specs(loaded: &Loaded) -> Result<Specs, Problems> {
-    spec::services(loaded, Some(NODE))
+    spec::services(loaded, &Surroundings::of_node(NODE))
 }
 
 /// Adds a line `path = value` for each leaf of a JSON value.
@@ -87,6 +87,7 @@ pub(super) fn shown(outcome: Result<Specs, Problems>) -> String {
         networks,
         migrations: _,
         warnings,
+        ..
     } = match outcome {
         Ok(specs) => specs,
         Err(problems) => return format!("{problems}\n"),
@@ -342,15 +343,18 @@ fn mounts() {
             volumes: ['/srv/x:/a:ro,rslave', '/var/run/docker.sock:/var/run/docker.sock']
               task.container.mounts = [{"access":"ReadOnly","source":{"Bind":{"missing":"Create","path":"/srv/x","propagation":"RecursiveSlave","recursion":"Enabled"}},"target":"/a"},{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/var/run/docker.sock","propagation":null,"recursion":"Enabled"}},"target":"/var/run/docker.sock"}]
             volumes: [./x:/a, '~/y:/b']
+              labels.skep.stack.directory = "/srv/my stack: one"
               task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"},{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/people/ann/y","propagation":null,"recursion":"Enabled"}},"target":"/b"}]
             volumes: [./x:/a]
                 deploy: {mode: global, placement: {constraints: [node.id==0000000000007]}}
+              labels.skep.stack.directory = "/srv/my stack: one"
               mode = "Global"
               task.constraints = ["node.id==0000000000007"]
               task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
             volumes: [{type: bind, source: ./x, target: /a, bind: {x-this-node: false}}]
               task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
             volumes: [{type: bind, source: /x, target: /a, bind: {x-this-node: true}}]
+              labels.skep.stack.directory = "/srv/my stack: one"
               task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
             tmpfs: /run:size=1m,mode=1777,noexec
               task.container.mounts = [{"access":"ReadWrite","source":{"Tmpfs":{"mode":1023,"options":["noexec"],"size_bytes":1048576}},"target":"/run"}]
@@ -444,7 +448,7 @@ fn invalid_names() {
         compose.yml:2:3: `demo_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…` is not a valid service name: it is longer than 63 characters
         compose.yml:10:5: `a/b` is not a valid volume name; use at least two letters, digits, `_`, `.` or `-`
         compose.yml:11:3: `x` is not a valid volume name; use at least two letters, digits, `_`, `.` or `-`
-    "#]].assert_eq(&shown(spec::services(&loaded, None)));
+    "#]].assert_eq(&shown(specs(&loaded)));
 }
 
 #[test]
@@ -463,16 +467,6 @@ fn placeholders_are_kept_for_the_node() {
         task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/srv/{{.Task.Slot}}","propagation":null,"recursion":"Enabled"}},"target":"/s"},{"access":"ReadWrite","source":{"Volume":{"driver":null,"labels":{"com.docker.stack.namespace":"demo"},"name":"data-{{.Task.Slot}}","nocopy":false,"options":{},"subpath":null}},"target":"/v"}]"#]].assert_eq(&lines.collect::<Vec<_>>().join("\n"));
     let held = format!("{service}    x-volume-policy: strict\n");
     assert!(specs(&loaded(&held, |_| {})).is_ok());
-}
-
-#[test]
-fn relative_paths_need_a_node() {
-    let text = "services:\n  a:\n    image: a\n    volumes:\n      - /x:/x\n      - ./y:/y\n      \
-                - type: bind\n        target: /z\n        source: ~/z\n";
-    expect![[r#"
-        compose.yml:6:9: cannot mount `/srv/my stack: one/y`: this machine is not a node of the cluster; deploy the file on a manager; or use a config for settings, and a named volume for data
-        compose.yml:9:9: cannot mount `/people/ann/z`: this machine is not a node of the cluster; deploy the file on a manager; or use a config for settings, and a named volume for data
-    "#]].assert_eq(&shown(spec::services(&loaded(text, |_| {}), None)));
 }
 
 #[test]

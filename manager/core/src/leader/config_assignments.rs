@@ -2,7 +2,7 @@
 //! they need them.
 
 use crate::state::State;
-use common::config::{ConfigKind, ConfigSet, DeliveredConfig, Extent};
+use common::config::{ConfigSet, DeliveredConfig, Extent};
 use common::task::{DesiredState, Task};
 use common::{ConfigId, NodeId};
 use std::collections::BTreeSet;
@@ -36,7 +36,7 @@ pub fn difference(state: &State, node: NodeId, sent: &mut SentConfigs) -> Option
 fn set(state: &State, extent: Extent, configs: impl Iterator<Item = ConfigId>) -> ConfigSet {
     let configs = configs.filter_map(|it| state.config(it));
     let put: Vec<DeliveredConfig> = configs.map(|it| DeliveredConfig::from(&**it)).collect();
-    let is_sealed = put.iter().any(|it| it.content.kind() == ConfigKind::Secret);
+    let is_sealed = put.iter().any(|it| it.content.kind().is_encrypted());
 
     // A node gets the key only together with a secret.
     let key = if is_sealed {

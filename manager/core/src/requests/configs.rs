@@ -138,6 +138,11 @@ pub fn check_config_targets(spec: &ServiceSpec) -> Answer<()> {
         check_target(config_ref)?;
         let kind = config_ref.kind;
         let name = &config_ref.name;
+        if kind == ConfigKind::InitialData {
+            // Its target is not in the container.
+            continue;
+        }
+
         let path = config_ref.path();
         if !taken.insert(path.clone()) {
             return invalid(format!(

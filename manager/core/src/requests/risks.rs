@@ -7,6 +7,8 @@
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
 use crate::state::{State, lookup};
+use common::config::ConfigKind;
+use common::container::MountSource;
 use common::node::{Availability, Node};
 use common::service::{Mode, Service};
 use common::task::{Slot, Task};
@@ -54,6 +56,25 @@ pub enum Risk {
         target: String,
         volume: VolumeName,
         home: String,
+    },
+    #[error(
+        "{service} has {} at {target}, but would get a copy of the files on this machine instead. \
+         To keep the path of the node, set `x-volume-policy: strict` in its `bind`",
+        volume.describe()
+    )]
+    NowSentAlong {
+        service: Name,
+        target: String,
+        volume: VolumeName,
+    },
+    #[error(
+        "{service} has a copy of the project's files at {target}, but would use {path} of a node \
+         instead"
+    )]
+    NoLongerSentAlong {
+        service: Name,
+        target: String,
+        path: String,
     },
     #[error(
         "{service} must not run on {home}, which has the data of {}, so it gets a directory of its \
@@ -125,6 +146,7 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_new_mounts(service));
         risks.extend(comparison.of_removed_mounts(service));
+        risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
     }
@@ -244,7 +266,10 @@ impl Comparison<'_> {
         let old_volumes = old_volumes.unwrap_or_default();
 
         let mut volumes = homes::volumes_of_service(self.after, service);
-        volumes.retain(|it| it.source.is_writable && it.name.kind() != VolumeKind::Device);
+        let is_relative_path =
+            |it: &TaskVolume<'_>| it.tie == Tie::Home && it.name.kind() == VolumeKind::Bind;
+        volumes.retain(|it| it.source.is_writable || is_relative_path(it));
+        volumes.retain(|it| it.name.kind() != VolumeKind::Device);
         volumes.retain(|new| old_volumes.iter().all(|old| old.name != new.name));
 
         let name = &service.spec.name;
@@ -288,9 +313,8 @@ impl Comparison<'_> {
         };
         let mounts = &service.spec.task.container.mounts;
         let is_mounted = |target| {
-            mounts
-                .iter()
-                .any(|it| it.target.trim_end_matches('/') == target)
+            let mut targets = mounts.iter().map(|it| it.target.trim_end_matches('/'));
+            targets.any(|it| it == target) || has_files_at(service, target)
         };
 
         let mut volumes = homes::volumes(self.before, old, &old.spec.task, FIRST_SLOT);
@@ -313,6 +337,39 @@ impl Comparison<'_> {
             })
         };
         volumes.into_iter().filter_map(risk).collect()
+    }
+
+    /// A path of a node gives way to files that are sent along, or the other way round. That can
+    /// happen without a change of the Compose file, such as when a folder grows.
+    fn of_sent_files(&self, service: &Service) -> Vec<Risk> {
+        let Some(old) = self.before.service(service.id) else {
+            return Vec::new();
+        };
+        let mut risks = Vec::new();
+
+        for mounted in homes::volumes(self.before, old, &old.spec.task, FIRST_SLOT) {
+            if has_files_at(service, mounted.source.target) {
+                risks.push(Risk::NowSentAlong {
+                    service: service.spec.name.clone(),
+                    target: mounted.source.target.to_owned(),
+                    volume: mounted.name,
+                });
+            }
+        }
+
+        for mount in &service.spec.task.container.mounts {
+            let target = mount.target.trim_end_matches('/');
+            if let MountSource::Bind(bind) = &mount.source
+                && has_files_at(old, target)
+            {
+                risks.push(Risk::NoLongerSentAlong {
+                    service: service.spec.name.clone(),
+                    target: target.to_owned(),
+                    path: bind.path.clone(),
+                });
+            }
+        }
+        risks
     }
 
     fn replaced_in_spec(&self, old: &[TaskVolume<'_>], new: &TaskVolume<'_>) -> Option<VolumeName> {
@@ -399,6 +456,12 @@ impl Comparison<'_> {
         };
         slots.into_iter().filter_map(risk).collect()
     }
+}
+
+/// Whether the service's containers have files at this path that a deployment has sent along.
+fn has_files_at(service: &Service, target: &str) -> bool {
+    let mut config_refs = service.spec.task.container.config_refs.iter();
+    config_refs.any(|it| it.kind == ConfigKind::Files && it.target == target)
 }
 
 fn replicas_max(service: &Service) -> u32 {

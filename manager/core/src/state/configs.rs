@@ -6,12 +6,15 @@ use crate::state::outcome::{Conflict, Event, Outcome};
 use common::config::{ConfigKind, ConfigObject};
 use common::service::ServiceSpec;
 use common::{ConfigId, Version};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Limit for all configs and secrets together: every manager keeps them in memory, and a node may
 /// need all of them at once.
 pub const CONFIGS_BYTES_MAX: usize = 32 << 20;
+/// The part of that for files that stacks have sent along, and that only older versions need.
+const OLD_FILES_BYTES_MAX: usize = 8 << 20;
 
 impl Batch {
     /// Size of the configs and secrets in the batch. All other changes are small.
@@ -170,17 +173,47 @@ impl State {
     }
 
     /// Configs and secrets of stacks that no service references, neither in its spec nor in a
-    /// previous version to which it can roll back.
+    /// previous version to which it can roll back. Also the oldest files beyond their limit.
     pub(crate) fn unused_configs(&self) -> Vec<ConfigId> {
-        let refs = self
-            .specs_with_history()
-            .flat_map(|it| &it.task.container.config_refs);
-        let used: BTreeSet<ConfigId> = refs.map(|it| it.file).collect();
+        let used = referenced_by(self.specs_with_history());
 
         let of_stacks = self.tables.configs.values().filter(|it| it.stack.is_some());
-        of_stacks
-            .map(|it| it.id)
-            .filter(|it| !used.contains(it))
-            .collect()
+        let (kept, unused): (Vec<_>, Vec<_>) = of_stacks.partition(|it| used.contains(&it.id));
+
+        let unused = unused.into_iter().chain(self.excess_files(kept));
+        unused.map(|it| it.id).collect()
     }
+
+    /// Each edit of a folder stores all of it again, so the history alone could fill the cluster.
+    fn excess_files<'a>(
+        &self,
+        mut configs: Vec<&'a Arc<ConfigObject>>,
+    ) -> Vec<&'a Arc<ConfigObject>> {
+        configs.retain(|it| it.kind() == ConfigKind::Files);
+        if configs.is_empty() {
+            return configs;
+        }
+
+        // An update that fails needs the version before it.
+        let recent = self.services().flat_map(|service| {
+            let mut good = service.history.iter().filter(|it| !it.has_failed);
+            let previous = good.next_back().map(|it| &*it.spec);
+            previous.into_iter().chain([&service.spec])
+        });
+        let needed = referenced_by(recent.chain(self.pending_specs()));
+        configs.retain(|it| !needed.contains(&it.id));
+        configs.sort_by_key(|it| Reverse(it.version));
+
+        let mut bytes = 0;
+        configs.retain(|it| {
+            bytes += it.content.blob().bytes().len();
+            bytes > OLD_FILES_BYTES_MAX
+        });
+        configs
+    }
+}
+
+fn referenced_by<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> BTreeSet<ConfigId> {
+    let references = specs.flat_map(|it| &it.task.container.config_refs);
+    references.map(|it| it.file).collect()
 }

@@ -251,6 +251,8 @@ fn of_config(state: &State, change: &ConfigChange) -> Option<Entry> {
     let kind = match config.kind() {
         ConfigKind::Config => ObjectKind::Config,
         ConfigKind::Secret => ObjectKind::Secret,
+        // They are a detail of a deployment, which has events of its own.
+        ConfigKind::Files | ConfigKind::InitialData => return None,
     };
     Some(entry(kind, action, &config.name))
 }

@@ -53,7 +53,7 @@ pub enum Conflict {
     InvalidTransition(#[from] InvalidTransition),
     #[error("{what} is in use by {services}: remove it from the service first")]
     InUse { what: String, services: String },
-    #[error("{kind} {name} does not exist: create it with `skep {kind} create` first")]
+    #[error("{}", describe_missing(*kind, name))]
     MissingConfig { kind: ConfigKind, name: Name },
     #[error("network {name}: network {owner} already uses {subnet}; choose another subnet")]
     SubnetTaken {
@@ -132,4 +132,15 @@ pub struct Applied {
     /// Positions of refused changes in the batch, with the reason.
     pub refused: Vec<(usize, Conflict)>,
     pub events: Vec<Event>,
+}
+
+fn describe_missing(kind: ConfigKind, name: &Name) -> String {
+    match kind {
+        ConfigKind::Config | ConfigKind::Secret => {
+            format!("{kind} {name} does not exist: create it with `skep {kind} create` first")
+        }
+        ConfigKind::Files | ConfigKind::InitialData => {
+            format!("the cluster no longer has this version of {name}: deploy its stack again")
+        }
+    }
 }

@@ -13,13 +13,16 @@ use common::stack::StackSpec;
 use common::task::{DesiredState, Observation, Placement, Slot, Task, TaskState, TaskStatus};
 use common::{ConfigId, IdGen, Name, NodeId, ServiceId, Stamp, TaskId, Version};
 use manager_core::leader::config_assignments;
+use manager_core::planner::draft::Draft;
+use manager_core::planner::reported_state::ReportedState;
+use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
 use manager_core::requests::configs::{self, set_labels};
 use manager_core::requests::{self, RequestError, stacks};
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change, ConfigChange};
 use manager_core::state::lookup;
-use manager_core::state::outcome::Conflict;
-use std::collections::BTreeMap;
+use manager_core::state::outcome::{Conflict, Event};
+use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
@@ -341,6 +344,50 @@ fn a_stack_replaces_secrets_whose_content_has_changed() {
         error.starts_with("external secret b does not exist: create it"),
         "{error}"
     );
+}
+
+#[test]
+fn old_versions_of_sent_files_do_not_fill_the_cluster() {
+    let mut world = World::new();
+
+    for version in 1..=12 {
+        let stack: Name = "shop".parse().unwrap();
+        let site = ConfigRef {
+            target: "/site".to_owned(),
+            ..reference(ConfigId::default(), ConfigKind::Files, "site")
+        };
+        let web = ServiceSpec {
+            stack: Some(stack.clone()),
+            ..spec("web", vec![site])
+        };
+        let content = ConfigContent::Files(vec![7; 2 << 20].into());
+        let deployed = StackSpec {
+            name: stack,
+            services: vec![web],
+            configs: vec![NewConfig {
+                digest: Digest([version; 32]),
+                ..new("site", content)
+            }],
+            networks: Vec::new(),
+            migrations: Default::default(),
+            prune: false,
+            is_partial: false,
+            node: None,
+        };
+        let deployment = stacks::deploy(&world.state, deployed, false, &mut world.ids);
+        world.must(deployment.unwrap().changes);
+
+        let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
+        planner.on_event(&world.state, Event::Resync);
+        let reported = ReportedState::default();
+        let draft = Draft::new(&world.state, &reported, Stamp::default(), &mut world.ids);
+        let changes = planner.plan(draft).changes;
+        world.must(changes);
+    }
+
+    let files = world.state.configs(ConfigKind::Files);
+    let kept: BTreeSet<u8> = files.map(|it| it.digest.0[0]).collect();
+    assert_eq!(kept, (7..=12).collect(), "two recent ones, and 8 MiB");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::model::{Owner, Volume};
 use crate::problem::quote;
 use crate::spec::stack::{fault, stack_labels};
 use common::backup::BackupPolicy;
-use common::container::{BindMount, Mount, MountSource, VolumeMount, is_volume_name};
+use common::container::{Mount, MountSource, VolumeMount, is_volume_name};
 use common::service::placeholder::has_placeholders;
 use common::volume::VolumePolicy;
 use common::volume::standby::StandbyPolicy;
@@ -13,13 +13,14 @@ use std::collections::BTreeMap;
 
 impl ServiceConverter<'_> {
     pub(super) fn mounts(&self) -> Vec<Mount> {
-        let mounts = self.service.mounts.iter().enumerate();
-        mounts
-            .map(|(index, mount)| self.mount(mount, &index.to_string()))
+        self.service
+            .mounts
+            .iter()
+            .map(|it| self.mount(it))
             .collect()
     }
 
-    fn mount(&self, mount: &Mount, index: &str) -> Mount {
+    fn mount(&self, mount: &Mount) -> Mount {
         let source = match &mount.source {
             MountSource::Volume(VolumeMount {
                 name: Some(key),
@@ -39,22 +40,6 @@ impl ServiceConverter<'_> {
                 mount.source.clone()
             }
         };
-
-        if let MountSource::Bind(BindMount {
-            path,
-            is_relative: true,
-            ..
-        }) = &source
-            && self.node.is_none()
-        {
-            // A relative path refers to the user's machine, so no node is certain to have it.
-            let path = quote(path);
-            let text = format!("cannot mount {path}: this machine is not a node of the cluster");
-            let hint = "deploy the file on a manager; or use a config for settings, and a named \
-                        volume for data";
-            self.report
-                .error(self.fault(&["volumes", index, "source"], text).hint(hint));
-        }
 
         Mount {
             source,

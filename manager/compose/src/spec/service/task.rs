@@ -1,7 +1,7 @@
 //! The options of a task and its container that refer to other parts of the project.
 
 use super::ServiceConverter;
-use crate::model::ConfigRef;
+use crate::model::{ConfigDefinition, ConfigRef, Named};
 use crate::problem::quote;
 use crate::spec::stack::stack_labels;
 use common::ConfigId;
@@ -56,17 +56,27 @@ impl ServiceConverter<'_> {
     }
 
     fn config_refs(&self) -> Vec<config::ConfigRef> {
+        let project = &self.loaded.project;
         let kinds = [
-            (ConfigKind::Config, "configs", &self.service.configs),
-            (ConfigKind::Secret, "secrets", &self.service.secrets),
+            (
+                ConfigKind::Config,
+                "configs",
+                &self.service.configs,
+                &project.configs,
+            ),
+            (
+                ConfigKind::Secret,
+                "secrets",
+                &self.service.secrets,
+                &project.secrets,
+            ),
         ];
 
         let mut config_refs = Vec::new();
-        for (kind, plural, all_given) in kinds {
+        for (kind, plural, all_given, definitions) in kinds {
             for (index, given) in all_given.iter().enumerate() {
-                if let Some(found) = self.config_ref(kind, given, plural, &index.to_string()) {
-                    config_refs.push(found);
-                }
+                let index = index.to_string();
+                config_refs.extend(self.config_ref(kind, given, definitions, plural, &index));
             }
         }
 
@@ -77,16 +87,12 @@ impl ServiceConverter<'_> {
         &self,
         kind: ConfigKind,
         given: &ConfigRef,
+        definitions: &Named<ConfigDefinition>,
         plural: &str,
         index: &str,
     ) -> Option<config::ConfigRef> {
-        let project = &self.loaded.project;
-        let configs = match kind {
-            ConfigKind::Config => &project.configs,
-            ConfigKind::Secret => &project.secrets,
-        };
         // `spec::configs` reports invalid names.
-        let name = configs.get(&given.source)?.owner.name().parse().ok()?;
+        let name = definitions.get(&given.source)?.owner.name().parse().ok()?;
 
         let numeric_id = |key: &'static str, id: &Option<String>| {
             let Some(text) = id else { return Some(0) };
