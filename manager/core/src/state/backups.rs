@@ -3,6 +3,7 @@
 //! A run is stored, so a new leader continues it. Its parts are done one after the other, which
 //! keeps restic's locks from conflicting.
 
+use crate::state::homes::Tie;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{State, homes, volume_groups};
 use common::WallTime;
@@ -164,8 +165,16 @@ impl State {
             .filter(|it| it.name.kind() != VolumeKind::Device && !is_saved(it))
             .filter(|it| self.services_with_volume(&it.name).next().is_some())
             .filter(|it| !it.holders.is_empty());
+        let mut names: BTreeSet<VolumeName> = not_saved.map(|it| it.name.clone()).collect();
 
-        let names: BTreeSet<VolumeName> = not_saved.map(|it| it.name.clone()).collect();
+        // A path that each node has for itself has no record. A policy says that this is intended.
+        for service in self.active_services() {
+            let mut paths = homes::volumes_of_service(self, service);
+            paths.retain(|it| it.name.kind() == VolumeKind::Bind && it.source.is_writable);
+            paths.retain(|it| it.tie == Tie::EachNode && it.policy.is_none());
+            names.extend(paths.into_iter().map(|it| it.name));
+        }
+
         &names - &self.excluded_from_backups()
     }
 
