@@ -190,7 +190,8 @@ async fn run_daemon(options: DaemonOptions, default_socket: PathBuf) -> anyhow::
     let usage = node.usage.clone();
     let serve = |scope: &_, socket: &_, routes| {
         agent::node::daemon::worker_socket(scope, socket, routes)?;
-        agent::usage::metrics::serve(scope, options.metrics_addr, usage, |_| {})
+        let of_manager = || std::future::ready(Default::default());
+        agent::usage::metrics::serve(scope, options.metrics_addr, usage, of_manager)
     };
     agent::node::daemon::run(node, environment, &socket, no_manager, serve).await
 }

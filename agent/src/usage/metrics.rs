@@ -87,11 +87,11 @@ const OF_TASKS: [TaskMetric; 11] = [
 
 /// Serves the metrics if there is an address. `of_manager` adds those of this node's manager, if it
 /// has one.
-pub fn serve(
+pub fn serve<F: Future<Output = Metrics> + Send>(
     scope: &Scope,
     address: Option<SocketAddr>,
     usage: Usage,
-    of_manager: impl Fn(&mut Metrics) + Send + Sync + 'static,
+    of_manager: impl Fn() -> F + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
     let Some(address) = address else {
         return Ok(());
@@ -118,7 +118,7 @@ pub fn serve(
             of_machine(&mut metrics, usage);
             of_network(&mut metrics);
             of_tasks(&mut metrics, usage);
-            of_manager(&mut metrics);
+            metrics.0 += &of_manager().await.0;
             response(StatusCode::OK, CONTENT_TYPE, metrics.0)
         })
     });

@@ -58,6 +58,7 @@ mod recovery;
 mod services;
 pub mod stack;
 pub mod views;
+pub mod volume_summary;
 mod volumes;
 mod watch;
 

@@ -1,6 +1,7 @@
 //! The pages. Each is a list of sections with IDs, which live updates replace.
 
 mod chart;
+mod data;
 mod node;
 mod overview;
 mod service;

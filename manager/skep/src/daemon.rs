@@ -52,9 +52,13 @@ where
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;
-        agent::usage::metrics::serve(scope, metrics_addr, usage, move |metrics| {
-            if let LocalRole::Manager(backend) = &*roles.borrow() {
-                manager::features::metrics::add(metrics, &backend.cluster);
+        agent::usage::metrics::serve(scope, metrics_addr, usage, move || {
+            let role = roles.borrow().clone();
+            async move {
+                let LocalRole::Manager(backend) = role else {
+                    return Default::default();
+                };
+                manager::features::metrics::collect(&backend.cluster).await
             }
         })
     };

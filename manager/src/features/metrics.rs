@@ -6,10 +6,12 @@ use common::formats::metrics::{Metrics, labels};
 use common::service::Service;
 use common::service::schedule::RunState;
 use common::status::ServiceStatus;
+use common::volume::VolumeName;
+use common::volume::replication::ReplicationStep;
 use common::{Stamp, WallTime};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::state::State;
-use manager_core::status::{self, ClusterView, Goal};
+use manager_core::status::{self, ClusterView, Goal, Protection};
 use std::collections::BTreeMap;
 
 struct ServiceMetric {
@@ -52,7 +54,20 @@ const SERVICE_METRICS: &[ServiceMetric] = &[
     },
 ];
 
-pub fn add(metrics: &mut Metrics, cluster: &ClusterHandle) {
+pub async fn collect(cluster: &ClusterHandle) -> Metrics {
+    let mut metrics = Metrics::default();
+    add_stored(&mut metrics, cluster);
+
+    // Only the leader has the reports on standbys. If it steps down just now, they are left out.
+    if cluster.leader().is_some()
+        && let Ok(protections) = cluster.read(status::protections).await
+    {
+        add_volumes(&mut metrics, &cluster.state(), &protections);
+    }
+    metrics
+}
+
+fn add_stored(metrics: &mut Metrics, cluster: &ClusterHandle) {
     let state = cluster.state();
     let is_leader = cluster.leader().is_some();
     let term = cluster.raft_node().term() as f64;
@@ -92,6 +107,45 @@ fn add_backups(metrics: &mut Metrics, state: &State) {
 
     let name = "skep_volume_last_backup_timestamp_seconds";
     metrics.add(name, "The newest snapshot.", samples);
+}
+
+fn add_volumes(
+    metrics: &mut Metrics,
+    state: &State,
+    protections: &BTreeMap<VolumeName, Protection>,
+) {
+    let mut homes = Vec::new();
+    let mut sizes = Vec::new();
+    let mut ages = Vec::new();
+
+    for (volume, protection) in protections {
+        let name = ("volume", volume.as_str());
+        let on_node = |node| labels(&[name, ("node", &state.holder_name(volume, node))]);
+
+        if let Some(home) = state.home(volume) {
+            homes.push((on_node(home), f64::from(state.is_up(home))));
+        }
+        // A sum must count each group once.
+        let is_first_of_group = protection.group.iter().all(|other| volume < other);
+        if let Some(bytes) = protection.size_bytes.filter(|_| is_first_of_group) {
+            sizes.push((labels(&[name]), bytes as f64));
+        }
+
+        let copies = protection.copies.iter();
+        for standby in copies.filter(|it| it.step == ReplicationStep::Standby) {
+            let age = standby.point.and_then(|it| it.age);
+            let seconds = age.map_or(f64::INFINITY, |it| it.as_secs_f64());
+            ages.push((on_node(standby.node), seconds));
+        }
+    }
+
+    metrics.add("skep_volume_home_up", "0 if its home is down.", homes);
+    metrics.add("skep_volume_size_bytes", "The size of its group.", sizes);
+    metrics.add(
+        "skep_volume_standby_age_seconds",
+        "What a failover would lose. It is infinite while the standby is incomplete.",
+        ages,
+    );
 }
 
 fn add_nodes(metrics: &mut Metrics, state: &State) {

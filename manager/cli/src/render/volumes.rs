@@ -4,17 +4,16 @@ use super::display_labels;
 use super::output::{Column, Inspected, List};
 use super::progress::Line;
 use crate::args::filter::{VolumeFilter, passes};
-use client::docker_json::{self, VOLUME_SCOPE, holder_state, volume_driver};
+use client::docker_json::{self, VOLUME_SCOPE, volume_driver};
+use client::volume_summary as summary;
 use common::NodeId;
 use common::formats::text::quoted;
-use common::formats::units::{display_age, display_bytes};
+use common::formats::units::display_age;
 use common::status::VolumeLocation;
 use common::volume::{OLD_COPY_KEPT_FOR, VolumeKind, VolumeName};
 use proto::v1::volume_copy::State as CopyState;
-use proto::v1::volume_holder::State;
 use proto::v1::{VolumeCopy, VolumeHolder, VolumeView};
 use serde_json::{Value, json};
-use std::time::Duration;
 
 pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
     passes(filters, |filter| match filter {
@@ -30,23 +29,25 @@ pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
 }
 
 pub(crate) fn list(volumes: &[VolumeView]) -> List {
-    // The table is wide enough without an empty column.
+    // The table is wide enough without empty columns.
     let has_backups = volumes.iter().any(|it| it.last_backup.is_some());
     let backup_heading = if has_backups { "LAST BACKUP" } else { "" };
+    let has_sizes = volumes.iter().any(|it| it.size_bytes.is_some());
+    let size_heading = if has_sizes { "SIZE" } else { "" };
 
     let columns: &[Column<'_, VolumeView>] = &[
         ("DRIVER", "Driver", &|it| volume_driver(it).into()),
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
-        ("HOME", "Home", &|it| {
-            nodes(it, |holder| holder.is_home).into()
+        ("HOME", "Home", &|it| summary::home(it).into()),
+        ("STANDBY", "Standby", &|it| summary::standbys(it).into()),
+        (backup_heading, "LastBackup", &|it| {
+            summary::last_backup(it).into()
         }),
-        ("STANDBY", "Standby", &|it| copies(it).into()),
-        (backup_heading, "LastBackup", &|it| last_backup(it).into()),
-        ("", "Size", &|it| size(it).into()),
+        (size_heading, "Size", &|it| size(it).into()),
         ("OTHER COPIES", "Copies", &|it| {
-            nodes(it, |holder| !holder.is_home).into()
+            summary::other_copies(it).into()
         }),
-        ("", "Nodes", &|it| nodes(it, |_| true).into()),
+        ("", "Nodes", &|it| summary::nodes(it).into()),
         ("", "HomeReason", &|it| it.home_reason.as_str().into()),
         ("SERVICES", "", &|it| it.services.join(", ").into()),
         ("", "Services", &|it| it.services.join(",").into()),
@@ -56,63 +57,8 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
     List::new(volumes, columns)
 }
 
-fn nodes(volume: &VolumeView, is_shown: impl Fn(&VolumeHolder) -> bool) -> String {
-    let shown = volume.holders.iter().filter(|it| is_shown(it));
-    shown.map(node).collect::<Vec<_>>().join(", ")
-}
-
-/// Returns the name of the node, with a remark if its state is unusual: `rasp12 (removing)`.
-fn node(holder: &VolumeHolder) -> String {
-    let remark = match holder.state() {
-        _ if holder.node_removed => "on a removed node",
-        State::Leaving | State::Lost => holder_state(holder),
-        State::Kept if holder.is_old_copy || holder.is_diverged => holder_state(holder),
-        State::Kept | State::Unspecified if holder.is_stray => "stray",
-        State::Kept | State::Unspecified if holder.node_down => "down",
-        State::Kept | State::Unspecified => return holder.node_name.clone(),
-    };
-    format!("{} ({remark})", holder.node_name)
-}
-
-fn copies(volume: &VolumeView) -> String {
-    volume
-        .copies
-        .iter()
-        .map(copy)
-        .collect::<Vec<_>>()
-        .join(", ")
-}
-
-/// Returns the name of the node with the age of its copy: `rasp3 (12 seconds old)`.
-fn copy(copy: &VolumeCopy) -> String {
-    let age = copy
-        .point
-        .and_then(|it| it.age_millis)
-        .map(Duration::from_millis);
-    let age = age.map(|it| format!("{} old", display_age(it).to_lowercase()));
-
-    let remark = match (copy.state(), age) {
-        (CopyState::Moving | CopyState::FailingOver, _) => "becoming the home".to_owned(),
-        (CopyState::Restoring, _) => "restoring".to_owned(),
-        _ if copy.node_down => "down".to_owned(),
-        (CopyState::Outdated, Some(age)) => format!("outdated, {age}"),
-        (CopyState::Outdated, None) => "outdated".to_owned(),
-        (CopyState::Standby | CopyState::Unspecified, Some(age)) => age,
-        (CopyState::Standby | CopyState::Unspecified, None) => "incomplete".to_owned(),
-    };
-    format!("{} ({remark})", copy.node_name)
-}
-
-fn last_backup(volume: &VolumeView) -> String {
-    let age = volume.last_backup_age_millis.map(Duration::from_millis);
-    age.map_or(String::new(), |it| format!("{} ago", display_age(it)))
-}
-
-/// Only a copy or a backup measures the size, which is that of the whole group.
 fn size(volume: &VolumeView) -> String {
-    let bytes = volume.copies.iter().find_map(|it| it.size_bytes);
-    let bytes = bytes.or(volume.last_backup.as_ref().map(|it| it.size_bytes));
-    bytes.map_or("N/A".to_owned(), |it| display_bytes(it).to_string())
+    summary::size(volume).unwrap_or_else(|| "N/A".to_owned())
 }
 
 pub(crate) fn home(volume: &VolumeView) -> Option<NodeId> {
@@ -145,7 +91,7 @@ pub(crate) fn move_line(volume: &VolumeView) -> Option<Line> {
 /// Says where the volume is now, and what has become of its copy on the `former` home.
 pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
     let name = &volume.name;
-    let mut text = format!("{name} is on {} now.", nodes(volume, |it| it.is_home));
+    let mut text = format!("{name} is on {} now.", summary::home(volume));
 
     let Some(old) = volume
         .holders
@@ -172,12 +118,12 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
 }
 
 pub(crate) fn restored(volume: &VolumeView) -> String {
-    let home = nodes(volume, |it| it.is_home);
+    let home = summary::home(volume);
     format!("{} is restored on {home}.", volume.name)
 }
 
 pub(crate) fn not_moved(volume: &VolumeView) -> String {
-    let home = nodes(volume, |it| it.is_home);
+    let home = summary::home(volume);
     match volume.move_failure.as_str() {
         "" => format!("{} stays on {home}: skep cannot copy it", volume.name),
         failure => format!("{} stays on {home}: {failure}", volume.name),
@@ -216,7 +162,7 @@ pub(crate) fn inspect(volumes: &[VolumeView]) -> Inspected {
 mod tests {
     use super::*;
     use expect_test::expect;
-    use proto::v1;
+    use proto::v1::{self, volume_holder::State};
     use std::collections::BTreeMap;
 
     fn sample() -> Vec<VolumeView> {

@@ -30,6 +30,7 @@ pub fn volume(volume: &VolumeView) -> Object {
         ("Holders", &Some(holders)),
         ("Services", &Some(volume.services.clone())),
         ("Group", &volume.group),
+        ("Size", &volume.size_bytes),
         ("StandbyPolicy", &volume.standby_policy),
         ("Copies", &copies),
         ("LastBackup", &last_backup),

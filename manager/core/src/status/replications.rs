@@ -30,6 +30,8 @@ pub struct Protection {
     /// The other volumes that are copied and moved with this one.
     pub group: Vec<VolumeName>,
     pub copies: Vec<CopyView>,
+    /// The size of the whole group. Only a copy or a backup measures it.
+    pub size_bytes: Option<u64>,
 }
 
 /// A replication, as users see it.
@@ -46,6 +48,8 @@ pub struct CopyView {
     pub pause: Duration,
     /// What it does or waits for, or why it fails. It is empty for a standby that works.
     pub activity: String,
+    /// Whether it is a standby that is down, too old, or cannot be brought up to date.
+    pub is_failing: bool,
 }
 
 /// Returns an entry for each volume that skep can copy.
@@ -67,6 +71,7 @@ pub fn protections(view: ClusterView<'_>) -> BTreeMap<VolumeName, Protection> {
                     policy: describe_policy(draft, group),
                     group: others.cloned().collect(),
                     copies: copies.collect(),
+                    size_bytes: size(view, volume).map(|it| it.bytes),
                 };
                 protections.insert(volume.clone(), protection);
             }
@@ -102,7 +107,29 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     })
 }
 
-/// Returns a text such as `standby on rasp3`, or `None` if the volume has none.
+/// What a copy or a backup has measured.
+pub(super) struct Size {
+    pub(super) bytes: u64,
+    /// How many volumes have this size together.
+    pub(super) volume_count: usize,
+}
+
+pub(super) fn size(view: ClusterView<'_>, volume: &VolumeName) -> Option<Size> {
+    let of_copy = view.state.replications_of(volume).find_map(|it| {
+        Some(Size {
+            bytes: view.reported.replication_report(it)?.size_bytes?,
+            volume_count: it.volumes.len(),
+        })
+    });
+    let newest_snapshot = view.state.backups().snapshots_of(volume).next();
+
+    of_copy.or(newest_snapshot.map(|it| Size {
+        bytes: it.size_bytes,
+        volume_count: it.volumes.len(),
+    }))
+}
+
+/// Returns a text such as `standby on rasp3 (2 seconds old)`, or `None` if the volume has none.
 pub(super) fn remark(view: ClusterView<'_>, volume: &VolumeName) -> Option<String> {
     let state = view.state;
     if let Some(moving) = state
@@ -115,7 +142,19 @@ pub(super) fn remark(view: ClusterView<'_>, volume: &VolumeName) -> Option<Strin
     let standbys = state
         .replications_of(volume)
         .filter(|it| it.step == ReplicationStep::Standby);
-    let nodes: Vec<String> = standbys.map(|it| node_name(state, it.target)).collect();
+    let describe = |standby: &Replication| {
+        let node = node_name(state, standby.target);
+        if !state.is_up(standby.target) {
+            return format!("{node} (down)");
+        }
+        let Some(point) = view.reported.replication_point(standby.id) else {
+            return format!("{node} (incomplete)");
+        };
+
+        let age = display_age(point.age_at(view.now.at)).to_lowercase();
+        format!("{node} ({age} old)")
+    };
+    let nodes: Vec<String> = standbys.map(describe).collect();
     (!nodes.is_empty()).then(|| format!("standby on {}", nodes.join(", ")))
 }
 
@@ -149,6 +188,14 @@ fn copy_view(draft: &Draft<'_>, groups: &[VolumeGroup], replication: &Replicatio
         (None, None) => String::new(),
     };
 
+    let group = groups
+        .iter()
+        .find(|it| it.standbys(draft.state).any(|it| it.id == replication.id));
+    let problem = group.and_then(|group| {
+        let (policy, _) = group.standby_policy(draft.state)?;
+        of_standby(draft, group, policy, replication)
+    });
+
     CopyView {
         node: replication.target,
         step: replication.step,
@@ -160,6 +207,7 @@ fn copy_view(draft: &Draft<'_>, groups: &[VolumeGroup], replication: &Replicatio
         size_bytes: report.and_then(|it| it.size_bytes),
         pause: report.map(|it| it.pause).unwrap_or_default(),
         activity,
+        is_failing: problem.is_some(),
     }
 }
 

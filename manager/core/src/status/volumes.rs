@@ -4,6 +4,7 @@ use super::{ClusterView, replications};
 use crate::planner::anonymous_volumes;
 use crate::state::State;
 use crate::state::homes::{self, TaskVolume, Tie};
+use common::formats::units::display_bytes;
 use common::service::Service;
 use common::status::VolumeLocation;
 use common::task::Task;
@@ -81,6 +82,12 @@ fn location(
         ),
         None => "stays on the node of its first task".to_owned(),
     };
+    if let Some(size) = replications::size(view, name) {
+        place += &format!("; {}", display_bytes(size.bytes));
+        if size.volume_count > 1 {
+            place += " with its group";
+        }
+    }
     if let Some(remark) = replications::remark(view, name) {
         place += &format!("; {remark}");
     }

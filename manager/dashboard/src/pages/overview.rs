@@ -1,7 +1,7 @@
 //! The views Now and Events.
 
-use super::node;
 use super::widgets::{self, ROWS_MAX, Tone};
+use super::{data, node};
 use crate::error::PageError;
 use client::Client;
 use client::views::NodeView;
@@ -15,11 +15,12 @@ const EVENTS_MAX: usize = 200;
 const TASKS_MAX: usize = 400;
 
 pub(super) async fn now(client: &Client) -> Result<Vec<Markup>, PageError> {
-    let (status, nodes, services, tasks) = tokio::try_join!(
+    let (status, nodes, services, tasks, volumes) = tokio::try_join!(
         client.problems(),
         client.nodes(&[]),
         client.services(),
-        client.tasks(&[])
+        client.tasks(&[]),
+        client.volumes(&[])
     )?;
 
     let mut tasks = tasks.value;
@@ -31,6 +32,7 @@ pub(super) async fn now(client: &Client) -> Result<Vec<Markup>, PageError> {
         widgets::problems(status.problems.iter()),
         node_boxes(&nodes.value, &tasks),
         widgets::services(&services.value),
+        data::section(&volumes),
     ])
 }
 

@@ -1,6 +1,7 @@
 //! The view of a service.
 
 use super::chart::Charts;
+use super::data;
 use super::widgets::{self, Tone, ago, badge, form};
 use crate::error::PageError;
 use crate::sessions::Session;
@@ -25,11 +26,13 @@ pub(super) async fn sections(
 ) -> Result<Vec<Markup>, PageError> {
     let client = &session.client;
     let names = [name.to_string()];
-    let (found, problems, tasks) = tokio::try_join!(
+    let (found, problems, tasks, mut volumes) = tokio::try_join!(
         Box::pin(client.service(name.as_str())),
         client.problems(),
-        client.tasks(&names)
+        client.tasks(&names),
+        client.volumes(&[])
     )?;
+    volumes.retain(|it| it.services.contains(&names[0]));
     let ServiceView { service, status } = found.value;
     let now = found.now;
 
@@ -63,6 +66,7 @@ pub(super) async fn sections(
         widgets::problems(problems),
         charts.section(client, LoadOf::Service(name.as_str())).await,
         widgets::tasks(&tasks.value, now),
+        data::section(&volumes),
         runs(&service, now),
         logs,
         versions(session, &service, now),

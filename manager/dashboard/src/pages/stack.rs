@@ -1,5 +1,6 @@
 //! The view of a stack.
 
+use super::data;
 use super::widgets::{self, Tone, ago, badge};
 use crate::error::PageError;
 use crate::sessions::Session;
@@ -19,6 +20,8 @@ pub(super) async fn sections(session: &Session, name: &Name) -> Result<Vec<Marku
         .map(|it| it.service.spec.name.to_string())
         .collect();
     let tasks = client.tasks(&names).await?.value;
+    let mut volumes = client.volumes(&[]).await?;
+    volumes.retain(|volume| volume.services.iter().any(|it| names.contains(it)));
 
     let head = html! { section #head { h1 { (name) " " span.role.muted { "stack" } } } };
     let problems = status
@@ -31,6 +34,7 @@ pub(super) async fn sections(session: &Session, name: &Name) -> Result<Vec<Marku
         widgets::problems(problems),
         widgets::services(&services),
         widgets::tasks(&tasks, found.now),
+        data::section(&volumes),
         versions(session, &history, found.now),
     ])
 }

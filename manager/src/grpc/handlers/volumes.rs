@@ -136,6 +136,7 @@ fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1
         services: services.map(|it| it.spec.name.to_string()).collect(),
         home_reason: home_reason.unwrap_or_default(),
         standby_policy: protection.policy,
+        size_bytes: protection.size_bytes,
         group: protection.group.iter().map(ToString::to_string).collect(),
         copies: protection
             .copies
@@ -172,6 +173,7 @@ fn copy(cluster: ClusterView<'_>, copy: CopyView) -> v1::VolumeCopy {
         size_bytes: copy.size_bytes,
         pause_millis: common::time::millis(copy.pause),
         activity: copy.activity,
+        is_failing: copy.is_failing,
     }
 }
 
