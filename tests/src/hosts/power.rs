@@ -17,6 +17,7 @@ const BOOT_LIMIT: Duration = Duration::from_secs(20);
 const PROGRAM_START_LIMIT: Duration = Duration::from_secs(10);
 /// A process on a slow disk may take long to end, even after SIGKILL.
 const PROGRAM_END_LIMIT: Duration = Duration::from_secs(60);
+const FREEZER: &str = "/sys/fs/cgroup/freezer";
 
 #[derive(Debug)]
 pub(super) struct Machine {
@@ -175,7 +176,12 @@ impl Machine {
                 wait(&mut program.nsenter);
             }
         }
+
         // The first process ends after all others.
+        poll(PROGRAM_END_LIMIT, || {
+            thaw_containers(&self.names.namespace);
+            !matches!(self.parent.try_wait(), Ok(None))
+        });
         wait(&mut self.parent);
         remove_if_there(&self.names.ready_file());
     }
@@ -261,6 +267,16 @@ fn wait(child: &mut Child) {
 fn remove_if_there(path: &Path) {
     if path.exists() && std::fs::remove_file(path).is_err() {
         eprintln!("cannot remove {}", path.display());
+    }
+}
+
+/// With cgroup v1, a frozen process outlives even SIGKILL until it is thawed.
+pub(super) fn thaw_containers(namespace: &str) {
+    let groups = std::fs::read_dir(Path::new(FREEZER).join(namespace));
+
+    for group in groups.into_iter().flatten().flatten() {
+        // This fails for the files beside the groups.
+        drop(std::fs::write(group.path().join("freezer.state"), "THAWED"));
     }
 }
 

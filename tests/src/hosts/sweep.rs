@@ -83,6 +83,7 @@ fn remove_namespace(namespace: &str) {
         // Fails if the process has ended in the meantime.
         run(&["kill", "-KILL", process]);
     }
+    power::thaw_containers(namespace);
     poll(REMOVAL_LIMIT, || power::is_empty(namespace));
     let deleted = run(&["ip", "netns", "del", namespace]);
     if !deleted.is_ok() {
