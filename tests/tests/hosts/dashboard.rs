@@ -16,6 +16,9 @@ services:
     deploy: {replicas: 3, update_config: {monitor: 200ms, parallelism: 0}, rollback_config: {monitor: 200ms, parallelism: 0}}
   mail: {image: box:1, command: [print, '<b>sent</b>', '500']}
   backup: {image: box:1, command: print done, x-schedule: '0 3 * * *'}
+  db: {image: box:1, command: graceful, volumes: ['rows:/rows']}
+volumes:
+  rows: {x-standby: {every: 2s}}
 ";
 const VIEWS: [(&str, &str, &str); 5] = [
     ("now", "/", "shop_web.3"),
@@ -116,6 +119,7 @@ fn the_dashboard_shows_and_changes_the_cluster() {
         .expect("a URL")
         .to_owned();
     assert_eq!(status_of(host, &format!("{origin}/")), "401");
+    browser.wait_for_text("#data", " old)");
     check_views(&browser, &origin);
 
     browser.open(&format!("{origin}/services/shop_web"));

@@ -9,7 +9,7 @@ global: {scrape_interval: 1s}
 scrape_configs: [{job_name: skep, static_configs: [{targets: ['rasp1:7379', 'rasp2:7379', 'rasp3:7379']}]}]
 ";
 /// With the range of the answer. `@` stands for the label with the name of the service.
-const QUERIES: [(&str, f64, f64); 8] = [
+const QUERIES: [(&str, f64, f64); 10] = [
     ("sum(up)", 3.0, 3.0),
     (
         r#"sum(rate(container_cpu_usage_seconds_total{@="busy"}[5s])) by (@) * 100"#,
@@ -42,6 +42,8 @@ const QUERIES: [(&str, f64, f64); 8] = [
         1.0,
     ),
     ("sum(skep_node_up) + sum(skep_raft_leader)", 4.0, 4.0),
+    ("sum(skep_volume_home_up)", 1.0, 1.0),
+    ("max(skep_volume_standby_age_seconds)", 0.0, 10.0),
 ];
 
 fn query(host: &Host, query: &str) -> Option<f64> {
@@ -87,6 +89,8 @@ fn prometheus_scrapes_all_nodes() {
     host.start_program("prometheus", &command.map(str::to_owned));
     let script = "skep service create -d --name busy --limit-cpu 0.05 box:1 spin
         skep service create -d --name large --limit-memory 100m box:1 memory 60
+        skep service create -q --name db --mount source=rows,target=/rows box:1 graceful
+        skep volume update --standby 1 --standby-every 2s rows
         skep service create -q --name web --replicas 3 -p 80:80 box:1 http 80";
     host.shell(script).ok();
     tests::calls::call_host(&lab, 1, 80, 20, 100);
