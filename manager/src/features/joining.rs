@@ -12,8 +12,13 @@ use common::node::{Availability, Node, NodeKind, NodeSpec, Role};
 use common::secret::Secret;
 use common::{Name, NodeId};
 use manager_core::requests::{RequestError, joining};
+use manager_core::state::State;
 use manager_core::state::change::Change;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const MISSED_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
@@ -105,11 +110,15 @@ pub(crate) async fn join(
     applicant: Applicant,
 ) -> Result<Joined, JoinError> {
     let cluster_id = cluster.record()?.id;
+    if applicant.is_rejoin {
+        wait_until_missed(cluster, token.role, &applicant).await;
+    }
     let state = cluster.state();
     let chosen_name = applicant.name.as_ref();
 
     let subject = if applicant.is_rejoin {
         let known = joining::node_to_rejoin(&state, token.role, chosen_name, &applicant.hostname)?;
+        joining::check_offline(known)?;
         Subject {
             node: known.id,
             cluster: cluster_id,
@@ -154,6 +163,19 @@ pub(crate) async fn join(
         authority_pem: state.trusted_authorities(),
         unlock_key,
     })
+}
+
+/// Right after a restore, the nodes count as ready until the leader has missed them.
+async fn wait_until_missed(cluster: &ClusterHandle, token: Role, applicant: &Applicant) {
+    let is_decided = |state: &Arc<State>| {
+        let chosen_name = applicant.name.as_ref();
+        let node = joining::node_to_rejoin(state, token, chosen_name, &applicant.hostname);
+        !node.is_ok_and(|it| joining::check_offline(it).is_err())
+    };
+
+    // The caller checks the node again, and has the message for each outcome.
+    let mut states = cluster.states();
+    drop(tokio::time::timeout(MISSED_WITHIN, states.wait_for(is_decided)).await);
 }
 
 /// The node has a placeholder for its name, which [`admit`] replaces.

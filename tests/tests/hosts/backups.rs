@@ -1,9 +1,7 @@
 //! Backups with restic: single volumes come back, and so does a cluster whose disks are all lost.
 
 use crate::recovery::wipe;
-use tests::cluster::{
-    WAIT_LIMIT, boot, form, ready, rows, skep, status, text, token, wait_running,
-};
+use tests::cluster::{WAIT_LIMIT, boot, form, ready, rows, skep, text, token, wait_running};
 use tests::hosts::{Host, Lab};
 
 const COMPOSE: &str = r#"
@@ -197,9 +195,6 @@ fn a_cluster_comes_back_with_its_data_and_replaces_none_that_has_survived() {
     }
 
     skep(&lab, &format!("{restore} --yes")).ok();
-    lab.wait_for("the new machine is missed", WAIT_LIMIT, || {
-        status(manager, "rasp2") == "Down"
-    });
     let token = token(manager, "manager");
     home.skep(&["rejoin", "--manager-token", &token, manager.address()])
         .ok();

@@ -75,18 +75,26 @@ pub fn node_to_rejoin<'a>(
         ));
     }
 
-    let is_offline = |it: &NodeState| {
-        it.is_down() && !matches!(it, NodeState::Down(DownReason::EngineUnavailable { .. }))
-    };
     match state.node_named(&name) {
-        Some(node) if is_offline(&node.status.state) => Ok(node),
-        Some(_) => conflict(format!(
-            "{name} is running: stop it, or choose a node with --name"
-        )),
+        Some(node) => Ok(node),
         None => conflict(format!(
             "there is no node {name}: choose one with --name, or use `join`"
         )),
     }
+}
+
+/// Two machines must not be the same node.
+pub fn check_offline(node: &Node) -> Answer<()> {
+    let state = &node.status.state;
+    let has_agent = matches!(state, NodeState::Down(DownReason::EngineUnavailable { .. }));
+    if state.is_down() && !has_agent {
+        return Ok(());
+    }
+
+    let name = &node.name;
+    conflict(format!(
+        "{name} is running: stop it, or choose a node with --name"
+    ))
 }
 
 /// A node may take the address of another node only if it connects from there. Otherwise it could
