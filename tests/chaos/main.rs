@@ -4,15 +4,18 @@
 mod checks;
 mod data;
 mod faults;
+mod ledgers;
 mod migrations;
 mod replacements;
 mod report;
+mod volume_steps;
 mod workload;
 
 use clap::Parser;
 use common::IdGen;
 use data::Data;
 use faults::{Fault, KINDS, Kind, Machines};
+use ledgers::Ledgers;
 use migrations::Migrations;
 use replacements::IdleTasks;
 use report::Round;
@@ -56,10 +59,17 @@ struct Options {
     /// Create the cluster with this earlier `skep` program, and begin with its upgrade
     #[arg(long, value_name = "PROGRAM")]
     upgrade_from: Option<PathBuf>,
+    /// Instead of random faults, cut the power at each step of a move, a sync and a failover
+    #[arg(long, exclusive = true)]
+    volume_steps: bool,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
+    if options.volume_steps {
+        return Ok(run_volume_steps());
+    }
+
     let seed = options
         .seed
         .unwrap_or_else(|| runtime::clock::seed() % 1_000_000);
@@ -97,6 +107,23 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+fn run_volume_steps() -> ExitCode {
+    let started = Instant::now();
+    let lab = Lab::with_cards(
+        "volume-steps",
+        volume_steps::HOSTS,
+        volume_steps::CARD_MEBIBYTES,
+    );
+
+    let Ok(cases) = catch_unwind(AssertUnwindSafe(|| volume_steps::run(&lab))) else {
+        lab.report();
+        return ExitCode::FAILURE;
+    };
+    let seconds = started.elapsed().as_secs();
+    eprintln!("no violation in {cases} cases in {seconds} s");
+    ExitCode::SUCCESS
+}
+
 fn create_cluster(lab: &Lab, program: &Path) {
     let image = data::with_sqlite(testbox("box:1")).file("/shop.sh", migrations::SCRIPT);
     lab.load_image(&image.archive());
@@ -118,6 +145,7 @@ struct Chaos<'a> {
     machines: Machines<'a>,
     workload: Workload,
     data: Data,
+    ledgers: Ledgers<'a>,
     migrations: Migrations,
     history: checks::History,
 }
@@ -133,6 +161,7 @@ fn run(lab: &Lab, seed: u64, duration: Duration, kinds: &[Kind], rounds: &mut Ve
         machines,
         workload,
         data,
+        ledgers: Ledgers::deploy(lab),
         migrations: Migrations::prepare(lab),
         history: checks::History::default(),
     };
@@ -157,6 +186,7 @@ impl Chaos<'_> {
     fn wait_converged(&mut self) {
         checks::wait_converged(self.lab, &mut self.workload, &mut self.history);
         self.data.wait_converged(self.lab);
+        self.ledgers.wait_converged();
     }
 
     /// Node by node, with a command after each. No request may fail.
@@ -176,17 +206,18 @@ impl Chaos<'_> {
         }
     }
 
-    /// In random order, but often the leader or the node of the at-most-one task comes first.
+    /// In random order, but often the leader or the node of an at-most-one task comes first.
     fn hosts(&self, random: &mut IdGen) -> Vec<usize> {
         let mut hosts: Vec<usize> = (1..=HOSTS).collect();
         hosts.sort_by_cached_key(|_| random.next_u64());
 
         let first = self.lab.host(1);
-        let preferred = match below(random, 4) {
+        let preferred = match below(random, 5) {
             0 | 1 => leader(first),
             2 => running(first, "once")
                 .first()
                 .and_then(|it| text(it, "Node")[4..].parse().ok()),
+            3 => self.ledgers.host_at_risk(),
             _ => None,
         };
         hosts.sort_by_key(|it| Some(*it) != preferred);
@@ -217,6 +248,7 @@ impl Chaos<'_> {
         let (calls, (broken, recovery)) = under_load(lab, &[client], PORT, PER_SECOND, || {
             self.workload.change(lab, random);
             self.data.change(lab, random);
+            self.ledgers.start_move(random);
             faults.iter().for_each(|it| self.machines.begin(it));
             // A refusal takes seconds, which would prolong the shortest faults.
             if duration.as_secs() > 1 {

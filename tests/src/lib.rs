@@ -10,6 +10,7 @@ pub mod disk;
 pub mod hosts;
 pub mod images;
 pub mod inprocess;
+pub mod ledger;
 pub mod registry;
 pub mod terminal;
 pub mod torture;

@@ -8,12 +8,13 @@
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use tests::hosts::CARD_FILE;
 
 /// Each host has a copy-on-write version of these directories. Not of all of `/var`: the copies are
 /// in `/var/tmp`, and the kernel does not mount an overlay on a parent of its own files.
@@ -62,7 +63,7 @@ fn boot(hostname: &str, number: &str, folder: &Path) -> anyhow::Result<()> {
     nix::unistd::sethostname(hostname).context("the host's name")?;
     mount_kernel_views(folder)?;
     mount_run()?;
-    mount_disk(folder)?;
+    mount_disk(&mount_card(folder)?)?;
     write_identity(hostname, number, folder)?;
     let mut children_ended = SigSet::empty();
     children_ended.add(Signal::SIGCHLD);
@@ -99,6 +100,20 @@ fn mount_run() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns the folder with the host's files. The mount of a card ends with the host.
+fn mount_card(folder: &Path) -> anyhow::Result<PathBuf> {
+    let card = folder.join(CARD_FILE);
+    if !card.exists() {
+        return Ok(folder.to_owned());
+    }
+
+    let target = create_folder(folder.join("card"))?;
+    let mut command = Command::new("mount");
+    command.args(["-o", "loop"]).arg(card).arg(&target);
+    ensure!(command.status()?.success(), "cannot mount the card");
+    Ok(target)
+}
+
 fn mount_disk(folder: &Path) -> anyhow::Result<()> {
     for path in PRIVATE.iter().filter(|path| Path::new(path).is_dir()) {
         let layer = folder.join("disk").join(path.trim_start_matches('/'));
@@ -111,10 +126,15 @@ fn mount_disk(folder: &Path) -> anyhow::Result<()> {
         );
         mount_new("overlay", Path::new(path), Some(&options))?;
     }
-    // The engine uses the real disk, because it cannot use an overlay for its own overlays.
-    let data = create_folder(folder.join("docker"))?;
-    let target = create_folder(PathBuf::from("/var/lib/docker"))?;
-    mount(Some(&data), &target, NO_DATA, MsFlags::MS_BIND, NO_DATA).context("the engine's disk")
+
+    // The engine cannot use an overlay for its own overlays. And on a card, the files of an overlay
+    // seem to be on another file system than their folders, which bind mounts with data must avoid.
+    for name in ["docker", "data"] {
+        let data = create_folder(folder.join(name))?;
+        let target = create_folder(Path::new("/var/lib").join(name))?;
+        mount(Some(&data), &target, NO_DATA, MsFlags::MS_BIND, NO_DATA).context("the real disk")?;
+    }
+    Ok(())
 }
 
 fn write_identity(hostname: &str, number: &str, folder: &Path) -> anyhow::Result<()> {

@@ -6,6 +6,7 @@
 //! command. Labs need root. Dropping a `Lab` removes everything, also after a panic. If the test
 //! process is killed, its hosts stop, and the next lab with the same name removes the rest.
 
+mod card;
 mod clock;
 mod command;
 mod host;
@@ -17,6 +18,7 @@ mod slow_engine;
 mod sweep;
 mod switch;
 
+pub use card::CARD_FILE;
 pub use clock::Clock;
 pub use command::{Output, binary};
 pub use host::{Daemon, Engine, Host};
@@ -72,6 +74,17 @@ impl Lab {
         lab
     }
 
+    /// Each host has a file system of this size, on which a power cut loses what is not synced.
+    pub fn with_cards(name: &str, hosts: usize, mebibytes: u32) -> Lab {
+        let lab = Lab::turned_off(name, &vec![Engine::Installed; hosts]);
+        for host in lab.hosts() {
+            card::create(&host.names, mebibytes);
+        }
+
+        lab.power_on_all();
+        lab
+    }
+
     fn turned_off(name: &str, engines: &[Engine]) -> Lab {
         let names = LabNames::new(name);
         sweep::claim(&names, engines.len());
@@ -102,12 +115,14 @@ impl Lab {
     /// Turns the power off: kills all processes of the host, and its network link goes down.
     pub fn power_off(&self, index: usize) {
         self.switch.lower(&self.host(index).names);
+        card::drop_unsynced_data(self.host(index));
         self.host(index).power_off();
     }
 
     /// Boots a host from its disk. Starts the skep daemon if it ran when the power was turned off.
     pub fn power_on(&self, index: usize) {
         let host = self.host(index);
+        card::wait_until_released(&host.names);
         self.switch.plug_in(&host.names);
         host.power_on();
     }

@@ -16,6 +16,7 @@ use nix::sys::signal::{SigSet, Signal};
 
 mod caller;
 mod counter;
+mod ledger;
 mod load;
 mod roles;
 mod speed;
@@ -76,7 +77,7 @@ fn main() -> ExitCode {
             "store" | "posts" | "comments" | "bus" | "visits" | "watch",
             ..,
         ] => GRACEFUL,
-        ["graceful", ms] | ["stamps", _, ms] => OnTerm::Exit {
+        ["graceful", ms] | ["stamps", _, ms] | ["ledger", .., ms] => OnTerm::Exit {
             code: 0,
             after: milliseconds(ms),
         },
@@ -171,6 +172,7 @@ fn act(words: &[&str]) -> io::Result<u8> {
         ["touch", path] => std::fs::write(path, [])?,
         ["stamps", folder, ..] => stamp(folder)?,
         ["counter", folder, report] => counter::run(folder, report)?,
+        ["ledger", first, second, report, _] => ledger::run(first, second, report)?,
         ["remove", path] => std::fs::remove_file(path)?,
         ["exists", path] => return Ok(u8::from(!std::fs::exists(path)?)),
         ["write", path, text] => {
@@ -194,6 +196,7 @@ fn act(words: &[&str]) -> io::Result<u8> {
                 let others = [
                     roles::USAGE,
                     counter::USAGE,
+                    ledger::USAGE,
                     caller::USAGE,
                     load::USAGE,
                     speed::USAGE,
