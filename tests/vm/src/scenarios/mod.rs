@@ -1,5 +1,6 @@
 //! The list of scenarios. To add one, write a function that panics on a failure, and list it here.
 
+mod data;
 mod firewall;
 mod guide;
 mod kernel;
@@ -55,6 +56,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         description: "an encrypted network uses the kernel's WireGuard",
         layout: cluster::LAYOUT,
         run: kernel::wireguard,
+    },
+    Scenario {
+        name: "data",
+        description: "files with all kinds of metadata are equal after a move and after a restore",
+        layout: cluster::LAYOUT,
+        run: data::move_and_restore,
     },
     Scenario {
         name: "ufw",
