@@ -19,12 +19,15 @@ pub(super) const LAYOUT: Layout = Layout {
     is_shared: false,
 };
 
-/// The machines cannot reach a registry, so this makes an image that answers like the guide's.
+/// The machines cannot reach a registry, so this makes images that stand in for the guide's.
 const STAND_IN: &str = r#"mkdir -p image/bin image/www
 cp /bin/busybox image/bin
 for program in sh httpd; do ln -s busybox image/bin/$program; done
 echo 'echo "Name: $WHOAMI_NAME" >/www/index.html; exec httpd -f -p 80 -h /www' >image/start
-tar -C image -c . | docker import --change 'CMD ["sh", "/start"]' - traefik/whoami"#;
+tar -C image -c . | docker import --change 'CMD ["sh", "/start"]' - traefik/whoami
+printf '#!/bin/sh\necho row >/data/rows; exec busybox sleep 1000000' >image/bin/redis-server
+chmod +x image/bin/redis-server
+tar -C image -c . | docker import - redis:7"#;
 
 struct Guide {
     /// The commands and files that have not been used yet.
@@ -60,6 +63,7 @@ pub(super) fn follow(lab: &Lab<'_>) {
     });
 
     unplug_board(lab, &mut guide);
+    add_database(first, &mut guide);
     assert!(guide.steps.is_empty(), "not tested: {:?}", guide.steps);
 }
 
@@ -126,6 +130,16 @@ fn unplug_board(lab: &Lab<'_>, guide: &mut Guide) {
     wait_for("rasp3 is ready again", || {
         let nodes = first.type_command(&list_nodes).stdout;
         nodes.matches("Ready").count() == 3
+    });
+}
+
+fn add_database(first: &Machine, guide: &mut Guide) {
+    first.write_file("~pi/data.yml", &guide.take("x-standby"));
+    guide.run(first, "skep stack deploy");
+
+    let list = guide.take("skep volume ls");
+    wait_for("the standby is complete", || {
+        first.type_command(&list).stdout.contains(" old)")
     });
 }
 
