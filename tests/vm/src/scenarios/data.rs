@@ -56,7 +56,8 @@ pub(super) fn move_and_restore(lab: &Lab<'_>) {
     assert_eq!(manager.shell(DESCRIBE_FILES).ok(), files);
 
     manager.write_file("passphrase", &random_text());
-    let setup = "skep backup setup --passphrase-file passphrase /srv/backups";
+    // During the pause, the copier checks each file, which is slow with emulation.
+    let setup = "skep backup setup --max-pause 50s --passphrase-file passphrase /srv/backups";
     manager
         .shell(&format!("systemd-run --unit backup --same-dir {setup}"))
         .ok();
