@@ -62,8 +62,8 @@ pub(super) enum SourceError {
     #[error("{0}")]
     Reading(String),
     #[error(
-        "the data changes too fast for a pause of {} (allow more with `skep backup setup \
-         --max-pause`)",
+        "the data has too many changes or files for a pause of {} (allow more with `skep backup \
+         setup --max-pause`)",
         display_duration(*.0)
     )]
     TooBusy(Duration),

@@ -51,7 +51,7 @@ enum TargetError {
         container: String,
     },
     #[error(
-        "the data changes too fast for a pause of {} (allow a longer one)",
+        "the data has too many changes or files for a pause of {} (allow a longer one)",
         display_duration(*.0)
     )]
     TooBusy(Duration),
