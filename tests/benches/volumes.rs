@@ -18,6 +18,11 @@ const COLUMN: &str = "measured";
 const FILL: &str = "for number in $(seq 100); do head -c 10000000 /dev/urandom >file-$number; done";
 const SSH_PORT: &str = "2222";
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);
+const SETTINGS: Settings<'_> = Settings {
+    standby: "false",
+    constraint: "node.role == worker",
+    stop: Duration::ZERO,
+};
 
 struct Bench<'a> {
     lab: &'a Lab,
@@ -36,14 +41,9 @@ fn main() {
             host.limit_speed(&format!("{megabits}mbit"));
         }
 
-        let settings = Settings {
-            standby: "false",
-            constraint: "node.role == worker",
-            stop: Duration::ZERO,
-        };
         let mut bench = Bench {
             lab: &lab,
-            ledger: Ledger::deploy(&lab, "app", settings),
+            ledger: Ledger::deploy(&lab, "app", SETTINGS),
             results: &mut results,
         };
         bench.run();
@@ -138,11 +138,11 @@ impl Bench<'_> {
     }
 
     fn fail_over(&mut self, home: &Host) {
-        let volume = self.ledger.volume();
-        let update = format!("service update -q --at-most-one {}", self.ledger.service());
-        skep(self.lab, &update).ok();
-        let standby = "--standby 1 --standby-every 2s --failover auto --failover-after 1s";
-        skep(self.lab, &format!("volume update {standby} {volume}")).ok();
+        let standby = "{every: 2s, failover: auto, failover_after: 1s}";
+        self.ledger.update(Settings {
+            standby,
+            ..SETTINGS
+        });
 
         // The first sync is the full copy, which is not the usual interval.
         self.ledger.wait_for_standby();

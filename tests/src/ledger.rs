@@ -60,22 +60,33 @@ impl<'a> Ledger<'a> {
         let report = lab.folder().join(format!("{stack}.ledger"));
         std::fs::write(&report, "").expect("the lab's folder is writable");
 
+        let stack = stack.to_owned();
+        let ledger = Ledger { lab, stack, report };
+        ledger.update(settings);
+        ledger
+    }
+
+    pub fn update(&self, settings: Settings<'_>) {
         let compose = COMPOSE
             .replace("STOP_MS", &settings.stop.as_millis().to_string())
             .replace("CONSTRAINT", settings.constraint)
             .replace("STANDBY", settings.standby)
-            .replace("STACK", stack)
-            .replace("REPORT", &report.display().to_string());
-        let manager = lab.host(1);
+            .replace("STACK", &self.stack)
+            .replace("REPORT", &self.report.display().to_string());
+
+        let manager = self.lab.host(1);
         manager.write_file("/root/ledger.yml", compose.as_bytes());
         manager
-            .skep(&["stack", "deploy", "-q", "-c", "/root/ledger.yml", stack])
+            .skep(&[
+                "stack",
+                "deploy",
+                "-q",
+                "-c",
+                "/root/ledger.yml",
+                &self.stack,
+            ])
             .ok();
-
-        let stack = stack.to_owned();
-        let ledger = Ledger { lab, stack, report };
-        ledger.wait_for_commit();
-        ledger
+        self.wait_for_commit();
     }
 
     pub fn service(&self) -> String {
