@@ -18,6 +18,7 @@ pub(crate) struct Ledgers<'a> {
     protected_until: WallTime,
     /// The number of runs of the ledger that fails over, when the round began.
     checked_runs: usize,
+    last_home: Option<usize>,
 }
 
 impl<'a> Ledgers<'a> {
@@ -37,6 +38,7 @@ impl<'a> Ledgers<'a> {
             failing_over: Ledger::deploy(lab, "failover", settings(automatic)),
             protected_until: WallTime::default(),
             checked_runs: 0,
+            last_home: None,
         }
     }
 
@@ -76,7 +78,14 @@ impl<'a> Ledgers<'a> {
         if let Some(first) = lost.first() {
             let stated = self.protected_until;
             assert!(first.time >= stated, "{first:?} is older than {stated:?}");
-            eprintln!("  a failover has lost {} commits", lost.len());
+        }
+
+        let home = self.host_at_risk();
+        if std::mem::replace(&mut self.last_home, home).is_some_and(|it| Some(it) != home) {
+            eprintln!(
+                "  a volume has failed over, and lost {} commits",
+                lost.len()
+            );
         }
 
         self.checked_runs = self.failing_over.runs().len();
