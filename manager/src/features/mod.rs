@@ -12,6 +12,7 @@ pub(crate) mod backups;
 pub mod ca;
 pub mod certificates;
 pub(crate) mod configs;
+mod connection;
 pub mod demotion;
 pub(crate) mod doctor;
 pub(crate) mod dry_run;

@@ -2,6 +2,7 @@
 //! password or a token.
 
 use crate::cluster::ClusterError;
+use crate::features::connection::ConnectionError;
 use std::io;
 use std::time::Duration;
 
@@ -17,21 +18,13 @@ pub(crate) enum DeliveryError {
     #[error("no answer within {} s", limit.as_secs())]
     NoAnswer { limit: Duration },
 
-    #[error("cannot connect: {0}")]
-    Connect(#[source] io::Error),
     #[error(transparent)]
-    TlsConfig(#[from] rustls::Error),
-    #[error(transparent)]
-    HostName(#[from] rustls::pki_types::InvalidDnsNameError),
-    #[error("TLS has failed: {0}")]
-    TlsHandshake(#[source] io::Error),
+    Connection(#[from] ConnectionError),
     #[error(transparent)]
     Io(#[from] io::Error),
 
     #[error(transparent)]
     HttpRequest(#[from] http::Error),
-    #[error(transparent)]
-    Http(#[from] hyper::Error),
     #[error("the receiver has answered {0}")]
     HttpStatus(http::StatusCode),
 

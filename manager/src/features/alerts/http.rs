@@ -1,14 +1,12 @@
 //! Posts a notification to ntfy, Gotify or a webhook.
 
-use super::connection::{Login, connect, start_tls};
 use super::error::DeliveryError;
+use crate::features::connection::{Login, exchange};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use common::cluster::alert::{AlertStatus, Notification};
 use common::time::calendar::rfc3339;
 use http::request::Builder;
 use http::{Request, header};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use url::{Position, Url};
 
@@ -91,23 +89,7 @@ fn webhook_body(id: &str, notification: &Notification) -> Value {
 }
 
 async fn post(url: &Url, request: Request<String>) -> Result<(), DeliveryError> {
-    let port = url.port_or_known_default().unwrap_or_default();
-    let mut stream = connect(url, port).await?;
-    if url.scheme() == "https" {
-        stream = start_tls(url, stream).await?;
-    }
-
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let drive_connection = async {
-        // The response has the error too.
-        drop(connection.await);
-        std::future::pending().await
-    };
-    let status = tokio::select! {
-        response = sender.send_request(request) => response?.status(),
-        () = drive_connection => unreachable!("it is pending"),
-    };
-
+    let status = exchange(url, "", request, |it| std::future::ready(it.status())).await?;
     if !status.is_success() {
         return Err(DeliveryError::HttpStatus(status));
     }

@@ -3,7 +3,6 @@
 //! `manager_core::features::alert_monitor` decides when an alert fires. Its notifications wait in
 //! the replicated state until each receiver has accepted them, so a new leader continues with them.
 
-mod connection;
 mod delivery;
 mod error;
 mod http;

@@ -1,7 +1,7 @@
 //! Submits one plain mail: with TLS from the start for `smtps://`, and otherwise with STARTTLS.
 
-use super::connection::{Connection, Login, connect, start_tls};
 use super::error::DeliveryError;
+use crate::features::connection::{Connection, Login, connect, start_tls};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use common::cluster::alert::Notification;
 use time::UtcDateTime;
@@ -113,7 +113,7 @@ impl Server {
 
         let mut connection = connect(url, url.port().unwrap_or(default_port)).await?;
         if has_tls {
-            connection = start_tls(url, connection).await?;
+            connection = start_tls(url, connection, "").await?;
         }
         let mut server = Server(BufReader::new(connection));
         server.reply().await?;
@@ -121,7 +121,7 @@ impl Server {
 
         if !has_tls && extensions.contains("STARTTLS") {
             server.command("STARTTLS").await?;
-            let connection = start_tls(url, server.0.into_inner()).await?;
+            let connection = start_tls(url, server.0.into_inner(), "").await?;
             server = Server(BufReader::new(connection));
             extensions = server.command(HELLO).await?;
             has_tls = true;
