@@ -4,13 +4,14 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 22] = [
+const FILES: [&str; 23] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
     "skep/v1/backups.proto",
     "skep/v1/replications.proto",
     "skep/v1/volumes.proto",
     "skep/v1/networks.proto",
+    "skep/v1/domains.proto",
     "skep/v1/map.proto",
     "skep/v1/doctor.proto",
     "skep/v1/builds.proto",
@@ -30,7 +31,7 @@ const FILES: [&str; 22] = [
 ];
 
 /// Messages with secrets or keys. They have their own `Debug`, which hides these fields.
-const HIDDEN: [&str; 13] = [
+const HIDDEN: [&str; 14] = [
     ".skep.v1.AddReceiverRequest",
     ".skep.v1.OpenDashboardResponse",
     ".skep.v1.Backup",
@@ -44,6 +45,7 @@ const HIDDEN: [&str; 13] = [
     ".skep.v1.SealedLogin",
     ".skep.v1.BuildOptions",
     ".skep.v1.SecretBytes",
+    ".skep.v1.CertifiedKey",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -15,8 +15,10 @@ pub mod usage;
 mod waiting;
 mod watchdog;
 
-/// Runs the watchdog or the sender of volumes, if the agent has started the program as one of them.
+/// Runs the watchdog, the sender of volumes or the proxy, if it was started as one of them.
 /// Call this before anything else is initialized, so that these processes stay small.
 pub fn run_helper_if_requested() -> Option<std::process::ExitCode> {
-    watchdog::run_if_requested().or_else(replication::run_if_requested)
+    watchdog::run_if_requested()
+        .or_else(replication::run_if_requested)
+        .or_else(proxy::process::run_if_requested)
 }

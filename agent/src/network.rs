@@ -1,5 +1,5 @@
 //! The network controller: owns the node's view of all networks, and keeps the kernel, the engine's
-//! bridges, the DNS server and the monitoring of other nodes up to date with it.
+//! bridges, the DNS server, the proxy and the monitoring of other nodes up to date with it.
 
 pub(crate) mod address;
 mod bridges;
@@ -9,10 +9,12 @@ mod kernel_programmer;
 mod map_cache;
 pub(crate) mod peers;
 mod process_watch;
+mod proxy_process;
 mod reserved_ports;
 mod withdrawals;
 
 pub(crate) use handle::{NetworkDiagnostics, Networks};
+pub(crate) use proxy_process::stop as stop_proxy;
 
 use crate::engine::{Owner, docker::Docker, host};
 use crate::waiting::{Schedule, send_if_new, sleep_until};
@@ -28,6 +30,7 @@ use map_cache::NetworkMapCache;
 use overlay::{KernelError, KernelNetwork, WireGuardKeys};
 use peers::Peers;
 use process_watch::ProcessWatches;
+use proxy_process::ProxyProcess;
 use reserved_ports::ReservedPorts;
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,6 +115,7 @@ pub(crate) fn start(
         bridges: Bridges::new(docker.clone(), owner),
         kernel: KernelProgrammer::new(keys(run_dir), original_settings(run_dir)),
         dns_server: DnsServer::new(scope.child("names"), &view),
+        proxy: ProxyProcess::start(scope, run_dir, &view),
         process_watches: ProcessWatches::new(docker.clone()),
         map_cache,
         view,
@@ -144,6 +148,7 @@ enum Event {
     PeersChanged,
     TasksEnded,
     TasksWithdrawn,
+    ProxyPortsChanged,
     ProcessExited(TaskId),
     Engine(BridgeOutcome),
     Request(Request),
@@ -165,6 +170,7 @@ struct NetworkController {
     bridges: Bridges,
     kernel: KernelProgrammer,
     dns_server: DnsServer,
+    proxy: ProxyProcess,
     process_watches: ProcessWatches,
     map_cache: NetworkMapCache,
     reserved_ports: ReservedPorts,
@@ -203,6 +209,7 @@ impl NetworkController {
             Ok(()) = self.observations.changed() => Event::PeersChanged,
             Ok(()) = self.ended.changed() => Event::TasksEnded,
             () = self.withdrawals.next() => Event::TasksWithdrawn,
+            Ok(()) = self.proxy.foreign_ports.changed() => Event::ProxyPortsChanged,
             task = self.process_watches.next() => Event::ProcessExited(task),
             outcome = self.bridges.next_outcome() => Event::Engine(outcome),
             Some(request) = self.requests.recv() => Event::Request(request),
@@ -229,6 +236,7 @@ impl NetworkController {
                 self.schedule_after(Timer::SaveMap, SAVE_AFTER);
             }
             Event::PeersChanged => self.apply_observations(),
+            Event::ProxyPortsChanged => self.reserve_ports(),
             Event::TasksEnded => self.withdraw_ended(),
             Event::Engine(outcome) => self.bridges.finished(outcome, host::boot_time()),
             Event::Request(Request::Attachments { addresses, reply }) => {
@@ -285,7 +293,9 @@ impl NetworkController {
         let ports = &self.reserved_ports;
         self.view.foreign_ports.clone_from(&ports.foreign);
         self.view.loopback_ports.clone_from(&ports.loopback);
-        send_if_new(&self.networks.foreign_ports, ports.foreign.clone());
+
+        let foreign = &ports.foreign | &self.proxy.foreign_ports.borrow();
+        send_if_new(&self.networks.foreign_ports, foreign);
     }
 
     fn apply_observations(&mut self) {
@@ -309,6 +319,7 @@ impl NetworkController {
 
         if !self.kernel.is_open() && self.view.map.segments.is_empty() {
             // Without a network there is nothing to program.
+            self.proxy.publish(&self.view);
             self.peers.mark_applied(self.observed_version);
             return;
         }
@@ -318,6 +329,7 @@ impl NetworkController {
         }
 
         let affected = self.kernel.program(&self.view).await;
+        self.proxy.publish(&self.view);
         if let Some(affected) = affected {
             self.bridges
                 .reject(self.kernel.error(), affected, &self.view);

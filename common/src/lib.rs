@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod config;
 pub mod container;
 pub mod doctor;
+pub mod domains;
 pub mod file_tree;
 pub mod formats;
 pub mod id;

@@ -10,6 +10,7 @@ pub mod update;
 
 use crate::backup::BackupPolicy;
 use crate::container::{Access, ContainerSpec, HealthCheck, Mount, MountSource};
+use crate::domains::Route;
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
@@ -61,6 +62,8 @@ pub struct ServiceSpec {
     pub depends_on: Vec<Dependency>,
     #[serde(default)]
     pub ports: Vec<Port>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<Route>,
     #[serde(default)]
     pub endpoint: EndpointMode,
     /// Whether a client's connections go to the same task, for as long as that task runs.
@@ -93,6 +96,7 @@ impl ServiceSpec {
             rollback: UpdatePolicy::default(),
             depends_on: Vec::new(),
             ports: Vec::new(),
+            domains: Vec::new(),
             endpoint: EndpointMode::default(),
             sticky: false,
             no_rebalance: false,

@@ -1,7 +1,7 @@
 //! Starts all parts of a manager. They run for as long as this node has the manager role.
 
 use crate::cluster::ClusterHandle;
-use crate::features::{alerts, backups, images, stacks};
+use crate::features::{alerts, backups, domains, images, stacks};
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
 use runtime::supervisor::Scope;
@@ -25,6 +25,7 @@ impl Manager {
         cluster.spawn_while_leading("image copies", images::copies::run);
         cluster.spawn_while_leading("image updates", |cluster, _| images::updates::run(cluster));
         cluster.spawn_while_leading("backups", |cluster, _| backups::run(cluster));
+        cluster.spawn_while_leading("domains", |cluster, _| domains::run(cluster));
 
         let delivery_failures = alerts::DeliveryFailures::default();
         let failures = delivery_failures.clone();

@@ -15,6 +15,7 @@ pub mod manager_selector;
 pub mod network;
 pub mod pace;
 pub mod peers;
+pub mod proxy;
 pub mod readiness;
 pub mod reports;
 pub mod task_machine;

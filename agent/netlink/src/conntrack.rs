@@ -21,6 +21,7 @@ const CTA_PROTO_NUM: u16 = 1;
 const CTA_PROTO_DST_PORT: u16 = 3;
 const CTA_PROTOINFO_TCP: u16 = 1;
 const CTA_PROTOINFO_TCP_STATE: u16 = 1;
+const TCP_ESTABLISHED: u8 = 3;
 const TCP_TIME_WAIT: u8 = 7;
 const TCP_CLOSE: u8 = 8;
 
@@ -131,6 +132,19 @@ pub async fn delete_if_closed(filter: Filter) -> Result<()> {
         delete_atomically(&socket, &[filter]).await?;
     }
     Ok(())
+}
+
+/// Returns the source address of each established TCP connection that matches.
+pub async fn established_clients(filter: Filter) -> Result<Vec<Ipv4Addr>> {
+    let socket = Socket::open(NETLINK_NETFILTER)?;
+    let mut entries = socket.dump(GET, filter.write()).await?;
+    entries.retain(|it| filter.matches(it) && tcp_state(it) == Some(TCP_ESTABLISHED));
+
+    let source = |entry: &Vec<u8>| {
+        let addresses = find(find(entry.get(4..)?, CTA_TUPLE_ORIG)?, CTA_TUPLE_IP)?;
+        ipv4(addresses, CTA_IP_V4_SRC)
+    };
+    Ok(entries.iter().filter_map(source).collect())
 }
 
 /// Returns `false` before Linux 6.12, where each connection has to be deleted separately.

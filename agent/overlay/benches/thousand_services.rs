@@ -172,6 +172,7 @@ fn service(number: u32) -> MappedService {
         name: format!("service{number}").parse().expect("a name"),
         endpoints: [(NETWORK, endpoint)].into(),
         ports: vec![port],
+        routes: Vec::new(),
         sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),

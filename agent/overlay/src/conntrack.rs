@@ -4,6 +4,7 @@
 use crate::error::{Context, KernelError};
 use crate::firewall::protocol_number;
 use agent_core::network::difference::{Changes, StaleConnections};
+use agent_core::proxy::ProxyConnections;
 use common::network::Protocol;
 use netlink::conntrack::{self, DST_NAT, Filter, SEEN_REPLY};
 use std::collections::BTreeSet;
@@ -83,6 +84,19 @@ pub async fn forget_closed_connections(task: Ipv4Addr) -> Result<(), KernelError
     conntrack::delete_if_closed(filter)
         .await
         .context("delete conntrack entries")
+}
+
+pub async fn has_open_connections(which: &ProxyConnections) -> Result<bool, KernelError> {
+    let filter = Filter {
+        target: Some(which.address),
+        protocol: Some(protocol_number(Protocol::Tcp)),
+        port: Some(which.port),
+        without: DST_NAT,
+    };
+
+    let clients = conntrack::established_clients(filter).await;
+    let clients = clients.context("list conntrack entries")?;
+    Ok(clients.iter().any(|it| which.sources.contains(it)))
 }
 
 fn filter(which: &StaleConnections) -> Option<Filter> {

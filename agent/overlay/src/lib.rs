@@ -11,7 +11,7 @@ mod routes;
 mod sysctls;
 mod wireguard;
 
-pub use conntrack::forget_closed_connections;
+pub use conntrack::{forget_closed_connections, has_open_connections};
 pub use error::KernelError;
 pub use kernel::KernelNetwork;
 pub use keys::WireGuardKeys;

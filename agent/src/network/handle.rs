@@ -4,6 +4,7 @@ use super::bridges::AttachmentsReply;
 use crate::engine::{NetworkAttachments, OperationResult};
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::network::LocalView;
+use agent_core::proxy::DRAIN_LIMIT;
 use common::network::map::{MapUpdate, NetworkMap};
 use common::network::{ListeningPorts, Protocol};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
@@ -141,14 +142,24 @@ impl Networks {
             return;
         }
 
+        let limit = if self.has_domain(task) {
+            LOAD_BALANCING_LIMIT + DRAIN_LIMIT
+        } else {
+            LOAD_BALANCING_LIMIT
+        };
         let mut withdrawn = self.withdrawn.subscribe();
         let is_withdrawn = withdrawn.wait_for(|withdrawn| withdrawn.contains(&task));
-        if tokio::time::timeout(LOAD_BALANCING_LIMIT, is_withdrawn)
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(limit, is_withdrawn).await.is_err() {
             tracing::debug!(%task, "stopping a task that may still get new connections");
         }
+    }
+
+    fn has_domain(&self, task: TaskId) -> bool {
+        let map = self.map.borrow();
+        let with_domains = map.services.values().filter(|it| !it.routes.is_empty());
+        with_domains
+            .flat_map(|it| &it.tasks)
+            .any(|it| it.id == task)
     }
 
     /// Fails with [`OperationFailure::NetworksPending`] if the networks need more than a moment.

@@ -80,6 +80,7 @@ mod tests {
             other_addresses: Vec::new(),
         };
         let map = NetworkMap {
+            proxy: Default::default(),
             key: Some(Secret::new(vec![1, 2, 3])),
             peers: [(NodeId(7), Arc::new(peer))].into(),
             segments: [(NetworkId(9), Arc::new(segment))].into(),

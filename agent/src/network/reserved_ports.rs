@@ -116,6 +116,7 @@ mod tests {
             name: "web".parse().unwrap(),
             endpoints: BTreeMap::new(),
             ports: published.iter().map(port).collect(),
+            routes: Vec::new(),
             sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),

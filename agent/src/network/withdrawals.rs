@@ -3,15 +3,18 @@
 use super::peers::Peers;
 use crate::waiting::Running;
 use agent_core::network::{LocalView, plan::ipv4};
+use agent_core::proxy::{self, ProxyConnections};
 use common::{TaskId, network::map::MappedTask};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The time for requests that were routed to a task just before its withdrawal. Many programs exit
 /// at once on SIGTERM.
 const DRAIN_TIME: Duration = Duration::from_millis(100);
+const REQUESTS_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Withdrawals {
     peers: Peers,
@@ -61,9 +64,11 @@ impl Withdrawals {
 
         let peers = self.peers.clone();
         let addresses = addresses(view, &tasks);
+        let of_proxies = proxy::connections_to(view, &tasks);
         self.running.push(async move {
             peers.remove_from_load_balancing(tasks.clone()).await;
             tokio::time::sleep(DRAIN_TIME).await;
+            wait_until_closed(of_proxies).await;
 
             for address in addresses {
                 if let Err(error) = overlay::forget_closed_connections(address).await {
@@ -86,6 +91,21 @@ impl Withdrawals {
     pub(super) async fn next(&mut self) {
         let tasks = self.running.next().await;
         self.withdrawn.send_modify(|it| it.extend(tasks));
+    }
+}
+
+/// The kernel knows the connections of all proxies, so none of them has to report its requests.
+async fn wait_until_closed(of_proxies: Vec<ProxyConnections>) {
+    let started_at = Instant::now();
+
+    for connections in of_proxies {
+        while started_at.elapsed() < connections.drain_limit
+            && overlay::has_open_connections(&connections)
+                .await
+                .unwrap_or(false)
+        {
+            tokio::time::sleep(REQUESTS_CHECK_EVERY).await;
+        }
     }
 }
 
@@ -129,6 +149,7 @@ mod tests {
             name: "web".parse().unwrap(),
             endpoints: BTreeMap::new(),
             ports: Vec::new(),
+            routes: Vec::new(),
             sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),

@@ -65,6 +65,13 @@ pub(super) async fn clean_up(docker: Option<&Docker>, run_dir: &Path) -> Cleanup
         }
     }
 
+    if let Err(source) = network::stop_proxy(run_dir).await {
+        cleanup.leftovers.push(Leftover::Files {
+            what: "the proxy's socket",
+            run_dir: run_dir.to_owned(),
+            source,
+        });
+    }
     if let Err(error) = watchdog::end_all(run_dir).await {
         cleanup.leftovers.push(Leftover::Watchdog(error));
     }

@@ -25,6 +25,7 @@ string_enum! {
         Alert = "alert",
         Cluster = "cluster",
         Config = "config",
+        Domain = "domain",
         Network = "network",
         Node = "node",
         Operator = "operator",

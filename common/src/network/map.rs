@@ -3,13 +3,14 @@
 //! Every node gets the same map, so that each node can route to any healthy task.
 
 use super::{ListeningPorts, Protocol, PublicKey, Subnet};
+use crate::domains::{ProxyConfig, Route};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::name::Name;
 use crate::secret::Secret;
 use crate::task::Slot;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -21,6 +22,7 @@ pub struct NetworkMap {
     pub peers: BTreeMap<NodeId, Arc<Peer>>,
     pub segments: BTreeMap<NetworkId, Arc<Segment>>,
     pub services: BTreeMap<ServiceId, Arc<MappedService>>,
+    pub proxy: Arc<ProxyConfig>,
 }
 
 /// A node, as other nodes see it.
@@ -88,6 +90,7 @@ pub struct MappedService {
     pub name: Name,
     pub endpoints: BTreeMap<NetworkId, MappedEndpoint>,
     pub ports: Vec<PublishedPort>,
+    pub routes: Vec<MappedRoute>,
     /// Whether a client's connections go to the same task, for as long as that task runs.
     pub sticky: bool,
     /// All tasks that have a node and have not stopped, sorted by slot.
@@ -123,6 +126,27 @@ pub struct PublishedPort {
     pub allowed_sources: Vec<Subnet>,
 }
 
+/// A route that the proxy of every node serves.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MappedRoute {
+    pub route: Route,
+    /// The network through which the proxies reach the tasks.
+    pub network: NetworkId,
+    /// The tasks of an earlier version in which the route had another port.
+    pub previous_ports: BTreeMap<TaskId, u16>,
+}
+
+impl MappedRoute {
+    /// Returns the address and the port at which the proxies reach the task.
+    pub fn target(&self, task: &MappedTask) -> Option<SocketAddr> {
+        let port = self
+            .previous_ports
+            .get(&task.id)
+            .unwrap_or(&self.route.port);
+        Some(SocketAddr::new(*task.addresses.get(&self.network)?, *port))
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedTask {
     pub id: TaskId,
@@ -141,6 +165,8 @@ pub struct MapUpdate {
     pub peers: Edits<NodeId, Peer>,
     pub segments: Edits<NetworkId, Segment>,
     pub services: Edits<ServiceId, MappedService>,
+    /// `None` means that it has not changed.
+    pub proxy: Option<Arc<ProxyConfig>>,
     /// A hash of all peers after this update, which the agent tells the next leader. `None` means
     /// that they have not changed.
     pub peers_digest: Option<u64>,
@@ -179,6 +205,7 @@ impl NetworkMap {
             peers,
             segments: Edits::all(&self.segments),
             services: Edits::all(&self.services),
+            proxy: Some(Arc::clone(&self.proxy)),
             peers_digest: None,
             keeps_peers,
         }
@@ -190,6 +217,7 @@ impl NetworkMap {
             peers: Edits::between(&old.peers, &self.peers),
             segments: Edits::between(&old.segments, &self.segments),
             services: Edits::between(&old.services, &self.services),
+            proxy: (self.proxy != old.proxy).then(|| Arc::clone(&self.proxy)),
             ..MapUpdate::default()
         };
         if self.key != old.key {
@@ -216,6 +244,9 @@ impl NetworkMap {
 
         if update.key.is_some() {
             self.key = update.key;
+        }
+        if let Some(proxy) = update.proxy {
+            self.proxy = proxy;
         }
         update.peers.apply_to(&mut self.peers);
         update.segments.apply_to(&mut self.segments);

@@ -44,6 +44,7 @@ pub mod configs;
 mod connection;
 mod dashboard;
 pub mod docker_json;
+mod domains;
 mod error;
 mod event;
 mod images;

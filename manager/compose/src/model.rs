@@ -4,6 +4,7 @@
 //! the default.
 
 use common::container::Mount;
+use common::domains::Route;
 use common::image::ImageRef;
 use common::image::platform::Platform;
 pub use common::network::{Attachment, Port};
@@ -126,6 +127,7 @@ pub struct Service {
     pub rollback: UpdatePolicy,
     /// The value of `x-at-most-one`. `None` means the default, which depends on the mounts.
     pub at_most_one: Option<bool>,
+    pub domains: Vec<Route>,
     /// With `x-sticky`, connections from one client go to the same task.
     pub sticky: bool,
     /// With `x-no-rebalance`, tasks do not move to nodes that return or join.

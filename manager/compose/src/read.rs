@@ -2,6 +2,7 @@
 
 mod autoscaling;
 mod deploy;
+mod domains;
 mod fields;
 mod image_updates;
 mod invalid_value;

@@ -78,6 +78,10 @@ pub(crate) fn check(node: &YamlNode, object: &'static Object, report: &Report) {
                     check(item, below, report);
                 }
             }
+            // `x-domain` may have a single item in place of its list.
+            (Key::List(below), Value::Map(_)) if name.starts_with("x-") => {
+                check(&entry.node, below, report);
+            }
             // `read` reports the wrong type.
             (Key::Value | Key::Flag | Key::Named(_) | Key::List(_), _) => {}
         }

@@ -244,6 +244,18 @@ services:
     working_dir: /w
     x-image-share: only
     x-sticky: true
+    x-domain:
+      - wiki.local
+      - "docs.example.com:3000/wiki"
+      - name: example.com
+        port: 8080
+        path: /api
+        strip_path: true
+        redirect_from: [www.example.com]
+        protocol: h2c
+        tls: "off"
+        allow: [all]
+        idle_timeout: 1h
     x-no-rebalance: true
     x-scale:
       min: 2

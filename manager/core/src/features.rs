@@ -7,6 +7,7 @@ pub mod alert_monitor;
 pub mod backups;
 pub mod builders;
 pub mod deployments;
+pub mod domains;
 pub mod image_search;
 pub mod image_updates;
 pub mod log_reader;

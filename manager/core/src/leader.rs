@@ -415,6 +415,7 @@ impl Leader {
                 | Event::NetworkChanged(_)
                 | Event::LoginsChanged
                 | Event::AlertsChanged
+                | Event::DomainsChanged
                 | Event::DeploymentChanged
                 | Event::VolumesChanged => {}
             }

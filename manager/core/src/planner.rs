@@ -167,6 +167,7 @@ impl Planner {
             Event::ClusterChanged
             | Event::LoginsChanged
             | Event::AlertsChanged
+            | Event::DomainsChanged
             | Event::DeploymentChanged => {}
         }
     }
@@ -193,6 +194,7 @@ impl Planner {
             | Event::ClusterChanged
             | Event::LoginsChanged
             | Event::AlertsChanged
+            | Event::DomainsChanged
             | Event::DeploymentChanged => {}
         }
     }

@@ -6,6 +6,7 @@
 pub mod autoscaling;
 pub mod backups;
 pub mod configs;
+pub mod domains;
 mod edit;
 pub mod image_updates;
 pub mod image_versions;

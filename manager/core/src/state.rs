@@ -9,6 +9,7 @@ pub mod ca_rotation;
 pub mod change;
 pub mod configs;
 pub mod deployments;
+pub mod domains;
 mod event_log;
 mod feature_level;
 pub mod homes;
@@ -97,6 +98,7 @@ pub struct Tables {
     pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,
     pub(crate) operators: BTreeMap<Name, Operator>,
     pub(crate) alerts: Arc<alerts::Alerts>,
+    pub(crate) domains: Arc<domains::Domains>,
 }
 
 /// Lookup tables derived from [`Tables`].

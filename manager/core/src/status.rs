@@ -4,6 +4,7 @@
 mod backups;
 pub mod deployment;
 mod diagnosis;
+mod domains;
 mod drain;
 mod failover;
 mod node;
@@ -16,6 +17,7 @@ mod task;
 mod volumes;
 
 pub use diagnosis::diagnose;
+pub use domains::{DomainView, domains};
 pub use drain::drain;
 pub use node::{NodeView, node};
 pub use problems::{Quorum, problems};

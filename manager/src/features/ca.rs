@@ -171,7 +171,7 @@ fn name(parts: &[(DnType, String)]) -> DistinguishedName {
     name
 }
 
-fn date(time: WallTime) -> OffsetDateTime {
+pub(super) fn date(time: WallTime) -> OffsetDateTime {
     let seconds = i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX);
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }

@@ -15,6 +15,7 @@ pub(crate) mod configs;
 mod connection;
 pub mod demotion;
 pub(crate) mod doctor;
+pub(crate) mod domains;
 pub(crate) mod dry_run;
 pub mod error;
 pub(crate) mod events;

@@ -36,8 +36,10 @@ use super::Malformed;
 use crate::v1;
 use common::backup::{Location, SnapshotId};
 use common::config::{Blob, Digest};
+use common::domains::{AllowedClients, DomainName, RoutePath};
 use common::image::ImageRef;
 use common::network::{PublicKey, Subnet};
+use common::secret::Secret;
 use common::service::constraint::Constraint;
 use common::service::update::Ratio;
 use common::time::cron::Cron;
@@ -119,6 +121,7 @@ macro_rules! texts {
 }
 
 texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, SnapshotId, Subnet }
+texts! { AllowedClients, DomainName, RoutePath }
 
 impl Field<u64> for Duration {
     fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {
@@ -182,6 +185,16 @@ impl Field<Vec<u8>> for Blob {
 
     fn write(&self) -> Vec<u8> {
         self.bytes().to_vec()
+    }
+}
+
+impl Field<Vec<u8>> for Secret {
+    fn read(wire: Vec<u8>, _: &'static str) -> Result<Secret, Malformed> {
+        Ok(Secret::new(wire))
+    }
+
+    fn write(&self) -> Vec<u8> {
+        self.reveal().to_vec()
     }
 }
 

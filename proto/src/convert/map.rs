@@ -4,7 +4,8 @@ use super::Malformed;
 use super::field::{Field, messages, same_messages};
 use crate::v1;
 use common::network::map::{
-    Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, Peer, PublishedPort, Segment,
+    Edits, MapUpdate, MappedEndpoint, MappedRoute, MappedService, MappedTask, Peer, PublishedPort,
+    Segment,
 };
 use common::secret::Secret;
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ same_messages! {
     "mapped_service": MappedService;
     "endpoint": MappedEndpoint;
     "published_port": PublishedPort;
+    "mapped_route": MappedRoute;
 }
 
 messages! {
@@ -47,6 +49,7 @@ impl TryFrom<v1::MapUpdate> for MapUpdate {
             peers: read_edits(wire.peers, wire.peers_gone)?,
             segments: read_edits(wire.segments, wire.segments_gone)?,
             services: read_edits(wire.services, wire.services_gone)?,
+            proxy: Field::read(wire.proxy, "map")?,
             peers_digest: wire.peers_digest,
             keeps_peers: wire.keeps_peers,
         })
@@ -64,6 +67,7 @@ impl From<&MapUpdate> for v1::MapUpdate {
             segments_gone: update.segments.remove.write(),
             services: update.services.put.write(),
             services_gone: update.services.remove.write(),
+            proxy: update.proxy.write(),
             peers_digest: update.peers_digest,
             keeps_peers: update.keeps_peers,
         }

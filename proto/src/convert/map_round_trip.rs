@@ -66,6 +66,7 @@ fn service() -> MappedService {
         ]
         .into(),
         ports: vec![port],
+        routes: Vec::new(),
         sticky: true,
         listening_ports: Some(common::network::ListeningPorts::new([4001].into())),
         tasks: vec![
@@ -86,6 +87,7 @@ fn full() -> MapUpdate {
         other_addresses: vec![[100, 64, 0, 9].into()],
     };
     MapUpdate {
+        proxy: Some(Default::default()),
         is_complete: true,
         peers_digest: Some(5),
         keeps_peers: true,

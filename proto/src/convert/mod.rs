@@ -9,6 +9,7 @@ mod backup;
 mod config;
 mod container;
 mod doctor;
+mod domains;
 mod field;
 mod image_updates;
 mod load;

@@ -187,6 +187,14 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         }],
         ports: ports(),
         endpoint: EndpointMode::DnsRoundRobin,
+        domains: vec![common::domains::Route {
+            strip_path: true,
+            redirect_from: vec!["www.example.com".parse().expect("a name")],
+            protocol: common::domains::RouteProtocol::H2c,
+            tls: common::domains::TlsMode::Off,
+            allow: vec![common::domains::AllowedClients::Local],
+            .."example.com:8080/api".parse().expect("a route")
+        }],
         sticky: true,
         no_rebalance: true,
         autoscale: Some(Autoscale {

@@ -19,7 +19,7 @@ same_messages! {
 
 enums! {
     "event.kind": v1::cluster_event::Kind = ObjectKind {
-        Alert Cluster Config Network Node Operator Registry Secret Service Stack Task Volume
+        Alert Cluster Config Domain Network Node Operator Registry Secret Service Stack Task Volume
     }
 }
 

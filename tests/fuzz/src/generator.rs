@@ -46,6 +46,12 @@ const TEXTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("ImageRef", &["web:1", "web:2", "ghcr.io/team/app"]),
+    (
+        "DomainName",
+        &["example.com", "www.example.com", "wiki.local"],
+    ),
+    ("RoutePath", &["", "/api"]),
+    ("AllowedClients", &["local", "all", "10.0.0.0/8"]),
     ("Registry", &["docker.io", "ghcr.io"]),
     ("Cron", &["* * * * *", "0 3 * * 1", "0 0 29 2 *"]),
     (

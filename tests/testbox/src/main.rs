@@ -29,7 +29,7 @@ Commands that wait exit with 0 on SIGTERM, except sleep.
   exit CODE [MS]         exit with CODE, after MS
   http PORT [--page PATH | WORD…]
                          answer every request with HOSTNAME/TASK/COUNT, after the content of a file;
-                         ignore all other words
+                         ignore all other words; the header `sleep: MS` delays the answer
   late-http PORT MS      the same, but listen only after MS, and ignore SIGTERM
   print TEXT [MS]        print TEXT once, or TEXT and a number every MS
   lines COUNT            print the numbers from 1 to COUNT, then wait
@@ -249,8 +249,12 @@ fn greeting() -> String {
 fn answer(mut stream: TcpStream, body: &impl Fn() -> String) -> io::Result<()> {
     stream.set_read_timeout(Some(REQUEST_LIMIT))?;
     for line in BufReader::new(&stream).lines() {
-        if line?.is_empty() {
+        let line = line?;
+        if line.is_empty() {
             break;
+        }
+        if let Some(millis) = line.strip_prefix("sleep: ").and_then(|it| it.parse().ok()) {
+            sleep(Duration::from_millis(millis));
         }
     }
     let body = body();

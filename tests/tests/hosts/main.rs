@@ -13,6 +13,7 @@ mod dashboard;
 mod deployments;
 mod disk;
 mod doctor;
+mod domains;
 mod engine;
 mod failures;
 mod homes;

@@ -72,6 +72,7 @@ fn service(spec: &TestService) -> (ServiceId, Arc<MappedService>) {
         name: spec.name.parse().unwrap(),
         endpoints: spec.networks.iter().map(|it| (*it, endpoint(it))).collect(),
         ports: Vec::new(),
+        routes: Vec::new(),
         sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),

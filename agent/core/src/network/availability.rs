@@ -77,6 +77,7 @@ mod tests {
             name: "web".parse().expect("a name"),
             endpoints: [(NetworkId(1), endpoint)].into(),
             ports: Vec::new(),
+            routes: Vec::new(),
             sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),

@@ -137,7 +137,7 @@ struct Plan<'a> {
     /// This node. `None` means that it is not on the map with an IPv4 address, and so has no
     /// tunnels.
     own: Option<Ipv4Peer>,
-    /// Networks that this node routes to: those with a bridge here, and those with published ports.
+    /// Networks that this node routes to: those with a bridge here, published ports or domains.
     routed: BTreeSet<NetworkId>,
     desired: DesiredNetworkState,
 }
@@ -400,7 +400,7 @@ impl Plan<'_> {
             self.add_virtual_ips(*id, service);
             self.add_published_ports(*id, service);
             for task in &service.tasks {
-                self.add_task(task, &service.ports);
+                self.add_task(task, service);
             }
         }
     }
@@ -439,7 +439,7 @@ impl Plan<'_> {
         }
     }
 
-    fn add_task(&mut self, task: &MappedTask, ports: &[PublishedPort]) {
+    fn add_task(&mut self, task: &MappedTask, service: &MappedService) {
         let is_responsive = !self.view.unresponsive.contains(&task.node);
 
         for address in task.addresses.values().copied().filter_map(ipv4) {
@@ -452,13 +452,21 @@ impl Plan<'_> {
                 self.desired.reachable.insert(address);
             }
             if task.node == self.view.own {
-                self.add_local_task(address, ports);
+                let targets = service.routes.iter().filter_map(|it| it.target(task));
+                let route_ports = targets.filter(|it| it.ip() == address).map(|it| it.port());
+                self.add_local_task(address, &service.ports, route_ports);
             }
         }
     }
 
-    /// Opens the firewall for the ports of a task on this node to which published ports lead.
-    fn add_local_task(&mut self, address: Ipv4Addr, ports: &[PublishedPort]) {
+    /// Opens the firewall for the ports of a task on this node to which published ports or
+    /// routes lead.
+    fn add_local_task(
+        &mut self,
+        address: Ipv4Addr,
+        ports: &[PublishedPort],
+        route_ports: impl Iterator<Item = u16>,
+    ) {
         self.add_element(Element::LocalTask(address));
 
         for port in ports {
@@ -470,7 +478,7 @@ impl Plan<'_> {
                 ));
             }
         }
-        for limit in source_limits::of_local_task(self.view, address, ports) {
+        for limit in source_limits::of_local_task(self.view, address, ports, route_ports) {
             self.add_element(limit);
         }
     }
@@ -592,10 +600,13 @@ fn routed_networks(view: &LocalView, host: &HostNetwork) -> BTreeSet<NetworkId> 
     let ports = view.map.services.values().flat_map(|it| &it.ports);
     let with_ports = ports.map(|port| port.network);
 
+    let routes = view.map.services.values().flat_map(|it| &it.routes);
+    let with_domains = routes.map(|route| route.network);
+
     let networks = view.map.segments.keys().copied();
     let with_bridge = networks.filter(|network| host.has_bridge(*network));
 
-    with_ports.chain(with_bridge).collect()
+    with_ports.chain(with_domains).chain(with_bridge).collect()
 }
 
 /// Whether this node forwards the port: its network has access to the outside, and no other program

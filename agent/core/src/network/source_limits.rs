@@ -43,9 +43,16 @@ pub(super) fn of_local_task(
     view: &LocalView,
     task: Ipv4Addr,
     ports: &[PublishedPort],
+    route_ports: impl Iterator<Item = u16>,
 ) -> Vec<Element> {
+    // The port of a route is open only to the proxies of the nodes.
+    let mut limited = sources_by(ports.iter(), |it| it.target);
+    for port in route_ports {
+        limited.entry((Protocol::Tcp, port)).or_default();
+    }
+
     let mut elements = Vec::new();
-    for ((protocol, port), mut sources) in sources_by(ports.iter(), |it| it.target) {
+    for ((protocol, port), mut sources) in limited {
         // Clients on other nodes arrive with the tunnel address of the node that has checked them.
         for peer in view.map.peers.values() {
             let encrypted = encrypted_tunnel_address(peer.number);

@@ -63,6 +63,7 @@ pub(crate) fn view() -> LocalView {
         name: "web".parse().expect("a name"),
         endpoints: [(NETWORK, endpoint)].into(),
         ports: Vec::new(),
+        routes: Vec::new(),
         sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),

@@ -54,6 +54,7 @@ pub(crate) fn view(tasks_per_service: u32) -> LocalView {
             name: name.parse().expect("a name"),
             endpoints: [(NETWORK, endpoint)].into(),
             ports: Vec::new(),
+            routes: Vec::new(),
             sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),

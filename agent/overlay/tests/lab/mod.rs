@@ -596,6 +596,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
             ports: published_ports
                 .flat_map(|it| [Protocol::Tcp, Protocol::Udp].map(|by| port(it, by)))
                 .collect(),
+            routes: Vec::new(),
             sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),
@@ -604,6 +605,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
         (ServiceId(network.into()), Arc::new(service))
     });
     NetworkMap {
+        proxy: Default::default(),
         key: None,
         peers: machines.iter().map(peer).collect(),
         segments: (1..=NETWORKS).map(segment).collect(),

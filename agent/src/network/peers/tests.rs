@@ -48,6 +48,7 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
         name: "web".parse().expect("it is a name"),
         endpoints: BTreeMap::new(),
         ports: Vec::new(),
+        routes: Vec::new(),
         sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
@@ -60,6 +61,7 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
         }],
     };
     NetworkMap {
+        proxy: Default::default(),
         key: Some(Secret::new(vec![key; 32])),
         peers: (1..=nodes)
             .map(|it| (NodeId(it.into()), peer(it)))

@@ -3,6 +3,7 @@
 use super::options::{Options, any};
 use super::{Invalid, choices::choice, headings};
 use clap::Args;
+use common::domains::Route;
 use common::network::{EndpointMode, Port, PortMode, Protocol, Subnet};
 use common::service::ServiceSpec;
 use std::fmt;
@@ -21,6 +22,9 @@ pub(crate) struct PublishFlags {
     /// the nodes' firewalls: limit its clients with published=80,target=80,allow-from=10.0.0.0/24
     #[arg(long = "publish", short, value_name = "PORT", value_parser = parse_publish)]
     ports: Vec<Published>,
+    /// Domain to serve with HTTPS, and the container's port, such as blog.example.com:2368
+    #[arg(long = "domain", value_name = "NAME[:PORT][/PATH]")]
+    domains: Vec<Route>,
     #[command(flatten)]
     endpoint: EndpointFlags,
 }
@@ -34,6 +38,12 @@ pub(crate) struct PublishUpdateFlags {
     /// Container port to stop publishing, such as 80/tcp
     #[arg(long = "publish-rm", value_name = "TARGET[/PROTOCOL]", value_parser = parse_single)]
     ports_removed: Vec<Port>,
+    /// Domain to serve, such as blog.example.com:2368; for one that it has, this sets the port
+    #[arg(long = "domain-add", value_name = "NAME[:PORT][/PATH]")]
+    domains_added: Vec<Route>,
+    /// Domain to stop serving
+    #[arg(long = "domain-rm", value_name = "NAME[/PATH]")]
+    domains_removed: Vec<Route>,
     #[command(flatten)]
     endpoint: EndpointFlags,
 }
@@ -59,6 +69,7 @@ impl EndpointFlags {
 impl PublishFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         spec.ports = self.ports.iter().flat_map(|it| it.0.clone()).collect();
+        spec.domains.clone_from(&self.domains);
         self.endpoint.apply(spec);
     }
 }
@@ -70,6 +81,18 @@ impl PublishUpdateFlags {
         for port in self.ports_added.iter().flat_map(|it| &it.0) {
             add_port(&mut spec.ports, port);
         }
+
+        let is_same = |one: &Route, other: &Route| one.name == other.name && one.path == other.path;
+        spec.domains
+            .retain(|route| !self.domains_removed.iter().any(|it| is_same(route, it)));
+        for added in &self.domains_added {
+            // The route keeps its other settings, such as who may use it.
+            match spec.domains.iter_mut().find(|it| is_same(it, added)) {
+                Some(route) => route.port = added.port,
+                None => spec.domains.push(added.clone()),
+            }
+        }
+
         self.endpoint.apply(spec);
     }
 }

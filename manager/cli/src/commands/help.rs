@@ -24,6 +24,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
             "image", "network", "volume", "config", "secret", "login", "logout",
         ],
     ),
+    ("Websites", &["domain"]),
     (
         "Security",
         &["operator", "autolock", "unlock", "unlock-key", "ca"],

@@ -15,6 +15,7 @@ mod cron;
 mod dashboard;
 mod dial_stdio;
 mod doctor;
+mod domains;
 mod events;
 mod help;
 mod image;
@@ -148,6 +149,11 @@ Examples:
     Logs(service_logs::Logs),
     /// Start the web dashboard, and print an address to log in
     Dashboard(dashboard::Dashboard),
+    /// Manage domains and their certificates
+    ///
+    /// To add one, use `skep service create --domain`, or `x-domain` in a Compose file.
+    #[command(subcommand)]
+    Domain(domains::DomainCommand),
     /// Manage the receivers of alerts: ntfy, Gotify, webhooks and email
     #[command(subcommand)]
     Alert(alert::AlertCommand),
@@ -307,6 +313,7 @@ async fn call(
         Command::Top => Box::pin(top::run(client)).await,
         Command::Logs(given) => service_logs::run(client, given).await,
         Command::Dashboard(given) => dashboard::run(client, given).await,
+        Command::Domain(given) => domains::run(client, given).await,
         Command::Alert(given) => alert::run(client, given).await,
         Command::Cron(given) => Box::pin(cron::run(client, given)).await,
         Command::Rebalance(given) => Box::pin(rebalance::run(client, given)).await,

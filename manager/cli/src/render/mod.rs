@@ -5,6 +5,7 @@ pub(super) mod backups;
 pub(super) mod cluster;
 pub(super) mod configs;
 pub(super) mod contexts;
+pub(super) mod domains;
 pub(super) mod events;
 pub(super) mod history;
 pub(super) mod image_updates;

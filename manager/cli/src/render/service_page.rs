@@ -81,6 +81,15 @@ pub(crate) fn pretty(view: &ServiceView) -> String {
         ("ContainerSpec", options(container)),
         ("", networks(service)),
         ("Ports", service.ports().iter().map(port).collect()),
+        (
+            "Domains",
+            service
+                .spec
+                .domains
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        ),
         ("DNSConfig", dns(&container.dns)),
         ("Hosts", hosts(container)),
         ("Mounts", container.mounts.iter().map(mount).collect()),

@@ -19,6 +19,7 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("autoscale.cpu_percent", "x-scale.cpu"),
     ("autoscale.memory_percent", "x-scale.memory"),
     ("autoscale", "x-scale"),
+    ("domains", "x-domain"),
     ("endpoint", "deploy.endpoint_mode"),
     ("labels", "deploy.labels"),
     ("mode.Replicated.replicas", "deploy.replicas"),

@@ -337,6 +337,29 @@ impl<'a> Fields<'a> {
             .filter_map(move |item| self.below(item, object))
     }
 
+    /// Reads one item or a list of them. Each is a text in the short form, or a mapping.
+    pub(super) fn short_or_long<T: FromStr<Err: Display>>(
+        &self,
+        key: &'static str,
+        read_long: impl Fn(&Fields<'a>) -> Option<T>,
+    ) -> Vec<T> {
+        let Some(node) = self.node(key) else {
+            return Vec::new();
+        };
+
+        let read = |item: &'a YamlNode| match item.as_text() {
+            // A variable without a value leaves the item out.
+            Some("") => None,
+            Some(text) => {
+                let fault = |error: T::Err| Fault::new(item.at, error.to_string());
+                self.report.ok(text.parse().map_err(fault))
+            }
+            None => read_long(&self.below(item, self.object_of(key))?),
+        };
+        let items = node.as_list().unwrap_or(std::slice::from_ref(node));
+        items.iter().filter_map(read).collect()
+    }
+
     /// Reads a mapping whose keys are names chosen by the user, such as `services`.
     pub(super) fn each<T>(
         &self,

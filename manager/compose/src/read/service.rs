@@ -1,7 +1,7 @@
 //! Reads one service.
 
 use super::fields::Fields;
-use super::{autoscaling, deploy, image_updates, mounts, network, options, schedule};
+use super::{autoscaling, deploy, domains, image_updates, mounts, network, options, schedule};
 use crate::model::{Build, ConfigRef, Dependency, Service};
 use crate::problem::{Fault, quote};
 use crate::yaml::node::YamlNode;
@@ -49,6 +49,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         update: deploy::update(&deploy.section("update_config")),
         rollback: deploy::update(&deploy.section("rollback_config")),
         at_most_one: fields.flag("x-at-most-one"),
+        domains: domains::routes(fields),
         sticky: fields.is_set("x-sticky"),
         no_rebalance: fields.is_set("x-no-rebalance"),
         autoscale: fields

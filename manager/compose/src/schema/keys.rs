@@ -63,6 +63,14 @@ static STANDBY: Object = object("`x-standby`").with(&[(
     Value,
 )]);
 
+static DOMAIN: Object = object("a domain").with(&[
+    (
+        "name port path redirect_from protocol tls allow idle_timeout",
+        Value,
+    ),
+    ("strip_path", Flag),
+]);
+
 static CONFIG: Object = object("a config").with(&[
     ("name file environment content labels", Value),
     ("external", Mapping(&EXTERNAL)),
@@ -122,6 +130,7 @@ pub(super) static SERVICE: Object = Object {
         ("cpus mem_limit mem_reservation pids_limit", Value),
         ("expose label_file links network_mode tmpfs", Value),
         ("x-at-most-one x-no-rebalance x-sticky", Flag),
+        ("x-domain", List(&DOMAIN)),
         ("x-scale", Mapping(&AUTOSCALE)),
         ("x-schedule", Mapping(&SCHEDULE)),
         ("x-update", Mapping(&AUTO_UPDATE)),

@@ -51,6 +51,7 @@ impl ServiceConverter<'_> {
             rollback: given.rollback.clone(),
             depends_on: self.depends_on(),
             ports: self.ports(),
+            domains: given.domains.clone(),
             endpoint: given.endpoint,
             sticky: given.sticky,
             no_rebalance: given.no_rebalance,

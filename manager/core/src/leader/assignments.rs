@@ -69,6 +69,8 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         .ports
         .iter()
         .filter(|it| it.protocol == Protocol::Tcp);
+    let of_domains = service.spec.domains.iter().map(|it| it.port);
+
     Some(Assignment {
         task: task.id,
         service: service.id,
@@ -79,7 +81,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         desired: desired(task),
         spec: Arc::clone(state.task_spec(task)?),
         addresses: task.addresses.clone(),
-        target_ports: ports.map(|it| it.target).collect(),
+        target_ports: ports.map(|it| it.target).chain(of_domains).collect(),
         was_running: task.ran.is_some(),
         keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
     })

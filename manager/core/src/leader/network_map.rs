@@ -6,9 +6,10 @@
 use crate::state::State;
 use crate::state::networks;
 use crate::state::outcome::Event;
+use common::domains::Route;
 use common::network::map::{
-    Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, NetworkMap, Peer, PublishedPort,
-    Segment,
+    Edits, MapUpdate, MappedEndpoint, MappedRoute, MappedService, MappedTask, NetworkMap, Peer,
+    PublishedPort, Segment,
 };
 use common::network::{ListeningPorts, Subnet};
 use common::service::placeholder::has_placeholders;
@@ -28,6 +29,7 @@ pub struct NetworkMapBuilder {
     peers: BTreeSet<NodeId>,
     segments: BTreeSet<NetworkId>,
     services: BTreeSet<ServiceId>,
+    is_proxy_outdated: bool,
     /// What the agents have reported about live tasks.
     listening_ports: BTreeMap<TaskId, ListeningPorts>,
 }
@@ -45,7 +47,10 @@ impl NetworkMapBuilder {
     }
 
     pub(super) fn is_outdated(&self) -> bool {
-        !self.peers.is_empty() || !self.segments.is_empty() || !self.services.is_empty()
+        self.is_proxy_outdated
+            || !self.peers.is_empty()
+            || !self.segments.is_empty()
+            || !self.services.is_empty()
     }
 
     /// Returns the whole map. The peers are left out if the agent has them already.
@@ -73,7 +78,9 @@ impl NetworkMapBuilder {
                 let same_name = state.services().filter(|it| Some(&it.spec.name) == name);
                 self.services
                     .extend(same_name.map(|it| it.id).chain([service]));
+                self.is_proxy_outdated = true;
             }
+            Event::DomainsChanged => self.is_proxy_outdated = true,
             Event::TaskChanged { service, task, .. } => {
                 self.services.insert(service);
                 if self.listening_ports.contains_key(&task) && !is_live(state, task) {
@@ -98,6 +105,7 @@ impl NetworkMapBuilder {
                 self.segments.extend(state.networks().map(|it| it.id));
                 self.services.extend(self.map.services.keys());
                 self.services.extend(state.services().map(|it| it.id));
+                self.is_proxy_outdated = true;
                 self.listening_ports.retain(|task, _| is_live(state, *task));
             }
             Event::ConfigChanged(_)
@@ -134,6 +142,7 @@ impl NetworkMapBuilder {
             })
         });
 
+        let proxy = std::mem::take(&mut self.is_proxy_outdated).then(|| state.proxy_config());
         let peers = std::mem::take(&mut self.peers);
         let segments = std::mem::take(&mut self.segments);
         let mut update = MapUpdate {
@@ -141,6 +150,7 @@ impl NetworkMapBuilder {
             peers: edits(peers, &self.map.peers, |id| peer(state, id)),
             segments: edits(segments, &self.map.segments, |id| segment(state, id)),
             services,
+            proxy: proxy.filter(|it| *it != *self.map.proxy).map(Arc::new),
             ..MapUpdate::default()
         };
         if update == MapUpdate::default() {
@@ -262,12 +272,12 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
     }
 
     let endpoints = endpoints(service, &tasks);
-    let ports = if is_removing {
-        Vec::new()
-    } else {
-        ports(state, service, &tasks)
-    };
-    if endpoints.is_empty() && ports.is_empty() {
+    let network = port_network(state, service, &tasks).filter(|_| !is_removing);
+    let ports = network.map(|it| ports(service, it)).unwrap_or_default();
+    let routes = network
+        .map(|it| routes(state, service, it))
+        .unwrap_or_default();
+    if endpoints.is_empty() && ports.is_empty() && routes.is_empty() {
         return None;
     }
 
@@ -275,6 +285,7 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
         name: service.spec.name.clone(),
         endpoints,
         ports,
+        routes,
         sticky: service.spec.sticky,
         tasks,
         name_servers: service.spec.task.container.dns.servers.clone(),
@@ -331,11 +342,38 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
     endpoints
 }
 
-fn ports(state: &State, service: &Service, tasks: &[MappedTask]) -> Vec<PublishedPort> {
-    let Some(network) = port_network(state, service, tasks) else {
-        return Vec::new();
+/// An update may change the port together with the image. Until then, the old tasks keep theirs.
+fn routes(state: &State, service: &Service, network: NetworkId) -> Vec<MappedRoute> {
+    let previous_port = |route: &Route, task: &Task| {
+        let version = service
+            .history
+            .iter()
+            .rfind(|it| it.template == task.template)?;
+        let mut routes = version.spec.domains.iter();
+        let previous = routes.find(|it| it.name == route.name && it.path == route.path)?;
+        (previous.port != route.port).then_some((task.id, previous.port))
     };
 
+    let mapped = service.spec.domains.iter().map(|route| {
+        let tasks = state
+            .tasks_of(service.id)
+            .filter(|it| !it.status.state.is_terminal());
+        let outdated = tasks.filter(|it| {
+            state
+                .task_spec(it)
+                .is_some_and(|it| !service.spec.task.is_satisfied_by(it))
+        });
+
+        MappedRoute {
+            route: route.clone(),
+            network,
+            previous_ports: outdated.filter_map(|it| previous_port(route, it)).collect(),
+        }
+    });
+    mapped.collect()
+}
+
+fn ports(service: &Service, network: NetworkId) -> Vec<PublishedPort> {
     let ports = service
         .ingress_ports()
         .map(|(published, port)| PublishedPort {
@@ -351,8 +389,8 @@ fn ports(state: &State, service: &Service, tasks: &[MappedTask]) -> Vec<Publishe
         .collect()
 }
 
-/// Returns the network through which published ports reach the tasks. While an update moves tasks
-/// to another network, it is the one with the most running tasks.
+/// Returns the network through which published ports and routes reach the tasks. While an update
+/// moves tasks to another network, it is the one with the most running tasks.
 fn port_network(state: &State, service: &Service, tasks: &[MappedTask]) -> Option<NetworkId> {
     let priorities: BTreeMap<NetworkId, i64> = networks::attachments(&service.spec.task)
         .map(|(id, attachment)| (id, attachment.priority))

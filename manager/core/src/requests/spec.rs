@@ -10,6 +10,7 @@ use super::RequestError;
 use crate::requests::configs;
 use crate::state::REPLICAS_MAX;
 use common::container::ContainerNetwork;
+use common::domains::DomainName;
 use common::formats::units::display_bytes;
 use common::image::ImageRef;
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol, Subnet};
@@ -43,6 +44,14 @@ enum SpecError {
          stop-first"
     )]
     StartFirst { action: &'static str },
+    #[error("a job cannot have a domain, because its tasks end")]
+    DomainOfJob,
+    #[error("a service with a domain needs a network of the cluster, not `host` or `none`")]
+    DomainWithoutNetwork,
+    #[error("{0} cannot redirect to itself")]
+    RedirectLoop(DomainName),
+    #[error("the idle timeout of {0} must be between 1s and 24h")]
+    IdleTimeout(DomainName),
     #[error("only a replicated service can be scaled automatically")]
     AutoscaleMode,
     #[error("autoscaling needs a minimum of 1: only tasks have a load")]
@@ -150,6 +159,7 @@ fn check_settings(spec: &ServiceSpec) -> Checked {
     check_resources(&spec.task)?;
     check_placement(&spec.task)?;
     check_ports(spec)?;
+    check_domains(spec)?;
     check_addresses(spec)?;
     for policy in spec.task.standby_policies.values() {
         policy.check()?;
@@ -326,6 +336,24 @@ fn check_placement(task: &TaskSpec) -> Checked {
             .or_else(|| label.strip_prefix("engine.labels."));
         if name.is_none_or(str::is_empty) {
             return Err(SpecError::SpreadLabel(label.clone()));
+        }
+    }
+    Ok(())
+}
+
+fn check_domains(spec: &ServiceSpec) -> Checked {
+    for route in &spec.domains {
+        if spec.mode.is_job() {
+            return Err(SpecError::DomainOfJob);
+        }
+        if spec.task.container.network != ContainerNetwork::Engine {
+            return Err(SpecError::DomainWithoutNetwork);
+        }
+        if route.redirect_from.contains(&route.name) {
+            return Err(SpecError::RedirectLoop(route.name.clone()));
+        }
+        if !(1..=24 * 3_600).contains(&route.idle_timeout.as_secs()) {
+            return Err(SpecError::IdleTimeout(route.name.clone()));
         }
     }
     Ok(())

@@ -71,9 +71,10 @@ impl State {
         let mut after = self.clone();
         let mut applied = after.apply_each(batch);
 
-        // Ports are checked after the whole batch, so that services can exchange them.
+        // Ports and domains are checked after the whole batch, so that services can exchange them.
         if applied.refused.is_empty()
             && let Some(conflict) = ports::conflict(self, &after, &applied.events)
+                .or_else(|| after.domain_conflict(&applied.events))
         {
             applied.refused.push((0, conflict));
         }
@@ -186,6 +187,7 @@ impl State {
             Change::Schedule { service, change } => self.change_schedule(*service, change),
             Change::ImageUpdate { service, change } => self.change_image_updates(*service, change),
             Change::Rebalancing { service, change } => self.change_rebalancing(*service, change),
+            Change::Domain(change) => self.change_domains(change),
             Change::Alert(change) => self.change_alerts(change),
         }
     }

@@ -4,6 +4,7 @@ use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::BackupChange;
 use crate::state::deployments::DeploymentChange;
+use crate::state::domains::DomainChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::operators::Operator;
 use crate::state::rebalancing::RebalancingChange;
@@ -227,6 +228,8 @@ pub enum Change {
     /// Changes standbys, moves and failovers of volumes.
     Replication(ReplicationChange),
     Backup(BackupChange),
+    /// Changes the certificates of domains, and the settings of the proxies.
+    Domain(DomainChange),
 }
 
 /// Changes to configs and secrets.

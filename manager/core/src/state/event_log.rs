@@ -6,6 +6,7 @@ use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::{BackupChange, BackupPart};
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
 use crate::state::deployments::DeploymentChange;
+use crate::state::domains::DomainChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::replications::ReplicationChange;
@@ -219,6 +220,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
             of_rebalancing(state, state.service(*service)?, change)?
         }
         Change::Deployment { stack, change, .. } => of_deployment(stack, change)?,
+        Change::Domain(change) => of_domain(change)?,
         Change::Alert(change) => of_alert(change)?,
         Change::ObserveTask {
             task,
@@ -545,6 +547,28 @@ fn of_deployment(stack: &Name, change: &DeploymentChange) -> Option<Entry> {
         DeploymentChange::Stop { reason, .. } => Some(event("stop").with(reason)),
         DeploymentChange::Start { .. } | DeploymentChange::RollOut(_) => None,
     }
+}
+
+fn of_domain(change: &DomainChange) -> Option<Entry> {
+    let event = |action, name: &str| entry(ObjectKind::Domain, action, name);
+
+    Some(match change {
+        DomainChange::Configure { .. } => event("update", "settings"),
+        DomainChange::Issued { name, certificate } => {
+            let until = rfc3339(certificate.expires);
+            event("certify", name.as_str()).with(format!("by {} until {until}", certificate.issuer))
+        }
+        DomainChange::OrderFailed { name, failure } => Entry {
+            is_frequent: true,
+            ..event("fail", name.as_str()).with(&failure.reason)
+        },
+        DomainChange::Retry { name } => event("retry", name.as_str()),
+        DomainChange::SetAccount(_)
+        | DomainChange::SetLocalCa(_)
+        | DomainChange::OrderOpened { .. }
+        | DomainChange::ClearFailure { .. }
+        | DomainChange::Forget { .. } => return None,
+    })
 }
 
 fn of_alert(change: &AlertChange) -> Option<Entry> {

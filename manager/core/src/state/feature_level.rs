@@ -44,6 +44,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Volume(_)
         | Change::Replication(_)
         | Change::Backup(_)
+        | Change::Domain(_)
         | Change::Network(_)
         | Change::AddNode(_)
         | Change::SetNodeSpec { .. }

@@ -24,6 +24,7 @@ pub enum Event {
     NetworkChanged(NetworkId),
     LoginsChanged,
     AlertsChanged,
+    DomainsChanged,
     DeploymentChanged,
     /// Anything may have changed: a snapshot was installed, or events were lost.
     Resync,
@@ -84,6 +85,8 @@ pub enum Conflict {
         display_bytes(*bytes_max as u64)
     )]
     ConfigsTooLarge { bytes_max: usize },
+    #[error(transparent)]
+    Domain(#[from] crate::state::domains::DomainConflict),
     #[error(transparent)]
     Address(#[from] AllocationError),
     #[error("the cluster already exists")]

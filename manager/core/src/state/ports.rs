@@ -54,7 +54,7 @@ fn port_taken(service: &Service, requested: PortKey, owner: &Service) -> Conflic
     }
 }
 
-fn publishes(service: &Service, requested: PortKey) -> bool {
+pub(super) fn publishes(service: &Service, requested: PortKey) -> bool {
     ingress_ports_of(service)
         .chain(host_ports_of(service))
         .any(|it| it == requested)

@@ -1,6 +1,6 @@
 //! What needs a user's attention: for `skep status`, the dashboard and alerts.
 
-use super::{ClusterView, Goal, backups, deployment, failover, rebalancing, replications};
+use super::{ClusterView, Goal, backups, deployment, domains, failover, rebalancing, replications};
 use crate::planner::crash_loop;
 use common::Version;
 use common::cluster::alert::{Problem, ProblemKind};
@@ -51,6 +51,7 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     problems.extend(failover::problem(view));
     problems.extend(replications::problems(view));
     problems.extend(backups::problems(view));
+    problems.extend(domains::problems(view));
     problems.extend(of_versions(view));
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));
     problems

@@ -10,6 +10,7 @@ mod configs;
 mod crash_loops;
 mod dependencies;
 mod disconnect;
+mod domains;
 mod failed_updates;
 mod failover;
 mod feature_levels;

@@ -160,6 +160,12 @@ table::calls! {
             = alerts::list, Users, LeaderOrStale, OnlyReads;
         test_receivers(ReceiverNames) -> ListReceiversResponse
             = alerts::test, Users, Leader, Privileged;
+        list_domains(Empty) -> ListDomainsResponse
+            = domains::list, Users, LeaderOrStale, OnlyReads;
+        configure_domains(DomainSettingsUpdate) -> Empty
+            = domains::configure, Users, Leader, Privileged;
+        retry_certificate(RetryCertificateRequest) -> Empty
+            = domains::retry, Users, Leader, Privileged;
         open_dashboard(OpenDashboardRequest) -> OpenDashboardResponse
             = dashboard::open, Users, Local, Privileged;
         stop_dashboard(Empty) -> Empty

@@ -11,6 +11,7 @@ mod convert;
 pub(super) mod dashboard;
 pub(super) mod dispatcher;
 pub(super) mod doctor;
+pub(super) mod domains;
 pub(super) mod events;
 pub(super) mod image_updates;
 pub(super) mod images;

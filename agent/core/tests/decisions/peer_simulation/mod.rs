@@ -90,12 +90,14 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
         name: "web".parse().expect("valid name"),
         endpoints: BTreeMap::new(),
         ports: Vec::new(),
+        routes: Vec::new(),
         sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
         tasks: serving.iter().map(task).collect(),
     };
     NetworkMap {
+        proxy: Default::default(),
         key: None,
         peers: (1..=nodes).map(|it| (NodeId(it), peer(it))).collect(),
         segments: BTreeMap::from([(NetworkId(1), Arc::new(segment))]),

@@ -44,11 +44,12 @@ pub(super) fn first_step(spec: &StackSpec, plan: &StackPlan) -> Answer<Option<St
 
     add_needed_services(&mut services, new_services);
 
-    // A port may still belong to a service that only the rollout changes.
+    // A port or a domain may still belong to a service that only the rollout changes.
     let ports_may_be_taken = frees_ports(plan);
     for service in &mut services {
         if ports_may_be_taken {
             service.ports.clear();
+            service.domains.clear();
         }
 
         // A postponed service does not exist yet, so its migration takes its place.
@@ -134,7 +135,9 @@ fn add_needed_services(services: &mut Vec<ServiceSpec>, mut new_services: Vec<Se
 
 fn frees_ports(plan: &StackPlan) -> bool {
     plan.services.iter().any(|planned| match &planned.action {
-        PlannedAction::Update { old, new, .. } => old.ports != new.ports,
+        PlannedAction::Update { old, new, .. } => {
+            old.ports != new.ports || old.domains != new.domains
+        }
         PlannedAction::Remove { .. } => true,
         PlannedAction::Create { .. } | PlannedAction::Keep | PlannedAction::Orphan => false,
     })

@@ -15,11 +15,11 @@ use common::{IdGen, NetworkId};
 use std::sync::Arc;
 
 impl State {
-    /// Whether the service's published ports would be unreachable without the ingress network.
+    /// Whether the service's published ports or domains would be unreachable without this network.
     pub(crate) fn needs_ingress(&self, spec: &ServiceSpec) -> bool {
         let publishes_ports = spec.ports.iter().any(|it| it.mode == PortMode::Ingress);
         let is_external = |id: NetworkId| self.network(id).is_some_and(|it| !it.spec.internal);
-        publishes_ports
+        (publishes_ports || !spec.domains.is_empty())
             && spec.task.container.network == ContainerNetwork::Engine
             && !discoverable_networks(&spec.task).any(|(id, _)| is_external(id))
     }

@@ -1,0 +1,182 @@
+//! The decisions of the proxy: which sites the node serves, and what becomes of a request.
+
+mod clients;
+mod routing;
+
+pub use routing::{Decision, Refusal, RequestFacts};
+
+use crate::network::plan::ipv4;
+use crate::network::{LocalView, tunnel};
+use common::TaskId;
+use common::domains::{AllowedClients, DomainName, ProxyConfig, Route, TlsMode};
+use common::network::map::{MappedRoute, MappedService, MappedTask};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A task that is about to stop gets so long to finish its requests.
+pub const DRAIN_LIMIT: Duration = Duration::from_secs(30);
+/// All other visitors wait meanwhile, because its replacement may start only afterwards.
+const DRAIN_LIMIT_OF_LAST_TASK: Duration = Duration::from_secs(5);
+
+/// All that the proxy knows. It keeps the last one while the agent is away.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProxyTable {
+    pub config: Arc<ProxyConfig>,
+    pub sites: BTreeMap<DomainName, Site>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Site {
+    pub tls: TlsMode,
+    pub allowed: Vec<AllowedClients>,
+    /// A site that redirects has no routes.
+    pub redirect_to: Option<DomainName>,
+    /// The longest path comes first.
+    pub routes: Vec<SiteRoute>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteRoute {
+    pub route: Route,
+    pub is_sticky: bool,
+    pub targets: Vec<Target>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Target {
+    pub task: TaskId,
+    pub address: SocketAddr,
+    pub state: TargetState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TargetState {
+    Serving,
+    /// Its node is silent. It gets requests only if no other task serves.
+    Unresponsive,
+    /// It gets no new requests, but may finish those that it has.
+    Draining,
+    /// The managers have given it up too, so its requests fail.
+    Lost,
+}
+
+/// Selects the connections of all proxies to a task on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProxyConnections {
+    pub address: Ipv4Addr,
+    pub port: u16,
+    pub sources: BTreeSet<Ipv4Addr>,
+    pub drain_limit: Duration,
+}
+
+impl ProxyTable {
+    /// Returns `None` if the cluster has no domain, and so needs no proxy.
+    pub fn new(view: &LocalView) -> Option<ProxyTable> {
+        let mut sites = BTreeMap::new();
+
+        for service in view.map.services.values() {
+            for mapped in &service.routes {
+                add_route(&mut sites, site_route(view, service, mapped));
+            }
+        }
+
+        let config = Arc::clone(&view.map.proxy);
+        (!sites.is_empty()).then_some(ProxyTable { config, sites })
+    }
+}
+
+/// A task must not stop while it has such connections. Proxies close them after their last request.
+pub fn connections_to(view: &LocalView, tasks: &[TaskId]) -> Vec<ProxyConnections> {
+    let mut found = Vec::new();
+
+    for service in view.map.services.values() {
+        let (selected, others): (Vec<_>, Vec<_>) =
+            service.tasks.iter().partition(|it| tasks.contains(&it.id));
+        let has_substitute = others
+            .iter()
+            .any(|it| target_state(view, it) == TargetState::Serving);
+
+        for route in &service.routes {
+            let gateway = view
+                .map
+                .segments
+                .get(&route.network)
+                .and_then(|it| ipv4(it.gateway));
+
+            for target in selected.iter().filter_map(|it| route.target(it)) {
+                found.extend(ipv4(target.ip()).map(|address| ProxyConnections {
+                    address,
+                    port: target.port(),
+                    sources: tunnel_addresses(view).chain(gateway).collect(),
+                    drain_limit: if has_substitute {
+                        DRAIN_LIMIT
+                    } else {
+                        DRAIN_LIMIT_OF_LAST_TASK
+                    },
+                }));
+            }
+        }
+    }
+    found
+}
+
+/// Leaves out the nodes that would never close their connections.
+fn tunnel_addresses(view: &LocalView) -> impl Iterator<Item = Ipv4Addr> {
+    let peers = view.map.peers.iter();
+    let responsive = peers.filter(|(node, _)| !view.unresponsive.contains(node));
+
+    responsive.flat_map(|(_, peer)| {
+        let encrypted = tunnel::encrypted_tunnel_address(peer.number);
+        ipv4(peer.inner).into_iter().chain([encrypted])
+    })
+}
+
+fn add_route(sites: &mut BTreeMap<DomainName, Site>, added: SiteRoute) {
+    let route = &added.route;
+    let site = |redirect_to| Site {
+        tls: route.tls,
+        allowed: route.allowed_clients(),
+        redirect_to,
+        routes: Vec::new(),
+    };
+
+    for name in &route.redirect_from {
+        sites.insert(name.clone(), site(Some(route.name.clone())));
+    }
+
+    let routes = &mut sites.entry(route.name.clone()).or_insert(site(None)).routes;
+    routes.push(added);
+    routes.sort_by_key(|it| Reverse(it.route.path.as_str().len()));
+}
+
+fn site_route(view: &LocalView, service: &MappedService, mapped: &MappedRoute) -> SiteRoute {
+    let target = |task: &MappedTask| {
+        Some(Target {
+            task: task.id,
+            address: mapped.target(task)?,
+            state: target_state(view, task),
+        })
+    };
+
+    SiteRoute {
+        route: mapped.route.clone(),
+        is_sticky: service.sticky,
+        targets: service.tasks.iter().filter_map(target).collect(),
+    }
+}
+
+fn target_state(view: &LocalView, task: &MappedTask) -> TargetState {
+    let serves = task.serves && !view.ended.contains(&task.id);
+    let is_responsive = !view.unresponsive.contains(&task.node);
+
+    match (serves, is_responsive) {
+        (true, true) => TargetState::Serving,
+        (true, false) => TargetState::Unresponsive,
+        (false, true) => TargetState::Draining,
+        (false, false) => TargetState::Lost,
+    }
+}

@@ -1,0 +1,67 @@
+//! Who has sent a request, and whether a site admits them.
+
+use super::{ProxyTable, Refusal, RequestFacts, Site};
+use common::domains::AllowedClients;
+use std::net::IpAddr;
+
+/// All devices of a home share so many bits of their public IPv6 addresses.
+const IPV6_NETWORK_BITS: u32 = 64;
+
+impl ProxyTable {
+    pub fn is_trusted(&self, peer: IpAddr) -> bool {
+        let trusted = &self.config.settings.trusted_proxies;
+        trusted.iter().any(|it| it.contains(peer))
+    }
+
+    /// Follows the entries of `X-Forwarded-For` from the last one back, for as long as a trusted
+    /// proxy has written them. Returns `None` if such an entry is no address.
+    pub fn client<'a>(
+        &self,
+        peer: IpAddr,
+        mut forwarded_for: impl DoubleEndedIterator<Item = &'a str>,
+    ) -> Option<IpAddr> {
+        let mut client = peer;
+
+        while self.is_trusted(client)
+            && let Some(entry) = forwarded_for.next_back()
+        {
+            client = entry.trim().parse::<IpAddr>().ok()?.to_canonical();
+        }
+        Some(client)
+    }
+}
+
+impl Site {
+    pub(super) fn admit(&self, request: RequestFacts<'_>) -> Result<(), Refusal> {
+        let mut refusal = Refusal::NotAllowed;
+
+        for allowed in &self.allowed {
+            match allowed {
+                AllowedClients::All => return Ok(()),
+                AllowedClients::Subnet(subnet) if subnet.contains(request.client) => return Ok(()),
+                AllowedClients::Local if is_local(request.client, request.own) => {
+                    // A tunnel in the local network may bring visitors from anywhere.
+                    if !request.is_relayed {
+                        return Ok(());
+                    }
+                    refusal = Refusal::UntrustedProxy;
+                }
+                AllowedClients::Subnet(_) | AllowedClients::Local => {}
+            }
+        }
+        Err(refusal)
+    }
+}
+
+/// `own` is the address of the node to which the client has connected.
+fn is_local(client: IpAddr, own: IpAddr) -> bool {
+    match (client, own) {
+        (IpAddr::V4(it), _) => it.is_private() || it.is_loopback() || it.is_link_local(),
+        (IpAddr::V6(it), _) if it.is_loopback() || it.is_unique_local() => true,
+        (IpAddr::V6(it), _) if it.is_unicast_link_local() => true,
+        (IpAddr::V6(it), IpAddr::V6(own)) => {
+            (it.to_bits() ^ own.to_bits()).leading_zeros() >= IPV6_NETWORK_BITS
+        }
+        (IpAddr::V6(_), IpAddr::V4(_)) => false,
+    }
+}

@@ -1,0 +1,127 @@
+//! Decides what becomes of a request, by its host and its path.
+
+use super::{ProxyTable, Site, SiteRoute};
+use common::domains::{ACME_PATH, DomainName, TlsMode};
+use std::net::IpAddr;
+
+const TOKEN_LENGTH_MAX: usize = 256;
+
+#[derive(Debug, Clone, Copy)]
+pub struct RequestFacts<'a> {
+    /// The value of `Host`, which may have a port.
+    pub host: &'a str,
+    /// The path as it was sent: it is neither decoded nor normalized.
+    pub path: &'a str,
+    pub is_https: bool,
+    pub client: IpAddr,
+    /// Whether `client` is a proxy that is not trusted, so that the true client is unknown.
+    pub is_relayed: bool,
+    /// The address to which the client has connected.
+    pub own: IpAddr,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Decision<'a> {
+    Forward(&'a SiteRoute),
+    /// The client is sent to the same path at this origin, such as `https://example.com`.
+    Redirect(String),
+    AnswerChallenge {
+        key_authorization: String,
+        has_tls_challenge: bool,
+    },
+    Refuse(Refusal),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refusal {
+    UnknownName,
+    UnknownPath,
+    NotAllowed,
+    UntrustedProxy,
+    NoCertificate,
+}
+
+impl ProxyTable {
+    pub fn decide(&self, request: RequestFacts<'_>) -> Decision<'_> {
+        let Some((host, has_port)) = split_port(request.host) else {
+            return Decision::Refuse(Refusal::UnknownName);
+        };
+        let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+        let Some((name, site)) = self.sites.get_key_value(host.as_str()) else {
+            return Decision::Refuse(Refusal::UnknownName);
+        };
+
+        // The CA is not among the allowed clients.
+        if let Some(answer) = self.answer_challenge(name, site, request) {
+            return answer;
+        }
+        if let Err(refusal) = site.admit(request) {
+            return Decision::Refuse(refusal);
+        }
+
+        let needs_https = site.tls == TlsMode::Auto && !request.is_https;
+        let destination = site.redirect_to.as_ref().unwrap_or(name);
+        if needs_https && !self.config.certificates.contains_key(destination) {
+            return Decision::Refuse(Refusal::NoCertificate);
+        }
+        if needs_https || site.redirect_to.is_some() {
+            let is_https = needs_https || request.is_https;
+            return Decision::Redirect(self.origin(destination, is_https, has_port));
+        }
+
+        let mut routes = site.routes.iter();
+        match routes.find(|it| it.route.path.strip_from(request.path).is_some()) {
+            Some(route) => Decision::Forward(route),
+            None => Decision::Refuse(Refusal::UnknownPath),
+        }
+    }
+
+    /// Only the cluster's own account at the CA can use such an answer, so any token gets one.
+    fn answer_challenge(
+        &self,
+        name: &DomainName,
+        site: &Site,
+        request: RequestFacts<'_>,
+    ) -> Option<Decision<'static>> {
+        let token = request.path.strip_prefix(ACME_PATH)?;
+        let thumbprint = self.config.account_thumbprint.as_ref()?;
+
+        let is_allowed = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_');
+        let is_token = token.len() <= TOKEN_LENGTH_MAX && token.bytes().all(is_allowed);
+        if !is_token || site.tls == TlsMode::Off || name.is_local() {
+            return None;
+        }
+
+        Some(Decision::AnswerChallenge {
+            key_authorization: format!("{token}.{thumbprint}"),
+            has_tls_challenge: self.config.challenges.contains_key(name),
+        })
+    }
+
+    /// A client that has named no port comes through a router, which forwards the usual ones.
+    fn origin(&self, name: &DomainName, is_https: bool, has_port: bool) -> String {
+        let settings = &self.config.settings;
+        let (scheme, port) = if is_https {
+            ("https", settings.https_port)
+        } else {
+            ("http", settings.http_port)
+        };
+
+        if has_port && !matches!((scheme, port), ("http", 80) | ("https", 443)) {
+            format!("{scheme}://{name}:{port}")
+        } else {
+            format!("{scheme}://{name}")
+        }
+    }
+}
+
+/// Applications build links from `Host`, so nothing but a number may follow the name.
+fn split_port(host: &str) -> Option<(&str, bool)> {
+    match host.split_once(':') {
+        Some((name, port)) => port
+            .bytes()
+            .all(|it| it.is_ascii_digit())
+            .then_some((name, true)),
+        None => Some((host, false)),
+    }
+}

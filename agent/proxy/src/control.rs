@@ -1,0 +1,93 @@
+//! The messages on the proxy's Unix socket, each a line of JSON.
+//!
+//! The agent and the proxy differ in their versions during an upgrade. So all messages but the
+//! table must keep their form.
+
+use agent_core::proxy::ProxyTable;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::net::UnixStream;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Instruction {
+    /// The answer is the [`Identity`].
+    Identify,
+    Table(Arc<ProxyTable>),
+    /// A new proxy asks for the listening sockets. The old one then stops.
+    HandOver,
+    /// The proxy accepts no more connections, and ends when those that it has are closed.
+    Stop,
+}
+
+/// A proxy whose identity differs from what the agent would start is replaced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    pub program: String,
+    pub ports: [u16; 2],
+}
+
+/// What a new proxy writes to its standard output.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Started {
+    Ready,
+    PortsInUse(Vec<u16>),
+    Failed(String),
+}
+
+/// Either end of a connection to the socket.
+#[derive(Debug)]
+pub struct Link {
+    lines: Lines<BufReader<UnixStream>>,
+}
+
+pub fn socket_path(run_dir: &Path) -> PathBuf {
+    run_dir.join("proxy.sock")
+}
+
+impl Identity {
+    /// The file tells builds apart that have the same version number.
+    pub fn of_this_program(ports: [u16; 2]) -> io::Result<Identity> {
+        let file = std::fs::metadata("/proc/self/exe")?;
+        let version = env!("CARGO_PKG_VERSION");
+        let program = format!("{version} {} {} {}", file.ino(), file.size(), file.mtime());
+        Ok(Identity { program, ports })
+    }
+}
+
+impl Link {
+    pub async fn connect(run_dir: &Path) -> io::Result<Link> {
+        Ok(Link::new(UnixStream::connect(socket_path(run_dir)).await?))
+    }
+
+    pub(crate) fn new(stream: UnixStream) -> Link {
+        let lines = BufReader::with_capacity(1_024, stream).lines();
+        Link { lines }
+    }
+
+    pub async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+        self.stream().write_all(&line(message)?).await
+    }
+
+    /// A closed connection is an error. The call can be cancelled without losing a message.
+    pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        let line = self.lines.next_line().await?;
+        Ok(serde_json::from_str(
+            &line.ok_or(io::ErrorKind::UnexpectedEof)?,
+        )?)
+    }
+
+    pub(crate) fn stream(&mut self) -> &mut UnixStream {
+        self.lines.get_mut().get_mut()
+    }
+}
+
+pub(crate) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    Ok(line)
+}

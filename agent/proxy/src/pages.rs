@@ -1,0 +1,104 @@
+//! The answers that the proxy gives itself. They name no service, node or address.
+
+use crate::body::Body;
+use agent_core::proxy::Refusal;
+use http::{HeaderValue, Response, StatusCode, header};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ErrorPage {
+    Refused(Refusal),
+    Malformed,
+    Unsupported,
+    Busy,
+    NoTask,
+    NoConnection,
+    BrokenAnswer,
+    NoAnswer,
+}
+
+impl ErrorPage {
+    pub(crate) fn response(self) -> Response<Body> {
+        let (status, sentence) = self.content();
+        let mut response = text(status, format!("{status}\n\n{sentence}\n"));
+
+        let headers = response.headers_mut();
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            headers.insert(header::RETRY_AFTER, HeaderValue::from_static("10"));
+        }
+        response
+    }
+
+    fn content(self) -> (StatusCode, &'static str) {
+        match self {
+            ErrorPage::Refused(Refusal::UnknownName) => (
+                StatusCode::NOT_FOUND,
+                "There is no site with this name here.",
+            ),
+            ErrorPage::Refused(Refusal::UnknownPath) => {
+                (StatusCode::NOT_FOUND, "This site has nothing at this path.")
+            }
+            ErrorPage::Refused(Refusal::NotAllowed) => (
+                StatusCode::FORBIDDEN,
+                "This site is not open to your network.",
+            ),
+            ErrorPage::Refused(Refusal::UntrustedProxy) => (
+                StatusCode::FORBIDDEN,
+                "This site is only for the local network, and the request came through a proxy. If \
+                 that is yours, name it with `skep domain config --trusted-add`.",
+            ),
+            ErrorPage::Refused(Refusal::NoCertificate) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "This site has no certificate yet. If it is yours, `skep domain ls` says why.",
+            ),
+            ErrorPage::Malformed => (
+                StatusCode::BAD_REQUEST,
+                "The request is malformed or ambiguous.",
+            ),
+            ErrorPage::Unsupported => (
+                StatusCode::NOT_IMPLEMENTED,
+                "The method or the encoding of the request is not supported.",
+            ),
+            ErrorPage::Busy => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "There are too many requests at once.",
+            ),
+            ErrorPage::NoTask => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "The application of this site is not running. If it is yours, `skep why` says why.",
+            ),
+            ErrorPage::NoConnection => (
+                StatusCode::BAD_GATEWAY,
+                "The application of this site accepts no connection. If it is yours, check that it \
+                 listens on 0.0.0.0, at the port that `skep domain ls` shows.",
+            ),
+            ErrorPage::BrokenAnswer => (
+                StatusCode::BAD_GATEWAY,
+                "The application of this site has not completed its answer.",
+            ),
+            ErrorPage::NoAnswer => (
+                StatusCode::GATEWAY_TIMEOUT,
+                "The application of this site has not answered in time.",
+            ),
+        }
+    }
+}
+
+pub(crate) fn text(status: StatusCode, text: String) -> Response<Body> {
+    let mut response = Response::new(Body::of_text(text));
+    *response.status_mut() = status;
+
+    let content_type = HeaderValue::from_static("text/plain; charset=utf-8");
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, content_type);
+    response
+}
+
+/// With this status, the client keeps its method and its body.
+pub(crate) fn redirect(location: String) -> Result<Response<Body>, ErrorPage> {
+    let location = HeaderValue::try_from(location).map_err(|_| ErrorPage::Malformed)?;
+
+    let mut response = text(StatusCode::PERMANENT_REDIRECT, String::new());
+    response.headers_mut().insert(header::LOCATION, location);
+    Ok(response)
+}

@@ -1,0 +1,187 @@
+//! The life of the proxy's process: it gets its sockets as root, gives up root, and serves until
+//! the agent stops it or a newer proxy takes the sockets.
+
+mod listeners;
+
+use crate::control::{self, Identity, Instruction, Link, Started};
+use crate::server::Server;
+use listeners::Listeners;
+use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use runtime::supervisor::Scope;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::fs::{self, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixListener as StdUnixListener;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+use tokio::net::UnixListener;
+
+/// An internal subcommand, with the run directory and the two ports as its arguments.
+const SUBCOMMAND: &str = "serve-domains";
+/// The user and the group that own nothing.
+const UNPRIVILEGED_ID: u32 = 65_534;
+/// Beyond this, the proxy ends and is started again, instead of exhausting a small machine.
+const MEMORY_BYTES_MAX: u64 = 256 << 20;
+/// A proxy that has stopped serves its remaining connections for so long.
+const DRAIN_LIMIT: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("other programs use the ports {0:?}")]
+    PortsInUse(Vec<u16>),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// What needs root.
+struct Sockets {
+    identity: Identity,
+    listeners: Listeners,
+    control: StdUnixListener,
+}
+
+/// Returns the command that starts a proxy. It writes [`Started`] to its standard output.
+pub fn command(run_dir: &Path, ports: [u16; 2]) -> Command {
+    // This path works even if an upgrade has replaced the executable file.
+    let mut command = Command::new("/proc/self/exe");
+    command.arg(SUBCOMMAND).arg(run_dir);
+    command.args(ports.map(|it| it.to_string()));
+    command
+}
+
+/// Runs the proxy if the program was started as it.
+pub fn run_if_requested() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os().skip(1);
+    if arguments.next()? != SUBCOMMAND {
+        return None;
+    }
+    let run_dir = PathBuf::from(arguments.next()?);
+    let mut port = || arguments.next()?.to_str()?.parse().ok();
+    let ports = [port()?, port()?];
+
+    runtime::telemetry::init("info");
+    let opened = open(&run_dir, ports);
+    report(match &opened {
+        Ok(_) => Started::Ready,
+        Err(StartError::PortsInUse(ports)) => Started::PortsInUse(ports.clone()),
+        Err(StartError::Io(error)) => Started::Failed(error.to_string()),
+    });
+
+    let Ok(sockets) = opened else {
+        return Some(ExitCode::FAILURE);
+    };
+    if let Err(error) = run(sockets) {
+        tracing::error!(%error, "the proxy has failed");
+        return Some(ExitCode::FAILURE);
+    }
+    Some(ExitCode::SUCCESS)
+}
+
+fn report(started: Started) {
+    // The agent may have ended. The next one finds the socket.
+    drop(control::line(&started).and_then(|it| io::stdout().write_all(&it)));
+}
+
+fn open(run_dir: &Path, ports: [u16; 2]) -> Result<Sockets, StartError> {
+    let identity = Identity::of_this_program(ports)?;
+    let path = control::socket_path(run_dir);
+
+    // A caller can redirect all sites, so the socket gets its name only after its mode.
+    let temporary = path.with_extension("new");
+    runtime::files::if_exists(fs::remove_file(&temporary))?;
+    let control = StdUnixListener::bind(&temporary)?;
+    fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
+    control.set_nonblocking(true)?;
+
+    let listeners =
+        Listeners::open(&path, ports).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    fs::rename(temporary, path)?;
+
+    give_up_privileges()?;
+    Ok(Sockets {
+        identity,
+        listeners,
+        control,
+    })
+}
+
+fn give_up_privileges() -> io::Result<()> {
+    let limit = |it| Rlimit {
+        current: it,
+        maximum: it,
+    };
+    setrlimit(Resource::Nofile, limit(getrlimit(Resource::Nofile).maximum))?;
+    setrlimit(Resource::Data, limit(Some(MEMORY_BYTES_MAX)))?;
+    std::env::set_current_dir("/")?;
+
+    if Uid::effective().is_root() {
+        setgroups(&[])?;
+        setgid(Gid::from_raw(UNPRIVILEGED_ID))?;
+        setuid(Uid::from_raw(UNPRIVILEGED_ID))?;
+    }
+    Ok(())
+}
+
+/// One thread needs the least memory and the least time per request, and leaves the other cores to
+/// the applications.
+fn run(sockets: Sockets) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+
+    runtime.block_on(async {
+        let server = Server::new(&Scope::root("proxy"));
+        follow_instructions(sockets, &server).await?;
+
+        drop(tokio::time::timeout(DRAIN_LIMIT, server.drain()).await);
+        Ok(())
+    })
+}
+
+/// Returns when the proxy must stop.
+async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()> {
+    let Sockets {
+        identity,
+        listeners,
+        control,
+    } = sockets;
+    let control = UnixListener::from_std(control)?;
+    let mut link: Option<Link> = None;
+    let mut is_accepting = false;
+
+    loop {
+        let receive = async { link.as_mut()?.receive::<Instruction>().await.into() };
+        let received: Option<io::Result<Instruction>> = tokio::select! {
+            // The instructions of the previous caller come first.
+            biased;
+            Some(received) = receive => Some(received),
+            accepted = control.accept() => {
+                link = accepted.ok().map(|(stream, _)| Link::new(stream));
+                continue;
+            }
+        };
+        let (Some(Ok(instruction)), Some(caller)) = (received, &mut link) else {
+            link = None;
+            continue;
+        };
+
+        match instruction {
+            Instruction::Identify => drop(caller.send(&identity).await),
+            Instruction::Table(table) => {
+                server.set_table(table);
+
+                // Until now, the kernel has queued the connections.
+                if !std::mem::replace(&mut is_accepting, true) {
+                    server.accept(listeners.http.try_clone()?, listeners.https.try_clone()?)?;
+                }
+            }
+            Instruction::HandOver => match listeners.send(caller.stream()) {
+                Ok(()) => return Ok(()),
+                Err(error) => tracing::warn!(%error, "cannot hand the ports over to a new proxy"),
+            },
+            Instruction::Stop => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Answers one request: by itself, or with the answer of a task.
+
+use crate::body::Body;
+use crate::forward::{Forwarding, Tried};
+use crate::headers;
+use crate::pages::{self, ErrorPage};
+use crate::server::Client;
+use agent_core::proxy::{Decision, RequestFacts};
+use common::domains::TLS_CHALLENGE_HEADER;
+use http::{HeaderValue, Request, Response, StatusCode, Version, header};
+use hyper::body::Incoming;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A request waits for so long if no task takes it, as during a failover or an update.
+const HOLD_LIMIT: Duration = Duration::from_secs(10);
+/// A task that starts to listen does not change the table.
+const HOLD_RETRY: Duration = Duration::from_millis(100);
+
+pub(crate) async fn answer(
+    client: Arc<Client>,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Infallible> {
+    let is_http_1 = request.version() < Version::HTTP_2;
+    let answered = route(&client, request).await;
+
+    // After a malformed request, it is not certain where the next one begins.
+    let is_malformed = matches!(answered, Err(ErrorPage::Malformed | ErrorPage::Unsupported));
+    let mut response = answered.unwrap_or_else(ErrorPage::response);
+
+    let is_last = is_malformed || *client.is_stopping.borrow();
+    if is_http_1 && is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+    }
+    Ok(response)
+}
+
+async fn route(
+    client: &Arc<Client>,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, ErrorPage> {
+    let (head, body) = request.into_parts();
+    let host = headers::check(&head)?;
+    let uri = head.uri.clone();
+    let mut routing = client.shared.routing();
+
+    let forwarded_for = headers::entries(&head.headers, &headers::FORWARDED_FOR);
+    let forwarded_scheme = headers::entries(&head.headers, &headers::FORWARDED_PROTO).next_back();
+    let is_trusted = routing.table.is_trusted(client.peer);
+    let had_tls = is_trusted && forwarded_scheme == Some("https");
+    let facts = RequestFacts {
+        host: host.to_str().map_err(|_| ErrorPage::Malformed)?,
+        path: uri.path(),
+        is_https: client.has_tls || had_tls,
+        client: routing
+            .table
+            .client(client.peer, forwarded_for)
+            .ok_or(ErrorPage::Malformed)?,
+        is_relayed: !is_trusted && headers::is_relayed(&head.headers),
+        own: client.own,
+    };
+    if !facts.path.starts_with('/') {
+        return Err(ErrorPage::Malformed);
+    }
+
+    let open_request = client.open_request(facts.client).ok_or(ErrorPage::Busy)?;
+    let mut forwarding = Forwarding::new(client, head, body, &host, facts);
+    let mut held_since = None;
+
+    // Each attempt has the newest table, which may have other tasks or another route.
+    loop {
+        let route = match routing.table.decide(facts) {
+            Decision::Forward(route) => route,
+            Decision::Refuse(refusal) => return Err(ErrorPage::Refused(refusal)),
+            Decision::Redirect(origin) => {
+                let target = uri.path_and_query().map_or("/", |it| it.as_str());
+                return pages::redirect(origin + target);
+            }
+            Decision::AnswerChallenge {
+                key_authorization,
+                has_tls_challenge,
+            } => {
+                return Ok(challenge_response(key_authorization, has_tls_challenge));
+            }
+        };
+
+        match forwarding.try_next_task(&routing, route).await? {
+            Tried::Answered(mut response) => {
+                response.body_mut().request = Some(open_request);
+                return Ok(response);
+            }
+            Tried::Failed => {}
+            Tried::NoTaskLeft(page) => {
+                if held_since.get_or_insert_with(Instant::now).elapsed() >= HOLD_LIMIT {
+                    return Err(page);
+                }
+                tokio::time::sleep(HOLD_RETRY).await;
+            }
+        }
+        routing = client.shared.routing();
+    }
+}
+
+fn challenge_response(key_authorization: String, has_tls_challenge: bool) -> Response<Body> {
+    let mut response = pages::text(StatusCode::OK, key_authorization);
+
+    if has_tls_challenge {
+        let ready = HeaderValue::from_static("ready");
+        response.headers_mut().insert(TLS_CHALLENGE_HEADER, ready);
+    }
+    response
+}

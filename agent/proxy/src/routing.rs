@@ -1,0 +1,92 @@
+//! The current table, with its keys loaded and a [`Backend`] for each of its targets.
+
+use crate::backend::{Backend, BackendKey};
+use crate::tls;
+use agent_core::proxy::{ProxyTable, SiteRoute};
+use common::domains::route::IDLE_TIMEOUT_DEFAULT;
+use common::domains::{self, DomainName};
+use rustls::sign::CertifiedKey;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A silent task must reach its limit first, so that the client gets an answer.
+const CLIENT_SILENCE_MARGIN: Duration = Duration::from_secs(5);
+
+type Keys = BTreeMap<DomainName, Arc<CertifiedKey>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Routing {
+    pub(crate) table: Arc<ProxyTable>,
+    pub(crate) certificates: Keys,
+    pub(crate) challenges: Keys,
+    /// A client's connection can have requests for any route, so it gets the longest limit.
+    pub(crate) client_silence_max: Duration,
+    backends: BTreeMap<BackendKey, Arc<Backend>>,
+}
+
+impl Routing {
+    /// Returns the routing for a new table. Backends keep their connections, and get their states.
+    pub(crate) fn update(&self, table: Arc<ProxyTable>) -> Routing {
+        let mut backends = BTreeMap::new();
+        let mut silence_max = IDLE_TIMEOUT_DEFAULT;
+
+        for route in table.sites.values().flat_map(|it| &it.routes) {
+            silence_max = silence_max.max(route.route.idle_timeout);
+
+            for target in &route.targets {
+                let key = BackendKey::new(&route.route, target);
+                let known = self.backends.get(&key).cloned();
+                let backend = known.unwrap_or_else(|| Arc::new(Backend::new(key)));
+
+                backend.set_state(target.state);
+                backends.insert(key, backend);
+            }
+        }
+
+        for (key, backend) in &self.backends {
+            if !backends.contains_key(key) {
+                backend.withdraw();
+            }
+        }
+
+        let (certificates, challenges) = if table.config == self.table.config {
+            (self.certificates.clone(), self.challenges.clone())
+        } else {
+            (
+                load(&table.config.certificates),
+                load(&table.config.challenges),
+            )
+        };
+        Routing {
+            table,
+            certificates,
+            challenges,
+            client_silence_max: silence_max + CLIENT_SILENCE_MARGIN,
+            backends,
+        }
+    }
+
+    pub(crate) fn backends<'a>(
+        &'a self,
+        route: &'a SiteRoute,
+    ) -> impl Iterator<Item = &'a Arc<Backend>> {
+        let keys = route
+            .targets
+            .iter()
+            .map(|it| BackendKey::new(&route.route, it));
+        keys.filter_map(|key| self.backends.get(&key))
+    }
+}
+
+fn load(given: &BTreeMap<DomainName, domains::CertifiedKey>) -> Keys {
+    let mut keys = Keys::new();
+
+    for (name, key) in given {
+        match tls::load(key) {
+            Some(key) => drop(keys.insert(name.clone(), Arc::new(key))),
+            None => tracing::warn!(%name, "cannot load the certificate of a domain"),
+        }
+    }
+    keys
+}

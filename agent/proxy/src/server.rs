@@ -1,0 +1,324 @@
+//! Accepts the connections of clients, and serves HTTP/1.1 or HTTP/2 on them.
+
+use crate::routing::Routing;
+use crate::silence::LimitSilence;
+use crate::{proxy_protocol, request, tls};
+use agent_core::proxy::ProxyTable;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use runtime::net::http::Stream;
+use runtime::net::quota::{Permit, Quota};
+use runtime::supervisor::{OnFailure, Scope};
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, Ipv6Addr};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+const CONNECTIONS_MAX: usize = 4_096;
+const CONNECTIONS_PER_CLIENT_MAX: usize = 256;
+/// With HTTP/2, a connection has many requests, and each has buffers and a connection to a task.
+const REQUESTS_MAX: usize = 1_024;
+const REQUESTS_PER_CLIENT_MAX: usize = 256;
+/// A connection with HTTP/2 is closed if it has had no request in such a period.
+const UNUSED_PERIOD: Duration = Duration::from_secs(60);
+/// The limit for the TLS handshake, and for the head of each request.
+const HEAD_LIMIT: Duration = Duration::from_secs(10);
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+
+/// The head of a request must fit into the buffer. hyper's defaults are made for large servers.
+pub(crate) const BUFFER_BYTES_MAX: usize = 64 << 10;
+const STREAMS_MAX: u32 = 100;
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
+
+#[derive(Debug)]
+pub struct Server {
+    shared: Arc<Shared>,
+    accepting: Scope,
+    /// Each connection has a receiver, so the channel closes with the last one.
+    is_stopping: watch::Sender<bool>,
+}
+
+/// What all connections use.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) scope: Scope,
+    pub(crate) routing: watch::Sender<Arc<Routing>>,
+    connections: Limit,
+    requests: Limit,
+}
+
+/// How many there may be of something, in all and for each client.
+#[derive(Debug)]
+struct Limit {
+    all: Quota<()>,
+    of_client: Quota<IpAddr>,
+}
+
+/// A request counts as open until this is dropped, with the end of its answer.
+#[derive(Debug)]
+pub(crate) struct OpenRequest {
+    client: Arc<Client>,
+    _permits: [Permit; 2],
+}
+
+/// The connection of a client. It counts as open for as long as this exists.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) shared: Arc<Shared>,
+    /// The other end, or the client that it has named with the PROXY protocol.
+    pub(crate) peer: IpAddr,
+    pub(crate) own: IpAddr,
+    pub(crate) has_tls: bool,
+    pub(crate) is_stopping: watch::Receiver<bool>,
+    permits: Vec<Permit>,
+    open_requests: AtomicUsize,
+    was_used: AtomicBool,
+}
+
+/// Lets hyper start the tasks of HTTP/2.
+#[derive(Debug, Clone)]
+pub(crate) struct Executor(pub(crate) Scope);
+
+impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for Executor {
+    fn execute(&self, future: F) {
+        self.0.spawn("http/2", OnFailure::Log, async {
+            future.await;
+            Ok::<(), Infallible>(())
+        });
+    }
+}
+
+impl Server {
+    pub fn new(scope: &Scope) -> Server {
+        let shared = Shared {
+            scope: scope.clone(),
+            routing: watch::Sender::default(),
+            connections: Limit::new(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX),
+            requests: Limit::new(REQUESTS_MAX, REQUESTS_PER_CLIENT_MAX),
+        };
+
+        Server {
+            shared: Arc::new(shared),
+            accepting: scope.child("listeners"),
+            is_stopping: watch::Sender::new(false),
+        }
+    }
+
+    pub fn set_table(&self, table: Arc<ProxyTable>) {
+        let next = self.shared.routing().update(table);
+        self.shared.routing.send_replace(Arc::new(next));
+    }
+
+    pub fn accept(
+        &self,
+        http: std::net::TcpListener,
+        https: std::net::TcpListener,
+    ) -> io::Result<()> {
+        let tls = tls::acceptor(self.shared.routing.subscribe());
+
+        for (listener, tls) in [(http, None), (https, Some(tls))] {
+            listener.set_nonblocking(true)?;
+            let listener = TcpListener::from_std(listener)?;
+
+            let shared = Arc::clone(&self.shared);
+            let accepting = accept(shared, listener, tls, self.is_stopping.subscribe());
+            self.accepting
+                .spawn_until_cancelled("listener", OnFailure::Log, accepting);
+        }
+        Ok(())
+    }
+
+    /// Accepts no more connections, and waits until the others have ended.
+    pub async fn drain(&self) {
+        self.accepting.token().cancel();
+        self.is_stopping.send_replace(true);
+        self.is_stopping.closed().await;
+    }
+}
+
+impl Shared {
+    pub(crate) fn routing(&self) -> Arc<Routing> {
+        Arc::clone(&self.routing.borrow())
+    }
+}
+
+impl Limit {
+    fn new(all: usize, of_client: usize) -> Limit {
+        Limit {
+            all: Quota::new(all),
+            of_client: Quota::new(of_client),
+        }
+    }
+}
+
+impl Client {
+    /// `sender` differs from the peer if that is a trusted proxy.
+    pub(crate) fn open_request(self: &Arc<Client>, sender: IpAddr) -> Option<OpenRequest> {
+        let limit = &self.shared.requests;
+        let permits = [
+            limit.of_client.acquire(network_of(sender))?,
+            limit.all.acquire(())?,
+        ];
+
+        self.open_requests.fetch_add(1, Relaxed);
+        Some(OpenRequest {
+            client: Arc::clone(self),
+            _permits: permits,
+        })
+    }
+
+    /// Pings alone must not keep a connection open.
+    async fn wait_until_unused(&self) {
+        let mut period = HEAD_LIMIT;
+
+        loop {
+            tokio::time::sleep(period).await;
+            if !self.was_used.swap(false, Relaxed) && self.open_requests.load(Relaxed) == 0 {
+                return;
+            }
+            period = UNUSED_PERIOD;
+        }
+    }
+}
+
+impl Drop for OpenRequest {
+    fn drop(&mut self) {
+        self.client.open_requests.fetch_sub(1, Relaxed);
+        self.client.was_used.store(true, Relaxed);
+    }
+}
+
+async fn accept(
+    shared: Arc<Shared>,
+    listener: TcpListener,
+    tls: Option<TlsAcceptor>,
+    is_stopping: watch::Receiver<bool>,
+) {
+    loop {
+        let Ok((stream, peer)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_RETRY).await;
+            continue;
+        };
+        let (Ok(own), Some(permit)) = (stream.local_addr(), shared.connections.all.acquire(()))
+        else {
+            continue;
+        };
+
+        let client = Client {
+            shared: Arc::clone(&shared),
+            peer: peer.ip().to_canonical(),
+            own: own.ip().to_canonical(),
+            has_tls: tls.is_some(),
+            is_stopping: is_stopping.clone(),
+            permits: vec![permit],
+            open_requests: AtomicUsize::new(0),
+            was_used: AtomicBool::new(false),
+        };
+        let connection = connect(stream, client, tls.clone());
+        shared.scope.spawn("client", OnFailure::Log, async {
+            // Clients end their connections in all sorts of ways, and none is worth a log line.
+            drop(Box::pin(connection).await);
+            Ok::<(), Infallible>(())
+        });
+    }
+}
+
+async fn connect(
+    mut stream: TcpStream,
+    mut client: Client,
+    tls: Option<TlsAcceptor>,
+) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+
+    let routing = client.shared.routing();
+    if routing.table.is_trusted(client.peer)
+        && let Some(named) = timeout(HEAD_LIMIT, proxy_protocol::read(&mut stream)).await??
+    {
+        client.peer = named.to_canonical();
+    }
+
+    // A trusted proxy has the connections of many clients.
+    if !routing.table.is_trusted(client.peer) {
+        let permit = client
+            .shared
+            .connections
+            .of_client
+            .acquire(network_of(client.peer));
+        client
+            .permits
+            .push(permit.ok_or(io::ErrorKind::QuotaExceeded)?);
+    }
+
+    let stream = LimitSilence::new(stream, routing.client_silence_max);
+    drop(routing);
+    let client = Arc::new(client);
+
+    let Some(tls) = tls else {
+        return Box::pin(serve_http1(Box::new(stream), client)).await;
+    };
+    let stream = Box::new(timeout(HEAD_LIMIT, Box::pin(tls.accept(stream))).await??);
+
+    match stream.get_ref().1.alpn_protocol() {
+        Some(tls::HTTP_2) => Box::pin(serve_http2(stream, client)).await,
+        // For the CA, the handshake was the answer.
+        Some(tls::ACME) => Ok(()),
+        _ => Box::pin(serve_http1(stream, client)).await,
+    }
+}
+
+/// With IPv6, one client has a whole network.
+fn network_of(client: IpAddr) -> IpAddr {
+    match client {
+        IpAddr::V4(_) => client,
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+    }
+}
+
+/// When the proxy stops, the next answer closes the connection. Closing an idle one could fail a
+/// request that is on its way.
+async fn serve_http1(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result<()> {
+    let service = service_fn(|request| request::answer(Arc::clone(&client), request));
+
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_LIMIT)
+        .max_buf_size(BUFFER_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    connection.with_upgrades().await.map_err(io::Error::other)
+}
+
+async fn serve_http2(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result<()> {
+    let service = service_fn(|request| request::answer(Arc::clone(&client), request));
+
+    let connection = http2::Builder::new(Executor(client.shared.scope.clone()))
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(BUFFER_BYTES_MAX as u32)
+        .max_send_buf_size(BUFFER_BYTES_MAX)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = pin!(connection);
+
+    let mut is_stopping = client.is_stopping.clone();
+    tokio::select! {
+        served = &mut connection => return served.map_err(io::Error::other),
+        _ = is_stopping.wait_for(|it| *it) => {}
+        () = client.wait_until_unused() => {}
+    }
+
+    // Requests that are on their way are still served, but the client may never confirm the end.
+    connection.as_mut().graceful_shutdown();
+    tokio::select! {
+        served = connection => served.map_err(io::Error::other),
+        () = client.wait_until_unused() => Ok(()),
+    }
+}

@@ -1,0 +1,98 @@
+//! Clients that try to smuggle a request, or to use the proxy up.
+
+use crate::world::{World, assert_has};
+
+const SMUGGLED: &str = "GET /smuggled HTTP/1.1\nHost: internal\n\n";
+
+#[tokio::test]
+async fn no_request_is_smuggled() {
+    let world = World::start().await;
+    let framings = [
+        "Content-Length: 60\nTransfer-Encoding: chunked\n\n0\n\n",
+        "Transfer-Encoding: chunked\nContent-Length: 3\n\n0\n\n",
+        "Content-Length: 0\nContent-Length: 44\n\n",
+        "Content-Length: +44\n\n",
+        "Content-Length: 44\nConnection: content-length\n\n",
+        "Transfer-Encoding: chunked\nConnection: transfer-encoding\n\n2c\n",
+        "Transfer-Encoding : chunked\n\n",
+        "Transfer-Encoding: xchunked\n\n",
+        "Transfer-Encoding: identity, chunked\n\n0\n\n",
+        "Transfer-Encoding: chunked\nTransfer-Encoding: chunked\n\n0\n\n",
+        "Transfer-Encoding:\n chunked\n\n0\n\n",
+        "Transfer-Encoding: chunked\n\nfffffffffffffffff\n",
+    ];
+
+    for method in ["GET", "POST"] {
+        for framing in framings {
+            let start = format!("{method} / HTTP/1.1\nHost: a.example\n{framing}{SMUGGLED}");
+            let end = "\n0\n\nGET / HTTP/1.1\nHost: a.example\nConnection: close\n\n";
+            world.send(&(start + end)).await.read_all().await;
+        }
+    }
+
+    let requests = world.all_requests();
+    assert!(requests.len() >= 4, "{requests:?}");
+    assert!(requests.iter().all(|it| it.ends_with(" /")), "{requests:?}");
+}
+
+#[tokio::test]
+async fn ambiguous_requests_are_refused() {
+    let world = World::start().await;
+    let huge = format!(
+        "GET / HTTP/1.1\nHost: a.example\nA: {}",
+        "a".repeat(200_000)
+    );
+
+    for (head, status) in [
+        ("GET / HTTP/1.1\nHost: a.example\nHost: other", "400"),
+        ("GET http://a.example/ HTTP/1.1\nHost: other", "400"),
+        ("GET / HTTP/1.1", "400"),
+        ("GET / HTTP/1.1\nHost: a.example:1@other", "404"),
+        ("OPTIONS * HTTP/1.1\nHost: a.example", "400"),
+        ("CONNECT a.example:22 HTTP/1.1\nHost: a.example:22", "501"),
+        (&huge, "431"),
+    ] {
+        let mut client = world.send(&format!("{head}\nConnection: close\n\n")).await;
+        assert_has(&client.read_all().await, &format!("HTTP/1.1 {status}"));
+    }
+    assert_eq!(world.all_requests(), [""; 0]);
+}
+
+#[tokio::test]
+async fn one_client_gets_only_its_share_of_connections() {
+    let mut world = World::start().await;
+    let loopback = "127.0.0.0/8".parse().unwrap();
+    world.edit_config(|it| it.settings.trusted_proxies.push(loopback));
+    let request =
+        |from| format!("PROXY TCP6 {from} ::1 1 80\nGET /wait HTTP/1.1\nHost: a.example\n\n");
+
+    let mut held = Vec::new();
+    for number in 0..256 {
+        held.push(world.send(&request(format!("2001:db8::{number}"))).await);
+    }
+    world.tasks[1].wait_for(|it| it.requests.len() == 128).await;
+    assert_eq!(
+        world
+            .send(&request("2001:db8::ffff".to_owned()))
+            .await
+            .read_all()
+            .await,
+        ""
+    );
+
+    let mut other = world.send(&request("2001:db8:1::1".to_owned())).await;
+    world.tasks.iter().for_each(|it| it.release());
+    other.read_until("200 OK").await;
+}
+
+#[tokio::test]
+async fn a_head_that_never_ends_loses_its_connection() {
+    let world = World::start().await;
+
+    world
+        .send("GET / HTTP/1.1\nHost: a.example\n")
+        .await
+        .read_all()
+        .await;
+    assert_eq!(world.all_requests(), [""; 0]);
+}

@@ -1,0 +1,9 @@
+//! The proxy between real sockets: what clients send, what tasks get, and what comes back.
+
+mod failures;
+mod hostile;
+mod http2;
+mod requests;
+mod streams;
+mod task;
+mod world;

@@ -1,0 +1,196 @@
+//! Keeps a proxy running while the cluster has a domain, and sends it each new table.
+
+use crate::waiting::send_if_new;
+use agent_core::network::LocalView;
+use agent_core::proxy::ProxyTable;
+use common::network::Protocol;
+use proxy::control::{self, Identity, Instruction, Link, Started};
+use runtime::supervisor::{OnFailure, Scope};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+/// A proxy that crashes at once must not keep a core busy.
+const RESTART_AFTER: Duration = Duration::from_millis(100);
+const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Wanted {
+    /// The node has no map yet, as after an upgrade. A proxy that runs goes on with its table.
+    Unknown,
+    NoProxy,
+    Proxy(Arc<ProxyTable>),
+}
+
+impl Wanted {
+    fn of(view: &LocalView) -> Wanted {
+        match ProxyTable::new(view) {
+            Some(table) => Wanted::Proxy(Arc::new(table)),
+            None if view.map.peers.is_empty() => Wanted::Unknown,
+            None => Wanted::NoProxy,
+        }
+    }
+}
+
+/// The controller's handle.
+pub(super) struct ProxyProcess {
+    wanted: watch::Sender<Wanted>,
+    /// The proxy's ports that other programs use.
+    pub(super) foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+}
+
+struct Supervisor {
+    scope: Scope,
+    run_dir: PathBuf,
+    wanted: watch::Receiver<Wanted>,
+    foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
+    /// An error is logged only if it differs from this one.
+    last_error: String,
+}
+
+impl ProxyProcess {
+    pub(super) fn start(scope: &Scope, run_dir: &Path, view: &LocalView) -> ProxyProcess {
+        let wanted = watch::Sender::new(Wanted::of(view));
+        let (foreign_sender, foreign_ports) = watch::channel(BTreeSet::new());
+
+        let supervisor = Supervisor {
+            scope: scope.clone(),
+            run_dir: run_dir.to_owned(),
+            wanted: wanted.subscribe(),
+            foreign_ports: foreign_sender,
+            last_error: String::new(),
+        };
+        scope.spawn_until_cancelled("proxy", OnFailure::StopScope, supervisor.run());
+        ProxyProcess {
+            wanted,
+            foreign_ports,
+        }
+    }
+
+    pub(super) fn publish(&self, view: &LocalView) {
+        send_if_new(&self.wanted, Wanted::of(view));
+    }
+}
+
+/// Stops the proxy, if there is one.
+pub(crate) async fn stop(run_dir: &Path) -> io::Result<()> {
+    if let Ok(mut link) = Link::connect(run_dir).await {
+        link.send(&Instruction::Stop).await?;
+    }
+
+    runtime::files::if_exists(std::fs::remove_file(control::socket_path(run_dir)))?;
+    Ok(())
+}
+
+impl Supervisor {
+    async fn run(mut self) {
+        loop {
+            let wanted = self.wanted.borrow_and_update().clone();
+            let Wanted::Proxy(table) = wanted else {
+                send_if_new(&self.foreign_ports, BTreeSet::new());
+                if wanted == Wanted::NoProxy
+                    && let Err(error) = stop(&self.run_dir).await
+                {
+                    tracing::warn!(%error, "cannot stop the proxy");
+                }
+                if self.wanted.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            };
+
+            let ports = table.config.settings.ports();
+            match timeout(ANSWER_LIMIT, self.connect(ports))
+                .await
+                .map_err(io::Error::from)
+                .flatten()
+            {
+                Ok(link) => {
+                    self.last_error.clear();
+                    send_if_new(&self.foreign_ports, BTreeSet::new());
+
+                    if let Err(error) = self.send_tables(link, ports).await {
+                        tracing::warn!(%error, "the proxy has ended; starting it again");
+                        tokio::time::sleep(RESTART_AFTER).await;
+                    }
+                }
+                Err(error) => {
+                    if self.last_error != error.to_string() {
+                        tracing::warn!(%error, "cannot start the proxy, so this node serves no domain");
+                        self.last_error = error.to_string();
+                    }
+                    tokio::time::sleep(RETRY_AFTER).await;
+                }
+            }
+        }
+    }
+
+    /// Takes over the proxy of the previous agent, unless it is another program or has other ports.
+    async fn connect(&mut self, ports: [u16; 2]) -> io::Result<Link> {
+        if let Ok(mut link) = Link::connect(&self.run_dir).await {
+            link.send(&Instruction::Identify).await?;
+            if link.receive().await.ok() == Some(Identity::of_this_program(ports)?) {
+                return Ok(link);
+            }
+        }
+
+        match self.spawn(ports).await? {
+            Started::Ready => Link::connect(&self.run_dir).await,
+            Started::PortsInUse(ports) => {
+                let error = format!(
+                    "another program uses port {} (`ss -lnp` shows which)",
+                    ports[0]
+                );
+                let foreign = ports.into_iter().map(|it| (Protocol::Tcp, it));
+                send_if_new(&self.foreign_ports, foreign.collect());
+                Err(io::Error::other(error))
+            }
+            Started::Failed(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    async fn spawn(&self, ports: [u16; 2]) -> io::Result<Started> {
+        // In a process group of its own, it outlives Ctrl-C for the agent, as containers do.
+        let mut child: Child = Command::from(proxy::process::command(&self.run_dir, ports))
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let output = child.stdout.take().expect("the output is a pipe");
+
+        let reap = async move { drop(child.wait().await) };
+        self.scope
+            .spawn_until_cancelled("proxy's exit", OnFailure::Log, reap);
+
+        let mut line = String::new();
+        BufReader::new(output).read_line(&mut line).await?;
+        Ok(serde_json::from_str(&line)?)
+    }
+
+    /// Returns when this proxy is no longer the right one.
+    async fn send_tables(&mut self, mut link: Link, ports: [u16; 2]) -> io::Result<()> {
+        loop {
+            let wanted = self.wanted.borrow_and_update().clone();
+            match wanted {
+                Wanted::Proxy(table) if table.config.settings.ports() == ports => {
+                    link.send(&Instruction::Table(table)).await?;
+                }
+                Wanted::Proxy(_) | Wanted::NoProxy | Wanted::Unknown => return Ok(()),
+            }
+
+            tokio::select! {
+                Ok(()) = self.wanted.changed() => {}
+                // The proxy sends nothing by itself, so this only notices its end.
+                ended = link.receive::<()>() => ended?,
+            }
+        }
+    }
+}

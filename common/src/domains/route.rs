@@ -1,0 +1,230 @@
+//! A route leads the requests for a name and a path to a port of a service.
+
+use super::name::{BadDomainName, DomainName};
+use crate::network::Subnet;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+const PORT_DEFAULT: u16 = 80;
+pub const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Route {
+    pub name: DomainName,
+    /// The port on which the tasks listen.
+    pub port: u16,
+    pub path: RoutePath,
+    /// Whether the tasks get the requests without `path`.
+    pub strip_path: bool,
+    /// Other names, whose visitors are sent to `name`.
+    pub redirect_from: Vec<DomainName>,
+    pub protocol: RouteProtocol,
+    pub tls: TlsMode,
+    /// An empty list stands for the default, which depends on the name.
+    pub allow: Vec<AllowedClients>,
+    /// A request ends if no byte passes in either direction for so long.
+    pub idle_timeout: Duration,
+}
+
+/// Whole segments without a slash at the end, such as `/api/v1`. The default matches all paths.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RoutePath(String);
+
+string_enum! {
+    /// What the proxy speaks with the tasks.
+    #[derive(Default, PartialOrd, Ord)]
+    pub enum RouteProtocol {
+        #[default]
+        Http = "http",
+        /// HTTP/2 without TLS, which gRPC needs.
+        H2c = "h2c",
+    }
+}
+
+string_enum! {
+    #[derive(Default)]
+    pub enum TlsMode {
+        /// The leader gets a certificate, from the local CA or by ACME.
+        #[default]
+        Auto = "auto",
+        Off = "off",
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AllowedClients {
+    All,
+    /// Clients with private addresses, and those in the node's own IPv6 network.
+    Local,
+    Subnet(Subnet),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BadRoute {
+    #[error(transparent)]
+    Name(#[from] BadDomainName),
+    #[error("`{0}` is a URL: leave out the scheme, as in blog.example.com:2368")]
+    Url(String),
+    #[error("`{0}` is not a port: use the number on which the container listens")]
+    Port(String),
+    #[error("`{0}` is not a path: use whole segments, such as /api/v1")]
+    Path(String),
+    #[error("`{0}` names no clients: use local, all, an address or a subnet")]
+    Clients(String),
+}
+
+impl Route {
+    pub fn new(name: DomainName) -> Route {
+        Route {
+            name,
+            port: PORT_DEFAULT,
+            path: RoutePath::default(),
+            strip_path: false,
+            redirect_from: Vec::new(),
+            protocol: RouteProtocol::default(),
+            tls: TlsMode::default(),
+            allow: Vec::new(),
+            idle_timeout: IDLE_TIMEOUT_DEFAULT,
+        }
+    }
+
+    /// Returns the route's own name, and those that redirect to it.
+    pub fn names(&self) -> impl Iterator<Item = &DomainName> {
+        [&self.name].into_iter().chain(&self.redirect_from)
+    }
+
+    /// Once a router forwards a port, anyone can ask for a local name. So it is closed by default.
+    pub fn allowed_clients(&self) -> Vec<AllowedClients> {
+        let mut allowed = self.allow.clone();
+        allowed.sort();
+
+        match (allowed.is_empty(), self.name.is_local()) {
+            (true, true) => vec![AllowedClients::Local],
+            (true, false) => vec![AllowedClients::All],
+            (false, _) => allowed,
+        }
+    }
+}
+
+/// Reads the short form: `NAME[:PORT][/PATH]`.
+impl FromStr for Route {
+    type Err = BadRoute;
+
+    fn from_str(text: &str) -> Result<Route, BadRoute> {
+        if text.contains("://") {
+            return Err(BadRoute::Url(text.to_owned()));
+        }
+        let (address, path) = text.split_at(text.find('/').unwrap_or(text.len()));
+
+        let (name, port) = match address.split_once(':') {
+            Some((name, port)) => (name, parse_port(port)?),
+            None => (address, PORT_DEFAULT),
+        };
+        Ok(Route {
+            port,
+            path: path.parse()?,
+            ..Route::new(name.parse()?)
+        })
+    }
+}
+
+pub fn parse_port(text: &str) -> Result<u16, BadRoute> {
+    let port = text.parse().ok().filter(|it| *it > 0);
+    port.ok_or_else(|| BadRoute::Port(text.to_owned()))
+}
+
+/// Writes the short form, without the other settings.
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}{}", self.name, self.port, self.path)
+    }
+}
+
+impl RoutePath {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the rest of a request's path, if it is this one or lies below it.
+    pub fn strip_from<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let rest = path.strip_prefix(&self.0)?;
+        (rest.is_empty() || rest.starts_with('/')).then_some(rest)
+    }
+}
+
+impl FromStr for RoutePath {
+    type Err = BadRoute;
+
+    fn from_str(text: &str) -> Result<RoutePath, BadRoute> {
+        let path = text.strip_suffix('/').unwrap_or(text);
+        let is_segment = |segment: &str| {
+            let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-._~%@+=:,".contains(it);
+            !matches!(segment, "" | "." | "..") && segment.chars().all(is_allowed)
+        };
+
+        let mut segments = path.split('/');
+        if segments.next() == Some("") && segments.all(is_segment) {
+            Ok(RoutePath(path.to_owned()))
+        } else {
+            Err(BadRoute::Path(text.to_owned()))
+        }
+    }
+}
+
+impl fmt::Display for RoutePath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+serde_as_text!(RoutePath);
+
+impl FromStr for AllowedClients {
+    type Err = BadRoute;
+
+    fn from_str(text: &str) -> Result<AllowedClients, BadRoute> {
+        match text {
+            "all" => Ok(AllowedClients::All),
+            "local" => Ok(AllowedClients::Local),
+            _ => Subnet::parse_subnet_or_address(text)
+                .map(AllowedClients::Subnet)
+                .map_err(|_| BadRoute::Clients(text.to_owned())),
+        }
+    }
+}
+
+impl fmt::Display for AllowedClients {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AllowedClients::All => f.write_str("all"),
+            AllowedClients::Local => f.write_str("local"),
+            AllowedClients::Subnet(subnet) => subnet.fmt(f),
+        }
+    }
+}
+
+serde_as_text!(AllowedClients);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_short_form_has_a_name_a_port_and_a_path() {
+        let read = |text: &str| text.parse::<Route>().map(|it| it.to_string());
+
+        assert_eq!(read("a.example").unwrap(), "a.example:80");
+        assert_eq!(read("a.example/").unwrap(), "a.example:80");
+        assert_eq!(read("a.example:3000/x/y/").unwrap(), "a.example:3000/x/y");
+        for bad in [
+            "https://a.example",
+            "a.example:0",
+            "a.example/x//y",
+            "a.example/../x",
+        ] {
+            assert!(read(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Reads `x-domain`.
+
+use super::fields::Fields;
+use common::domains::route::parse_port;
+use common::domains::{Route, RouteProtocol, TlsMode};
+
+pub(super) fn routes(service: &Fields<'_>) -> Vec<Route> {
+    service.short_or_long("x-domain", route)
+}
+
+fn route(fields: &Fields<'_>) -> Option<Route> {
+    let default = Route::new(fields.require("name")?.parsed("name")?);
+    let port = fields.value("port", "a port number", |it| parse_port(it).ok());
+
+    Some(Route {
+        port: port.unwrap_or(default.port),
+        path: fields.parsed("path").unwrap_or_default(),
+        strip_path: fields.is_set("strip_path"),
+        redirect_from: fields.parsed_list("redirect_from", str::parse),
+        protocol: fields
+            .choice("protocol", RouteProtocol::VALUES)
+            .unwrap_or_default(),
+        tls: fields.choice("tls", TlsMode::VALUES).unwrap_or_default(),
+        allow: fields.parsed_list("allow", str::parse),
+        idle_timeout: fields.duration_or("idle_timeout", default.idle_timeout),
+        name: default.name,
+    })
+}

@@ -1,0 +1,184 @@
+//! Decides when a name gets a certificate, and when a failed order is tried again.
+//!
+//! Let's Encrypt allows five failed validations of a name per hour, and five certificates per week.
+
+use crate::state::State;
+use crate::state::domains::{Certificate, DomainChange, Domains, FailureKind, OrderFailure};
+use common::WallTime;
+use common::domains::DomainName;
+use common::time::{backoff, millis};
+use std::time::Duration;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// The second attempt follows at once, because it uses the other challenge.
+const WAITS_AFTER_REFUSALS: [Duration; 6] = [
+    Duration::from_secs(1),
+    MINUTE.saturating_mul(5),
+    MINUTE.saturating_mul(20),
+    HOUR,
+    HOUR.saturating_mul(3),
+    HOUR.saturating_mul(6),
+];
+const WAIT_AFTER_OUTAGE_MIN: Duration = Duration::from_secs(2);
+const WAIT_AFTER_OUTAGE_MAX: Duration = MINUTE.saturating_mul(15);
+const WAIT_AFTER_RATE_LIMIT: Duration = HOUR.saturating_mul(3);
+/// At this interval, a wrong clock stays below the weekly limit.
+const WAIT_MAX: Duration = HOUR.saturating_mul(48);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    Certify(DomainName),
+    /// No order is needed any more, such as after a wrong clock was corrected.
+    ClearFailure(DomainName),
+    Forget(DomainName),
+    /// Without a time, only a change of the state leads to another step.
+    Wait(Option<WallTime>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Challenge {
+    Http,
+    TlsAlpn,
+}
+
+pub fn next_step(state: &State, now: WallTime) -> Step {
+    let domains = state.domains();
+    let used = state.names_with_tls();
+
+    // A board without a battery starts in 1970, and gets the time soon afterwards.
+    if now < WallTime::PLAUSIBLE {
+        return Step::Wait((!used.is_empty()).then(|| after(now, MINUTE / 6)));
+    }
+
+    let known = domains.certificates.keys().chain(domains.failures.keys());
+    let mut unused = known
+        .chain(domains.orders.keys())
+        .filter(|it| !used.contains(it));
+    if let Some(name) = unused.find(|it| is_worthless(domains, it, now)) {
+        return Step::Forget(name.clone());
+    }
+
+    let mut failed = domains.failures.keys();
+    if let Some(name) = failed.find(|it| renew_at(domains, it, now) > Some(now)) {
+        return Step::ClearFailure(name.clone());
+    }
+
+    // Local names come first, because they wait for no other server.
+    let due_times = used.iter().map(|name| {
+        let due_at = due_at(domains, name, now).max(now);
+        (due_at, !name.is_local(), *name)
+    });
+    match due_times.min() {
+        Some((due_at, _, name)) if due_at <= now => Step::Certify(name.clone()),
+        next => Step::Wait(next.map(|(due_at, ..)| due_at)),
+    }
+}
+
+/// The challenges take turns, because a provider may block port 80.
+pub fn challenge(domains: &Domains, name: &DomainName) -> Challenge {
+    match domains.failures.get(name) {
+        Some(failure) if failure.refusals % 2 == 1 => Challenge::TlsAlpn,
+        Some(_) | None => Challenge::Http,
+    }
+}
+
+pub fn after_success(
+    domains: &Domains,
+    name: &DomainName,
+    certificate: Certificate,
+    now: WallTime,
+) -> Vec<DomainChange> {
+    let is_due_again = certificate.renew_at() <= now;
+    let mut changes = vec![DomainChange::Issued {
+        name: name.clone(),
+        certificate,
+    }];
+
+    if is_due_again {
+        let reason = "a new certificate is old already".to_owned();
+        changes.push(after_failure(
+            domains,
+            name,
+            FailureKind::WrongClock,
+            reason,
+            now,
+        ));
+    }
+    changes
+}
+
+pub fn after_failure(
+    domains: &Domains,
+    name: &DomainName,
+    kind: FailureKind,
+    reason: String,
+    now: WallTime,
+) -> DomainChange {
+    let previous = domains.failures.get(name);
+    let refusals = previous.map_or(0, |it| it.refusals);
+    let outages = previous.map_or(0, |it| it.outages);
+
+    let usual_wait = WAITS_AFTER_REFUSALS[(refusals as usize).min(WAITS_AFTER_REFUSALS.len() - 1)];
+    let wait = match kind {
+        FailureKind::Unreachable => {
+            backoff::doubled(WAIT_AFTER_OUTAGE_MIN, WAIT_AFTER_OUTAGE_MAX, outages)
+        }
+        FailureKind::Challenge | FailureKind::UnknownAccount | FailureKind::Refused => usual_wait,
+        FailureKind::RateLimited => usual_wait.max(WAIT_AFTER_RATE_LIMIT),
+        FailureKind::WrongClock => WAIT_MAX,
+    };
+
+    let (refusals, outages) = if kind == FailureKind::Unreachable {
+        (refusals, outages.saturating_add(1))
+    } else {
+        (refusals.saturating_add(1), 0)
+    };
+    DomainChange::OrderFailed {
+        name: name.clone(),
+        failure: OrderFailure {
+            kind,
+            reason,
+            refusals,
+            outages,
+            retry_at: after(now, wait),
+        },
+    }
+}
+
+fn due_at(domains: &Domains, name: &DomainName, now: WallTime) -> WallTime {
+    // A longer wait was set by a clock that has been corrected since.
+    let retry_at = domains.failures.get(name).map(|it| it.retry_at);
+    let retry_at = retry_at.filter(|it| *it <= after(now, WAIT_MAX));
+
+    renew_at(domains, name, now).max(retry_at).unwrap_or(now)
+}
+
+/// Returns `None` if the name has no suitable certificate.
+fn renew_at(domains: &Domains, name: &DomainName, now: WallTime) -> Option<WallTime> {
+    let certificate = domains.certificates.get(name)?;
+
+    // Only the local CA can have had a clock that was ahead.
+    let is_from_future = name.is_local() && certificate.begins > now;
+    let is_suitable = certificate.issuer == domains.issuer_for(name) && !is_from_future;
+    is_suitable.then(|| certificate.renew_at())
+}
+
+/// Whether nothing would be lost if the name came back later.
+fn is_worthless(domains: &Domains, name: &DomainName, now: WallTime) -> bool {
+    let is_valid = domains
+        .certificates
+        .get(name)
+        .is_some_and(|it| it.expires > now);
+    let has_failed_recently = domains
+        .failures
+        .get(name)
+        .is_some_and(|it| after(it.retry_at, WAIT_MAX) > now);
+
+    !is_valid && !has_failed_recently
+}
+
+fn after(time: WallTime, wait: Duration) -> WallTime {
+    WallTime(time.0.saturating_add(millis(wait)))
+}

@@ -1,0 +1,52 @@
+//! The settings of domains, and another attempt to get a certificate.
+
+use super::{Answer, conflict, invalid};
+use crate::state::State;
+use crate::state::change::Change;
+use crate::state::domains::DomainChange;
+use common::domains::{DomainName, DomainSettingsUpdate};
+
+pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> {
+    let mut proxy = state.domains().proxy.clone();
+    proxy.http_port = update.http_port.unwrap_or(proxy.http_port);
+    proxy.https_port = update.https_port.unwrap_or(proxy.https_port);
+    if proxy.http_port == proxy.https_port {
+        return invalid("HTTP and HTTPS need different ports");
+    }
+
+    let trusted = &mut proxy.trusted_proxies;
+    trusted.retain(|it| !update.trusted_removed.contains(it));
+    trusted.extend(update.trusted_added);
+    trusted.sort();
+    trusted.dedup();
+
+    let mut acme = state.domains().acme.clone();
+    acme.directory_url = update.directory_url.unwrap_or(acme.directory_url);
+    acme.email = update.email.or(acme.email).filter(|it| !it.is_empty());
+    acme.root_pem = update
+        .root_pem
+        .or(acme.root_pem)
+        .filter(|it| !it.is_empty());
+
+    if !acme.directory_url.starts_with("https://") {
+        return invalid("the address of an ACME directory begins with https://");
+    }
+    if let Some(email) = acme.email.as_ref().filter(|it| !it.contains('@')) {
+        return invalid(format!("`{email}` is not an email address"));
+    }
+    if let Some(pem) = &acme.root_pem
+        && (!pem.contains("BEGIN CERTIFICATE") || pem.contains("PRIVATE KEY"))
+    {
+        return invalid("the root of the CA must be a certificate in PEM format, without a key");
+    }
+    Ok(Change::Domain(DomainChange::Configure { proxy, acme }))
+}
+
+pub fn retry(state: &State, name: DomainName) -> Answer<Change> {
+    if !state.domains().failures.contains_key(&name) {
+        return conflict(format!(
+            "no order for {name} has failed: see `skep domain ls`"
+        ));
+    }
+    Ok(Change::Domain(DomainChange::Retry { name }))
+}

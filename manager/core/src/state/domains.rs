@@ -1,0 +1,289 @@
+//! The certificates of domains, and the orders for them.
+//!
+//! A CA limits how often it issues and validates. So all of this outlives the leader, and the
+//! services that have the names.
+
+mod conflicts;
+
+pub use conflicts::DomainConflict;
+
+use crate::state::State;
+use crate::state::outcome::{Conflict, Event, Outcome};
+use common::WallTime;
+use common::cluster::CertificateAuthority;
+use common::domains::{
+    AcmeSettings, CertifiedKey, DomainName, ProxyConfig, ProxySettings, Route, TlsMode,
+};
+use common::secret::Secret;
+use common::service::Service;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Domains {
+    pub proxy: ProxySettings,
+    pub acme: AcmeSettings,
+    pub account: Option<AcmeAccount>,
+    /// It is not the cluster's CA, because users install it on their devices.
+    pub local_ca: Option<CertificateAuthority>,
+    pub certificates: BTreeMap<DomainName, Certificate>,
+    /// Those of the previous CA. After a try with a test CA, they return without an order.
+    pub former_certificates: BTreeMap<DomainName, Certificate>,
+    pub orders: BTreeMap<DomainName, OpenOrder>,
+    pub failures: BTreeMap<DomainName, OrderFailure>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcmeAccount {
+    pub credentials: Secret,
+    pub thumbprint: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    pub key: CertifiedKey,
+    pub issuer: Issuer,
+    pub begins: WallTime,
+    pub expires: WallTime,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Issuer {
+    LocalCa,
+    Acme { directory_url: String },
+}
+
+/// An order that the CA has accepted. A new leader continues it instead of placing another one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenOrder {
+    pub url: String,
+    /// The key of the future certificate.
+    pub key_pem: Secret,
+    /// The answer to TLS-ALPN-01. Without it, the order uses HTTP-01.
+    pub tls_challenge: Option<CertifiedKey>,
+}
+
+/// The last failure since a name's last certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderFailure {
+    pub kind: FailureKind,
+    pub reason: String,
+    /// The failures in a row that count for the CA's limits.
+    pub refusals: u32,
+    /// The failures in a row in which the CA has not answered.
+    pub outages: u32,
+    pub retry_at: WallTime,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureKind {
+    /// The order stays open, because nothing is wrong with it.
+    Unreachable,
+    /// The CA has not reached the cluster under the name.
+    Challenge,
+    RateLimited,
+    /// The CA no longer has the account.
+    UnknownAccount,
+    Refused,
+    /// By the leader's clock, a new certificate was old already.
+    WrongClock,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DomainChange {
+    Configure {
+        proxy: ProxySettings,
+        acme: AcmeSettings,
+    },
+    SetAccount(AcmeAccount),
+    SetLocalCa(CertificateAuthority),
+    OrderOpened {
+        name: DomainName,
+        order: OpenOrder,
+    },
+    OrderFailed {
+        name: DomainName,
+        failure: OrderFailure,
+    },
+    Issued {
+        name: DomainName,
+        certificate: Certificate,
+    },
+    /// Ends the wait after a failure.
+    Retry {
+        name: DomainName,
+    },
+    ClearFailure {
+        name: DomainName,
+    },
+    Forget {
+        name: DomainName,
+    },
+}
+
+impl Certificate {
+    /// The last third of its life is left for outages and holidays.
+    pub fn renew_at(&self) -> WallTime {
+        let lifetime = self.expires.0.saturating_sub(self.begins.0);
+        WallTime(self.begins.0 + lifetime / 3 * 2)
+    }
+}
+
+impl fmt::Display for Issuer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Issuer::LocalCa => f.write_str("the local CA"),
+            Issuer::Acme { directory_url } => {
+                let host = directory_url.split('/').nth(2);
+                f.write_str(host.unwrap_or(directory_url))
+            }
+        }
+    }
+}
+
+impl Domains {
+    pub fn issuer_for(&self, name: &DomainName) -> Issuer {
+        if name.is_local() {
+            return Issuer::LocalCa;
+        }
+
+        let directory_url = self.acme.directory_url.clone();
+        Issuer::Acme { directory_url }
+    }
+
+    fn configure(&mut self, proxy: &ProxySettings, acme: &AcmeSettings) {
+        if acme.directory_url != self.acme.directory_url {
+            self.account = None;
+            self.orders.clear();
+            self.failures.clear();
+        } else if *acme != self.acme {
+            // The new settings may be the remedy.
+            self.failures.values_mut().for_each(OrderFailure::end_wait);
+        }
+
+        self.proxy.clone_from(proxy);
+        self.acme.clone_from(acme);
+
+        for (name, former) in std::mem::take(&mut self.former_certificates) {
+            if former.issuer == self.issuer_for(&name) {
+                self.put_certificate(&name, former);
+            } else {
+                self.former_certificates.insert(name, former);
+            }
+        }
+    }
+
+    fn put_certificate(&mut self, name: &DomainName, certificate: Certificate) {
+        let issuer = certificate.issuer.clone();
+
+        let replaced = self.certificates.insert(name.clone(), certificate);
+        if let Some(former) = replaced.filter(|it| it.issuer != issuer) {
+            self.former_certificates.insert(name.clone(), former);
+        }
+    }
+
+    fn record_failure(&mut self, name: &DomainName, failure: &OrderFailure) {
+        if !matches!(
+            failure.kind,
+            FailureKind::Unreachable | FailureKind::RateLimited
+        ) {
+            self.orders.remove(name);
+        }
+        if failure.kind == FailureKind::UnknownAccount {
+            self.account = None;
+            self.orders.clear();
+        }
+        self.failures.insert(name.clone(), failure.clone());
+    }
+}
+
+impl OrderFailure {
+    fn end_wait(&mut self) {
+        self.retry_at = WallTime::default();
+    }
+}
+
+impl State {
+    pub fn domains(&self) -> &Domains {
+        &self.tables.domains
+    }
+
+    pub fn routes(&self) -> impl Iterator<Item = (&Service, &Route)> {
+        self.active_services().flat_map(|service| {
+            let routes = service.spec.domains.iter();
+            routes.map(move |route| (&**service, route))
+        })
+    }
+
+    pub fn names_with_tls(&self) -> BTreeSet<&DomainName> {
+        let routes = self.routes().map(|(_, route)| route);
+        let with_tls = routes.filter(|it| it.tls == TlsMode::Auto);
+        with_tls.flat_map(Route::names).collect()
+    }
+
+    /// The nodes get only the keys of names that are in use.
+    pub fn proxy_config(&self) -> ProxyConfig {
+        let domains = self.domains();
+        let mut config = ProxyConfig {
+            settings: domains.proxy.clone(),
+            account_thumbprint: domains.account.as_ref().map(|it| it.thumbprint.clone()),
+            ..ProxyConfig::default()
+        };
+        if domains.certificates.is_empty() && domains.orders.is_empty() {
+            return config;
+        }
+
+        for name in self.names_with_tls() {
+            if let Some(certificate) = domains.certificates.get(name) {
+                config
+                    .certificates
+                    .insert(name.clone(), certificate.key.clone());
+            }
+            if let Some(order) = domains.orders.get(name)
+                && let Some(challenge) = &order.tls_challenge
+            {
+                config.challenges.insert(name.clone(), challenge.clone());
+            }
+        }
+        config
+    }
+
+    // --- Mutations: only `apply` calls this method
+
+    pub(crate) fn change_domains(&mut self, change: &DomainChange) -> Outcome {
+        let domains = Arc::make_mut(&mut self.tables.domains);
+
+        match change {
+            DomainChange::Configure { proxy, acme } => domains.configure(proxy, acme),
+            DomainChange::SetAccount(account) => domains.account = Some(account.clone()),
+            // Devices may trust the first one already.
+            DomainChange::SetLocalCa(_) if domains.local_ca.is_some() => {
+                return Err(Conflict::Outdated);
+            }
+            DomainChange::SetLocalCa(authority) => domains.local_ca = Some(authority.clone()),
+            DomainChange::OrderOpened { name, order } => {
+                domains.orders.insert(name.clone(), order.clone());
+            }
+            DomainChange::OrderFailed { name, failure } => domains.record_failure(name, failure),
+            DomainChange::Issued { name, certificate } => {
+                domains.orders.remove(name);
+                domains.failures.remove(name);
+                domains.put_certificate(name, certificate.clone());
+            }
+            DomainChange::Retry { name } => {
+                let failure = domains.failures.get_mut(name);
+                failure.ok_or(Conflict::Outdated)?.end_wait();
+            }
+            DomainChange::ClearFailure { name } => drop(domains.failures.remove(name)),
+            DomainChange::Forget { name } => {
+                domains.orders.remove(name);
+                domains.failures.remove(name);
+                domains.certificates.remove(name);
+                domains.former_certificates.remove(name);
+            }
+        }
+        Ok(Event::DomainsChanged)
+    }
+}

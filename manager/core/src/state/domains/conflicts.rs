@@ -1,0 +1,147 @@
+//! Routes that contradict each other, or a published port.
+
+use crate::state::State;
+use crate::state::outcome::{Conflict, Event};
+use crate::state::ports;
+use common::Name;
+use common::domains::{DomainName, Route};
+use common::network::Protocol;
+use common::service::Service;
+use std::collections::BTreeMap;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DomainConflict {
+    #[error("{address} would lead to both {one} and {other}: give each its own name or path")]
+    SameRoute {
+        address: String,
+        one: Name,
+        other: Name,
+    },
+    #[error(
+        "{one} and {other} differ in `{setting}` for {name}, but it applies to all paths of a name"
+    )]
+    DifferentSetting {
+        name: DomainName,
+        setting: &'static str,
+        one: Name,
+        other: Name,
+    },
+    #[error("{name} cannot redirect to {target}, because {service} uses it otherwise")]
+    Redirect {
+        name: DomainName,
+        target: DomainName,
+        service: Name,
+    },
+    #[error(
+        "{service} publishes port {port}, but the proxy needs it for {name}: give {service} a \
+         domain instead of the port, or move the proxy with `skep domain config`"
+    )]
+    ProxyPort {
+        service: Name,
+        port: u16,
+        name: DomainName,
+    },
+}
+
+type ServiceRoute<'a> = (&'a Service, &'a Route);
+
+impl State {
+    /// Finds a conflict in the state after a batch with these events.
+    pub(crate) fn domain_conflict(&self, events: &[Event]) -> Option<Conflict> {
+        let is_relevant = |event: &Event| {
+            let Event::ServiceChanged(id) = event else {
+                return *event == Event::DomainsChanged;
+            };
+            self.service(*id).is_some_and(|service| {
+                !service.spec.domains.is_empty() || self.proxy_port_of(service).is_some()
+            })
+        };
+        if !events.iter().any(is_relevant) {
+            return None;
+        }
+
+        let conflict = self.route_conflict().or_else(|| self.proxy_port_conflict());
+        conflict.map(Conflict::Domain)
+    }
+
+    fn route_conflict(&self) -> Option<DomainConflict> {
+        let mut by_name: BTreeMap<&DomainName, Vec<ServiceRoute<'_>>> = BTreeMap::new();
+
+        for this @ (_, route) in self.routes() {
+            for name in route.names() {
+                let earlier = by_name.entry(name).or_default();
+                if let Some(conflict) = earlier.iter().find_map(|it| between(name, *it, this)) {
+                    return Some(conflict);
+                }
+                earlier.push(this);
+            }
+        }
+        None
+    }
+
+    fn proxy_port_conflict(&self) -> Option<DomainConflict> {
+        let (_, route) = self.routes().next()?;
+
+        self.active_services().find_map(|service| {
+            Some(DomainConflict::ProxyPort {
+                port: self.proxy_port_of(service)?,
+                service: service.spec.name.clone(),
+                name: route.name.clone(),
+            })
+        })
+    }
+
+    fn proxy_port_of(&self, service: &Service) -> Option<u16> {
+        let mut ports = self.domains().proxy.ports().into_iter();
+        ports.find(|port| ports::publishes(service, (*port, Protocol::Tcp)))
+    }
+}
+
+/// Compares two routes that both have this name, as their own or as one that redirects.
+fn between(
+    name: &DomainName,
+    (service, route): ServiceRoute<'_>,
+    (other_service, other_route): ServiceRoute<'_>,
+) -> Option<DomainConflict> {
+    let one = service.spec.name.clone();
+    let other = other_service.spec.name.clone();
+
+    if route.name != other_route.name {
+        let (target, service) = if route.name == *name {
+            (other_route.name.clone(), one)
+        } else {
+            (route.name.clone(), other)
+        };
+        let name = name.clone();
+        return Some(DomainConflict::Redirect {
+            name,
+            target,
+            service,
+        });
+    }
+
+    if route.path == other_route.path {
+        let address = format!("{}{}", route.name, route.path);
+        return Some(DomainConflict::SameRoute {
+            address,
+            one,
+            other,
+        });
+    }
+
+    // A path cannot protect anything: applications differ in how they decode it.
+    let setting = if route.allowed_clients() != other_route.allowed_clients() {
+        "allow"
+    } else if route.tls != other_route.tls {
+        "tls"
+    } else {
+        return None;
+    };
+    let name = route.name.clone();
+    Some(DomainConflict::DifferentSetting {
+        name,
+        setting,
+        one,
+        other,
+    })
+}

@@ -1,0 +1,195 @@
+//! Whether each domain works, and if not, why.
+
+use super::ClusterView;
+use crate::state::domains::{Certificate, FailureKind, OrderFailure};
+use crate::state::obstacles;
+use common::cluster::alert::{Problem, ProblemKind};
+use common::domains::{DomainName, Route, TlsMode};
+use common::formats::units::display_age;
+use common::network::Protocol;
+use common::service::Service;
+use common::task::TaskState;
+use common::{Name, WallTime};
+use std::time::Duration;
+
+/// A route, or a name that redirects to one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DomainView {
+    pub url: String,
+    pub service: Name,
+    pub target: String,
+    /// Who has issued the certificate, and when it expires.
+    pub certificate: Option<(String, WallTime)>,
+    pub problem: Option<String>,
+}
+
+pub fn domains(view: ClusterView<'_>) -> Vec<DomainView> {
+    let mut routes: Vec<_> = view.state.routes().collect();
+    routes.sort_by_key(|(_, route)| (&route.name, &route.path));
+
+    let mut views = Vec::new();
+    for (service, route) in routes {
+        views.extend(
+            route
+                .names()
+                .map(|name| of_name(view, service, route, name)),
+        );
+    }
+    views
+}
+
+/// A first order that is under way is no problem.
+pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
+    let domains = view.state.domains();
+    let is_clock_set = view.now.wall >= WallTime::PLAUSIBLE;
+    if domains.failures.is_empty() && is_clock_set {
+        return Vec::new();
+    }
+
+    let problem = |name: &DomainName| {
+        let failure = domains.failures.get(name);
+        let summary = match (valid_certificate(view, name), failure) {
+            (Some(certificate), Some(_)) => {
+                let left = time_until(view, certificate.expires);
+                format!("the certificate of {name} cannot be renewed, and expires in {left}")
+            }
+            (None, Some(_)) => format!("{name} has no valid certificate"),
+            (None, None) if !is_clock_set => {
+                format!("{name} gets no certificate, because the leader's clock is not set")
+            }
+            (_, None) => return None,
+        };
+
+        Some(Problem {
+            kind: ProblemKind::Domain,
+            subject: name.to_string(),
+            summary,
+            reason: failure.map(|it| it.reason.clone()),
+            command: "skep domain ls".to_owned(),
+        })
+    };
+    view.state
+        .names_with_tls()
+        .into_iter()
+        .filter_map(problem)
+        .collect()
+}
+
+fn of_name(
+    view: ClusterView<'_>,
+    service: &Service,
+    route: &Route,
+    name: &DomainName,
+) -> DomainView {
+    let is_redirect = *name != route.name;
+    let has_tls = route.tls == TlsMode::Auto;
+    let scheme = if has_tls { "https" } else { "http" };
+
+    let (url, target) = if is_redirect {
+        (
+            format!("{scheme}://{name}"),
+            format!("redirect to {}", route.name),
+        )
+    } else {
+        let target = format!("{}:{}", service.spec.name, route.port);
+        (format!("{scheme}://{name}{}", route.path), target)
+    };
+
+    let certificate = view
+        .state
+        .domains()
+        .certificates
+        .get(name)
+        .filter(|_| has_tls);
+    let ports = view
+        .state
+        .domains()
+        .proxy
+        .ports()
+        .map(|it| (Protocol::Tcp, it));
+    let problem = obstacles::of_ports(view.state, ports.into_iter())
+        .pop()
+        .map(|it| format!("{it}: stop it, or move the proxy with `skep domain config`"))
+        .or_else(|| of_certificate(view, name).filter(|_| has_tls))
+        .or_else(|| of_tasks(view, service).filter(|_| !is_redirect));
+
+    DomainView {
+        url,
+        service: service.spec.name.clone(),
+        target,
+        certificate: certificate.map(|it| (it.issuer.to_string(), it.expires)),
+        problem,
+    }
+}
+
+fn of_certificate(view: ClusterView<'_>, name: &DomainName) -> Option<String> {
+    let is_valid = valid_certificate(view, name).is_some();
+
+    let Some(failure) = view.state.domains().failures.get(name) else {
+        return match (is_valid, view.now.wall >= WallTime::PLAUSIBLE) {
+            (true, _) => None,
+            (false, true) => Some("its certificate is being ordered".to_owned()),
+            (false, false) => {
+                Some("it gets a certificate once the leader's clock is set".to_owned())
+            }
+        };
+    };
+
+    let what = if is_valid {
+        "its renewal has failed"
+    } else {
+        "it has no certificate"
+    };
+    let next = if failure.retry_at > view.now.wall {
+        let wait = time_until(view, failure.retry_at);
+        format!("The next attempt is in {wait}, or after `skep domain retry {name}`")
+    } else {
+        "skep is trying again".to_owned()
+    };
+    Some(format!(
+        "{what}: {}. {}. {next}",
+        failure.reason,
+        remedy(failure)
+    ))
+}
+
+fn remedy(failure: &OrderFailure) -> &'static str {
+    match failure.kind {
+        FailureKind::Unreachable => "Check that the managers can reach the CA",
+        FailureKind::Challenge => {
+            "Check that the name's A and AAAA records lead to your router, and that it forwards \
+             port 80 or 443 to a node"
+        }
+        FailureKind::RateLimited => "Wait until the CA accepts orders again",
+        FailureKind::UnknownAccount => "skep will create a new account",
+        FailureKind::Refused => "Check the name, and `skep domain config`",
+        FailureKind::WrongClock => "Check the clocks of the managers",
+    }
+}
+
+fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {
+    let running = view.state.tasks_of(service.id).filter(|task| {
+        let is_up = task.placement.node().is_some_and(|it| view.state.is_up(it));
+        is_up && task.is_live() && task.status.state == TaskState::Running
+    });
+
+    // An agent makes a remark on a running task that does not listen where it should.
+    let remarks = running.map(|it| view.reported.message(it.id, TaskState::Running));
+    let remarks: Option<Vec<&String>> = remarks.map(|it| it.filter(|it| !it.is_empty())).collect();
+
+    let name = &service.spec.name;
+    Some(match remarks?.first() {
+        Some(remark) => format!("{name}: {remark}"),
+        None => format!("no task runs: see `skep why {name}`"),
+    })
+}
+
+fn valid_certificate<'a>(view: ClusterView<'a>, name: &DomainName) -> Option<&'a Certificate> {
+    let certificate = view.state.domains().certificates.get(name)?;
+    (certificate.expires > view.now.wall).then_some(certificate)
+}
+
+fn time_until(view: ClusterView<'_>, time: WallTime) -> String {
+    let left = Duration::from_millis(time.0.saturating_sub(view.now.wall.0));
+    display_age(left).to_lowercase()
+}

@@ -1,0 +1,255 @@
+//! Conflicts between routes, and orders that stay within the limits of a CA.
+
+use common::container::ContainerSpec;
+use common::domains::{
+    AllowedClients, CertifiedKey, DomainName, DomainSettingsUpdate, LETS_ENCRYPT, Route,
+};
+use common::network::Port;
+use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::{IdGen, Stamp, Version, WallTime};
+use manager_core::features::domains::{
+    Challenge, Step, after_failure, after_success, challenge, next_step,
+};
+use manager_core::requests;
+use manager_core::state::State;
+use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::state::domains::{Certificate, DomainChange, FailureKind};
+
+const MINUTE: u64 = 60_000;
+const DAY: u64 = 24 * 60 * MINUTE;
+const START: WallTime = WallTime(WallTime::PLAUSIBLE.0 + 400 * DAY);
+
+struct World {
+    state: State,
+    ids: IdGen,
+    now: WallTime,
+}
+
+fn name() -> DomainName {
+    "blog.example".parse().expect("a name")
+}
+
+fn route(text: &str) -> Route {
+    text.parse().expect("a route")
+}
+
+fn spec(service: &str, domains: Vec<Route>) -> ServiceSpec {
+    let task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse().expect("an image")));
+    ServiceSpec {
+        domains,
+        ..ServiceSpec::new(service.parse().expect("a name"), Mode::Global, task)
+    }
+}
+
+impl World {
+    fn with_blog() -> World {
+        let mut world = World {
+            state: State::default(),
+            ids: IdGen::from_seed(1),
+            now: START,
+        };
+        world
+            .create(spec("blog", vec![route("blog.example")]))
+            .expect("it is the first");
+        world
+    }
+
+    fn apply(&mut self, changes: Vec<Change>) -> Result<(), String> {
+        let version = Version(self.state.version().0 + 1);
+        let batch = Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes);
+
+        let refused = self.state.apply(version, &batch).refused;
+        refused
+            .first()
+            .map_or(Ok(()), |(_, it)| Err(it.to_string()))
+    }
+
+    fn create(&mut self, spec: ServiceSpec) -> Result<(), String> {
+        let created = requests::create_service(&self.state, spec, &mut self.ids);
+        self.apply(created.map_err(|it| it.to_string())?.changes)
+    }
+
+    fn record(&mut self, changes: Vec<DomainChange>) {
+        self.apply(changes.into_iter().map(Change::Domain).collect())
+            .expect("they fit");
+    }
+
+    /// Lets time pass until the next order, and returns how many milliseconds that took.
+    fn wait_for_order(&mut self) -> u64 {
+        let before = self.now;
+        if let Step::Wait(Some(until)) = next_step(&self.state, self.now) {
+            self.now = until;
+        }
+
+        assert_eq!(next_step(&self.state, self.now), Step::Certify(name()));
+        self.now.0 - before.0
+    }
+
+    fn fail(&mut self, kind: FailureKind) {
+        let change = after_failure(self.state.domains(), &name(), kind, String::new(), self.now);
+        self.record(vec![change]);
+    }
+
+    fn issue(&mut self, begins: WallTime) {
+        let certificate = Certificate {
+            key: CertifiedKey {
+                chain_pem: String::new(),
+                key_pem: Default::default(),
+            },
+            issuer: self.state.domains().issuer_for(&name()),
+            begins,
+            expires: WallTime(begins.0 + 90 * DAY),
+        };
+        self.record(after_success(
+            self.state.domains(),
+            &name(),
+            certificate,
+            self.now,
+        ));
+    }
+}
+
+#[test]
+fn routes_that_contradict_others_are_refused() {
+    let only_local = Route {
+        allow: vec![AllowedClients::Local],
+        ..route("blog.example/admin")
+    };
+    let redirect = Route {
+        redirect_from: vec![name()],
+        ..route("new.example")
+    };
+
+    for (added, expected) in [
+        (route("blog.example:81"), "blog.example would lead to both"),
+        (only_local, "differ in `allow` for blog.example"),
+        (
+            redirect,
+            "blog.example cannot redirect to new.example, because blog uses it",
+        ),
+    ] {
+        let refusal = World::with_blog()
+            .create(spec("other", vec![added]))
+            .unwrap_err();
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+    World::with_blog()
+        .create(spec("api", vec![route("blog.example/api")]))
+        .unwrap();
+}
+
+#[test]
+fn a_published_port_cannot_take_the_port_of_the_proxy() {
+    let port = Port {
+        target: 8443,
+        published: Some(443),
+        protocol: common::network::Protocol::Tcp,
+        mode: common::network::PortMode::Ingress,
+        host_ip: None,
+        allowed_sources: Vec::new(),
+    };
+    let traefik = ServiceSpec {
+        ports: vec![port],
+        ..spec("traefik", Vec::new())
+    };
+
+    let refusal = World::with_blog().create(traefik).unwrap_err();
+    assert!(refusal.contains("traefik publishes port 443"), "{refusal}");
+}
+
+#[test]
+fn no_hour_has_five_failed_validations_and_both_challenges_are_tried() {
+    let mut world = World::with_blog();
+    let mut times = Vec::new();
+    let mut challenges = Vec::new();
+
+    for _ in 0..20 {
+        world.wait_for_order();
+        times.push(world.now.0);
+        challenges.push(challenge(world.state.domains(), &name()));
+        world.fail(FailureKind::Challenge);
+    }
+    assert!(
+        times.windows(5).all(|it| it[4] - it[0] > 60 * MINUTE),
+        "{times:?}"
+    );
+    assert_eq!(
+        challenges[..3],
+        [Challenge::Http, Challenge::TlsAlpn, Challenge::Http]
+    );
+}
+
+#[test]
+fn an_outage_is_tried_again_soon_and_a_rate_limit_late() {
+    let mut world = World::with_blog();
+    for _ in 0..20 {
+        world.fail(FailureKind::Unreachable);
+        assert!(world.wait_for_order() <= 15 * MINUTE);
+    }
+
+    world.fail(FailureKind::RateLimited);
+    assert_eq!(world.wait_for_order(), 180 * MINUTE);
+}
+
+#[test]
+fn a_certificate_outlives_its_service_and_is_renewed_by_its_age() {
+    let mut world = World::with_blog();
+    world.issue(START);
+
+    let removal = requests::remove_services(&world.state, &["blog".to_owned()]).unwrap();
+    world.apply(removal).unwrap();
+    assert_eq!(next_step(&world.state, world.now), Step::Wait(None));
+    assert!(
+        world.state.proxy_config().certificates.is_empty(),
+        "nodes keep the key"
+    );
+    assert_eq!(
+        next_step(&world.state, WallTime(START.0 + 91 * DAY)),
+        Step::Forget(name())
+    );
+
+    world
+        .create(spec("blog", vec![route("blog.example")]))
+        .unwrap();
+    assert_eq!(world.wait_for_order(), 60 * DAY);
+}
+
+#[test]
+fn a_wrong_clock_causes_no_flood_of_orders() {
+    let mut world = World::with_blog();
+    assert!(matches!(
+        next_step(&world.state, WallTime(0)),
+        Step::Wait(Some(_))
+    ));
+
+    world.now = WallTime(START.0 + 3_650 * DAY);
+    world.issue(START);
+    assert_eq!(world.wait_for_order(), 2 * DAY);
+
+    // The wait that the wrong clock has set does not delay the renewal.
+    world.now = START;
+    assert_eq!(next_step(&world.state, START), Step::ClearFailure(name()));
+    world.record(vec![DomainChange::ClearFailure { name: name() }]);
+    assert_eq!(world.wait_for_order(), 60 * DAY);
+}
+
+#[test]
+fn a_try_with_another_ca_costs_no_certificate() {
+    let mut world = World::with_blog();
+    world.issue(START);
+    let use_ca = |world: &mut World, url: &str| {
+        let update = DomainSettingsUpdate {
+            directory_url: Some(url.to_owned()),
+            ..Default::default()
+        };
+        let change = requests::domains::configure(&world.state, update).unwrap();
+        world.apply(vec![change]).unwrap();
+    };
+
+    use_ca(&mut world, "https://staging.example/directory");
+    assert_eq!(world.wait_for_order(), 0);
+    world.issue(START);
+
+    use_ca(&mut world, LETS_ENCRYPT);
+    assert_eq!(world.wait_for_order(), 60 * DAY);
+}

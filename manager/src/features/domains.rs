@@ -1,0 +1,112 @@
+//! The certificates of domains. The leader follows `manager_core::features::domains`, one name at a
+//! time, and the network map takes the results to the proxies.
+
+mod acme;
+mod certificates;
+
+use super::error::OperationResult;
+use crate::cluster::ClusterHandle;
+use common::domains::{DomainName, DomainSettingsUpdate};
+use manager_core::features::domains::{Step, after_failure, after_success, next_step};
+use manager_core::requests::domains as requests;
+use manager_core::state::State;
+use manager_core::state::change::Change;
+use manager_core::state::domains::DomainChange;
+use std::time::Duration;
+
+/// The wall clock can jump, so the certificates are checked at least this often.
+const SLEEP_MAX: Duration = Duration::from_secs(600);
+const COMMIT_RETRY: Duration = Duration::from_secs(2);
+
+/// Runs while this manager leads.
+pub(crate) async fn run(cluster: ClusterHandle) {
+    let mut states = cluster.states();
+
+    loop {
+        let now = cluster.now().wall;
+        let state = std::sync::Arc::clone(&states.borrow_and_update());
+
+        let changes = match next_step(&state, now) {
+            Step::ClearFailure(name) => vec![DomainChange::ClearFailure { name }],
+            Step::Forget(name) => vec![DomainChange::Forget { name }],
+            Step::Certify(name) if name.is_local() => certify_locally(&cluster, &state, &name),
+            Step::Certify(name) => tokio::select! {
+                changes = Box::pin(order(&cluster, &name)) => changes,
+                _ = states.wait_for(|it| it.domains().acme != state.domains().acme) => continue,
+            },
+            Step::Wait(until) => {
+                drop(state);
+                let time = until.map(|it| Duration::from_millis(it.0.saturating_sub(now.0)));
+                let sleep = tokio::time::sleep(time.unwrap_or_default().min(SLEEP_MAX));
+                tokio::select! {
+                    changed = states.changed() => if changed.is_err() {
+                        return;
+                    },
+                    () = sleep, if time.is_some() => {}
+                }
+                continue;
+            }
+        };
+
+        if let Err(error) = cluster
+            .commit(changes.into_iter().map(Change::Domain).collect())
+            .await
+        {
+            tracing::info!(%error, "cannot record a certificate or its order; trying again");
+            tokio::time::sleep(COMMIT_RETRY).await;
+        }
+    }
+}
+
+pub(crate) async fn configure(
+    cluster: &ClusterHandle,
+    update: DomainSettingsUpdate,
+) -> OperationResult {
+    let change = requests::configure(&cluster.state(), update)?;
+    Ok(cluster.commit(vec![change]).await?)
+}
+
+pub(crate) async fn retry(cluster: &ClusterHandle, name: DomainName) -> OperationResult {
+    let change = requests::retry(&cluster.state(), name)?;
+    Ok(cluster.commit(vec![change]).await?)
+}
+
+fn certify_locally(cluster: &ClusterHandle, state: &State, name: &DomainName) -> Vec<DomainChange> {
+    let now = cluster.now().wall;
+    let domains = state.domains();
+
+    match &domains.local_ca {
+        Some(authority) => after_success(
+            domains,
+            name,
+            certificates::sign_locally(authority, name, now),
+            now,
+        ),
+        None => {
+            let id = state.cluster().map(|it| it.id).unwrap_or_default();
+            vec![DomainChange::SetLocalCa(certificates::make_local_ca(
+                id, now,
+            ))]
+        }
+    }
+}
+
+async fn order(cluster: &ClusterHandle, name: &DomainName) -> Vec<DomainChange> {
+    let result = acme::order(cluster, name).await;
+    let now = cluster.now().wall;
+    let state = cluster.state();
+
+    match result {
+        Ok(certificate) => after_success(state.domains(), name, certificate, now),
+        Err(error) => {
+            tracing::warn!(%name, %error, "cannot get a certificate");
+            vec![after_failure(
+                state.domains(),
+                name,
+                error.kind(),
+                error.reason(),
+                now,
+            )]
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Orders a certificate from a CA by ACME.
+//!
+//! The order is stored before the CA validates it, and each later step follows from its status at
+//! the CA. So any leader can continue it, and a name never gets two certificates.
+
+use super::certificates;
+use crate::cluster::{ClusterError, ClusterHandle};
+use crate::features::connection::exchange;
+use bytes::Bytes;
+use common::domains::{ACME_PATH, DomainName, TLS_CHALLENGE_HEADER};
+use common::formats::text::one_line;
+use common::secret::Secret;
+use futures_util::future::{BoxFuture, join_all};
+use http::{HeaderValue, Request, Response, header};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use instant_acme::{
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType,
+    HttpClient, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+};
+use manager_core::features::domains::{Challenge, challenge};
+use manager_core::state::change::Change;
+use manager_core::state::domains::{
+    AcmeAccount, Certificate, DomainChange, FailureKind, OpenOrder,
+};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::time::timeout;
+use url::{Position, Url};
+
+const REQUEST_LIMIT: Duration = Duration::from_secs(20);
+const ORDER_LIMIT: Duration = Duration::from_secs(180);
+const POLL_LIMIT: Duration = Duration::from_secs(60);
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+const REASON_CHARACTERS_MAX: usize = 300;
+/// A proxy that is not ready by then may not be the one that the router forwards to.
+const PROXIES_LIMIT: Duration = Duration::from_secs(5);
+const PROXY_CHECK_EVERY: Duration = Duration::from_millis(100);
+
+type BoxedError = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OrderError {
+    #[error("the CA has not reached the site: {0}")]
+    Challenge(String),
+    #[error("the CA has answered: {}", detail(.0))]
+    Problem(Problem),
+    /// The order has ended, so it must not be continued, whatever the cause was.
+    #[error("the CA has given up the order: {0}")]
+    Invalid(String),
+    #[error("the CA is unreachable: {0}")]
+    Unreachable(String),
+    #[error("the CA {0}")]
+    Unusable(&'static str),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+}
+
+/// Makes the requests of `instant_acme`.
+#[derive(Clone)]
+struct Https {
+    roots_pem: String,
+}
+
+impl OrderError {
+    pub(super) fn kind(&self) -> FailureKind {
+        match self {
+            OrderError::Challenge(_) => FailureKind::Challenge,
+            OrderError::Invalid(_) | OrderError::Unusable(_) => FailureKind::Refused,
+            OrderError::Unreachable(_) | OrderError::Cluster(_) => FailureKind::Unreachable,
+            OrderError::Problem(problem) => {
+                match problem.r#type.as_ref().and_then(|it| it.rsplit(':').next()) {
+                    Some("rateLimited") => FailureKind::RateLimited,
+                    Some("accountDoesNotExist") => FailureKind::UnknownAccount,
+                    Some("serverInternal" | "badNonce") => FailureKind::Unreachable,
+                    _ => FailureKind::Refused,
+                }
+            }
+        }
+    }
+
+    pub(super) fn reason(&self) -> String {
+        let text = one_line(&self.to_string());
+        text.trim_end_matches('.')
+            .chars()
+            .take(REASON_CHARACTERS_MAX)
+            .collect()
+    }
+}
+
+impl From<instant_acme::Error> for OrderError {
+    fn from(error: instant_acme::Error) -> OrderError {
+        match error {
+            instant_acme::Error::Api(problem) => OrderError::Problem(problem),
+            instant_acme::Error::Other(error) => OrderError::Unreachable(error.to_string()),
+            error => OrderError::Unreachable(error.to_string()),
+        }
+    }
+}
+
+fn detail(problem: &Problem) -> &str {
+    let texts = problem.detail.as_ref().or(problem.r#type.as_ref());
+    texts.map_or("an error without a reason", String::as_str)
+}
+
+pub(super) async fn order(
+    cluster: &ClusterHandle,
+    name: &DomainName,
+) -> Result<Certificate, OrderError> {
+    let late = || OrderError::Unreachable("it has not finished the order in time".to_owned());
+    timeout(ORDER_LIMIT, Box::pin(continue_order(cluster, name)))
+        .await
+        .map_err(|_| late())?
+}
+
+async fn continue_order(
+    cluster: &ClusterHandle,
+    name: &DomainName,
+) -> Result<Certificate, OrderError> {
+    let account = Box::pin(account(cluster)).await?;
+
+    let stored = cluster.state().domains().orders.get(name).cloned();
+    let (mut order, open) = match stored {
+        Some(open) => (account.order(open.url.clone()).await?, open),
+        None => Box::pin(open_order(cluster, &account, name)).await?,
+    };
+    let polling = RetryPolicy::new().timeout(POLL_LIMIT);
+
+    if order.state().status == OrderStatus::Pending {
+        let has_tls_challenge = open.tls_challenge.is_some();
+        wait_for_proxies(cluster, name, account.key_thumbprint(), has_tls_challenge).await;
+        Box::pin(start_validation(&mut order, has_tls_challenge)).await?;
+
+        match order.poll_ready(&polling).await {
+            // The error of the challenge says more than that of the order.
+            Ok(_) | Err(instant_acme::Error::Api(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+        order.refresh().await?;
+    }
+
+    match order.state().status {
+        OrderStatus::Ready => {
+            order
+                .finalize_csr(&certificates::make_request(name, &open.key_pem))
+                .await?
+        }
+        OrderStatus::Processing | OrderStatus::Valid => {}
+        OrderStatus::Pending | OrderStatus::Invalid => {
+            return Err(Box::pin(failure_of(&mut order)).await);
+        }
+    }
+
+    let chain_pem = Box::pin(order.poll_certificate(&polling)).await?;
+    let issuer = cluster.state().domains().issuer_for(name);
+    let certificate = certificates::read(chain_pem, open.key_pem, issuer);
+    certificate.ok_or(OrderError::Unusable(
+        "has sent a certificate for another key",
+    ))
+}
+
+/// Creates the cluster's account if it has none, which agrees to the CA's terms.
+async fn account(cluster: &ClusterHandle) -> Result<Account, OrderError> {
+    let state = cluster.state();
+    let domains = state.domains();
+    let roots_pem = domains.acme.root_pem.clone().unwrap_or_default();
+    let builder = Account::builder_with_http(Box::new(Https { roots_pem }));
+
+    if let Some(stored) = &domains.account
+        && let Ok(credentials) = serde_json::from_slice(stored.credentials.reveal())
+    {
+        return Ok(builder.from_credentials(credentials).await?);
+    }
+
+    let contact = domains.acme.email.as_ref().map(|it| format!("mailto:{it}"));
+    let contacts: Vec<&str> = contact.as_deref().into_iter().collect();
+    let new = NewAccount {
+        contact: &contacts,
+        terms_of_service_agreed: true,
+        only_return_existing: false,
+    };
+    let (account, credentials) = builder
+        .create(&new, domains.acme.directory_url.clone(), None)
+        .await?;
+
+    let stored = AcmeAccount {
+        credentials: Secret::new(serde_json::to_vec(&credentials).expect("they are texts")),
+        thumbprint: account.key_thumbprint().to_owned(),
+    };
+    cluster
+        .commit(vec![Change::Domain(DomainChange::SetAccount(stored))])
+        .await?;
+    Ok(account)
+}
+
+async fn open_order(
+    cluster: &ClusterHandle,
+    account: &Account,
+    name: &DomainName,
+) -> Result<(Order, OpenOrder), OrderError> {
+    let identifiers = [Identifier::Dns(name.to_string())];
+    let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
+
+    let mut tls_challenge = None;
+    if challenge(cluster.state().domains(), name) == Challenge::TlsAlpn
+        && let Some(mut authorization) = order.authorizations().next().await.transpose()?
+        && let Some(offered) = authorization.challenge(ChallengeType::TlsAlpn01)
+    {
+        let answer = offered.key_authorization();
+        tls_challenge = Some(certificates::make_challenge(name, answer.digest().as_ref()));
+    }
+
+    let open = OpenOrder {
+        url: order.url().to_owned(),
+        key_pem: certificates::make_key(),
+        tls_challenge,
+    };
+    let change = DomainChange::OrderOpened {
+        name: name.clone(),
+        order: open.clone(),
+    };
+    cluster.commit(vec![Change::Domain(change)]).await?;
+    Ok((order, open))
+}
+
+/// The CA tries only once, and may reach any node.
+async fn wait_for_proxies(
+    cluster: &ClusterHandle,
+    name: &DomainName,
+    thumbprint: &str,
+    has_tls_challenge: bool,
+) {
+    let state = cluster.state();
+    let port = state.domains().proxy.http_port;
+
+    let wait_for = async |address: SocketAddr| {
+        while is_proxy_ready(address, name, thumbprint, has_tls_challenge).await != Some(true) {
+            tokio::time::sleep(PROXY_CHECK_EVERY).await;
+        }
+    };
+    let mut waits = Vec::new();
+    for node in state.nodes().filter(|it| state.is_up(it.id)) {
+        waits.push(Box::pin(wait_for(SocketAddr::new(node.address.ip(), port))));
+    }
+    drop(timeout(PROXIES_LIMIT, join_all(waits)).await);
+}
+
+async fn is_proxy_ready(
+    address: SocketAddr,
+    name: &DomainName,
+    thumbprint: &str,
+    has_tls_challenge: bool,
+) -> Option<bool> {
+    let url = Url::parse(&format!("http://{address}")).ok()?;
+    let request = Request::get(format!("{ACME_PATH}check")).header(header::HOST, name.as_str());
+
+    let response = exchange(&url, "", request.body(String::new()).ok()?, read_body)
+        .await
+        .ok()?
+        .ok()?;
+    let has_account = response.body().ends_with(thumbprint.as_bytes());
+    Some(has_account && response.headers().contains_key(TLS_CHALLENGE_HEADER) == has_tls_challenge)
+}
+
+async fn start_validation(order: &mut Order, has_tls_challenge: bool) -> Result<(), OrderError> {
+    let kind = if has_tls_challenge {
+        ChallengeType::TlsAlpn01
+    } else {
+        ChallengeType::Http01
+    };
+
+    let mut authorizations = order.authorizations();
+    while let Some(mut authorization) = authorizations.next().await.transpose()? {
+        if authorization.status != AuthorizationStatus::Pending {
+            continue;
+        }
+
+        let offered = authorization.challenge(kind.clone());
+        let mut challenge = offered.ok_or(OrderError::Unusable("does not offer the challenge"))?;
+        // A previous leader may have started it.
+        if challenge.status == ChallengeStatus::Pending {
+            challenge.set_ready().await?;
+        }
+    }
+    Ok(())
+}
+
+async fn failure_of(order: &mut Order) -> OrderError {
+    let mut authorizations = order.authorizations();
+
+    while let Some(Ok(mut authorization)) = authorizations.next().await {
+        if let Ok(state) = authorization.refresh().await
+            && let Some(problem) = state.challenges.iter().find_map(|it| it.error.as_ref())
+        {
+            return OrderError::Challenge(detail(problem).to_owned());
+        }
+    }
+
+    let problem = order.state().error.as_ref();
+    OrderError::Invalid(problem.map_or("it names no reason", detail).to_owned())
+}
+
+async fn read_body(response: Response<Incoming>) -> Result<Response<Bytes>, BoxedError> {
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
+    Ok(Response::from_parts(head, body.to_bytes()))
+}
+
+impl Https {
+    async fn send(
+        self,
+        mut request: Request<BodyWrapper<Bytes>>,
+    ) -> Result<BytesResponse, BoxedError> {
+        let url = Url::parse(&request.uri().to_string())?;
+        let host = HeaderValue::from_str(&url[Position::BeforeHost..Position::AfterPort])?;
+        request.headers_mut().insert(header::HOST, host);
+        *request.uri_mut() = url[Position::BeforePath..Position::AfterQuery].parse()?;
+
+        let exchange = Box::pin(exchange(&url, &self.roots_pem, request, read_body));
+        let (parts, body) = timeout(REQUEST_LIMIT, exchange).await???.into_parts();
+        Ok(BytesResponse {
+            parts,
+            body: Box::new(body),
+        })
+    }
+}
+
+impl HttpClient for Https {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, Result<BytesResponse, instant_acme::Error>> {
+        let sending = self.clone().send(request);
+        Box::pin(async { sending.await.map_err(instant_acme::Error::Other) })
+    }
+}

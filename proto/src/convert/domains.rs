@@ -1,0 +1,22 @@
+//! Routes, and the settings and certificates of the proxies.
+
+use super::field::{enums, same_messages};
+use crate::v1;
+use common::domains::{
+    AcmeSettings, CertifiedKey, DomainSettingsUpdate, ProxyConfig, ProxySettings, Route,
+    RouteProtocol, TlsMode,
+};
+
+same_messages! {
+    "route": Route;
+    "proxy_settings": ProxySettings;
+    "acme_settings": AcmeSettings;
+    "domain_settings": DomainSettingsUpdate;
+    "certified_key": CertifiedKey;
+    "proxy_config": ProxyConfig;
+}
+
+enums! {
+    "route.protocol": v1::route::Protocol = RouteProtocol { Http H2c }
+    "route.tls": v1::route::Tls = TlsMode { Auto Off }
+}

@@ -1,0 +1,289 @@
+//! Each node serves each domain, with certificates from the local CA and from pebble.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use tests::cluster::{WAIT_LIMIT, boot, form, leader, ready, rows, running, skep, text};
+use tests::hosts::{Daemon, Host, Lab, Output, Signal, binary};
+
+const WIKI: &str = r#"
+services:
+  web:
+    image: box:1
+    command: [http, "8080"]
+    x-domain: wiki.local:8080
+    deploy:
+      replicas: 2
+      placement: {constraints: [node.role == worker]}
+      update_config: {monitor: 1ms}
+"#;
+
+const PEBBLE: &str = r#"{"pebble": {
+    "listenAddress": "0.0.0.0:14000", "managementListenAddress": "0.0.0.0:15000",
+    "certificate": "/root/pebble.pem", "privateKey": "/root/pebble.key",
+    "httpPort": 80, "tlsPort": 443
+}}"#;
+
+/// Asks the node for the site, and trusts only the CA in `/root/ca.pem`.
+fn curl(client: &Host, node: &Host, url: &str, options: &str) -> Output {
+    let address = node.address();
+    client.shell(&format!(
+        "curl -sSf -m 30 --cacert ca.pem --connect-to ::{address}: {options} {url}"
+    ))
+}
+
+fn domain_status(host: &Host, name: &str) -> String {
+    let domains = rows(host, &["domain", "ls"]);
+    let found = domains.iter().find(|it| text(it, "URL").ends_with(name));
+    found.map_or(String::new(), |it| text(it, "Status").to_owned())
+}
+
+fn proxies(host: &Host) -> String {
+    host.shell("pgrep -u 65534 -f 'serve-domain[s]'").stdout
+}
+
+/// Sends one request after the other to the first node while the work runs. None may fail.
+fn without_failed_request(lab: &Lab, options: &str, work: impl FnOnce() + Send) {
+    let node = lab.host(1);
+    let is_done = AtomicBool::new(false);
+    let send = || {
+        while !is_done.load(Ordering::Relaxed) {
+            curl(node, node, "https://wiki.local", options).ok();
+        }
+    };
+
+    std::thread::scope(|scope| {
+        scope.spawn(send);
+        scope.spawn(send);
+
+        let worked = scope.spawn(work).join();
+        is_done.store(true, Ordering::Relaxed);
+        worked.expect("the work succeeds");
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_local_name_is_served_by_all_nodes_without_a_failed_request() {
+    let lab = boot("domains", 3);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    assert_eq!(proxies(manager), "", "there is no domain yet");
+
+    // Another program has a port on one node.
+    let squatter = [
+        binary("testbox").display().to_string(),
+        "http".into(),
+        "443".into(),
+    ];
+    lab.host(3).start_program("squatter", &squatter);
+    manager.write_file("/root/compose.yml", WIKI.as_bytes());
+    manager
+        .shell("skep stack deploy -q wiki; skep domain ca >ca.pem")
+        .ok();
+    lab.wait_for("the port is reported", WAIT_LIMIT, || {
+        domain_status(manager, "wiki.local")
+            .contains("443/tcp is in use by another program on rasp3")
+    });
+    lab.host(3).kill_program("squatter");
+    lab.wait_for("it is ready", WAIT_LIMIT, || {
+        domain_status(manager, "wiki.local") == "ready"
+    });
+
+    for node in lab.hosts() {
+        curl(manager, node, "http://wiki.local", "--location").ok();
+    }
+    let refusal = skep(&lab, "service create -d --name other -p 443:80 box:1").refused();
+    assert!(
+        refusal.contains("the proxy needs it for wiki.local"),
+        "{refusal}"
+    );
+
+    // A new route replaces no task.
+    let ids = || {
+        running(manager, "wiki_web")
+            .iter()
+            .map(|it| it["ID"].clone())
+            .collect::<Vec<_>>()
+    };
+    let before = ids();
+    skep(
+        &lab,
+        "service update -q --domain-add docs.local:8080 wiki_web",
+    )
+    .ok();
+    lab.wait_for("the new name works", WAIT_LIMIT, || {
+        curl(manager, manager, "https://docs.local", "").is_ok()
+    });
+    assert_eq!(ids(), before);
+
+    // The tasks exit at once on SIGTERM, and the proxy does not repeat these requests.
+    let slow_post = "-X POST -H 'sleep: 2500'";
+    without_failed_request(&lab, slow_post, || {
+        skep(&lab, "service update -q --force wiki_web").ok();
+    });
+
+    // The old tasks keep their port.
+    without_failed_request(&lab, "-X POST", || {
+        let routes = "--domain-add wiki.local:9090 --domain-rm docs.local";
+        let update = format!("skep service update -q {routes} --args 'http 9090' wiki_web");
+        manager.shell(&update).ok();
+    });
+
+    // The proxy outlives its agent, and passes its ports to that of a new program.
+    let old_proxy = proxies(manager);
+    without_failed_request(&lab, "-X POST", || {
+        manager.kill_daemon(Signal::SIGKILL);
+        manager.start_daemon(Daemon::Full);
+        lab.wait_for("the nodes are back", WAIT_LIMIT, || ready(manager) == 3);
+        assert_eq!(proxies(manager), old_proxy);
+
+        manager.kill_daemon(Signal::SIGTERM);
+        manager.shell("cp $(command -v skep) /root/newer").ok();
+        let newer = ["sh", "-c", "shift; exec /root/newer \"$@\"", "-"];
+        manager.start_daemon_through(&newer, Daemon::Full, &[]);
+        lab.wait_for("only the new proxy runs", WAIT_LIMIT, || {
+            let now = proxies(manager);
+            now.lines().count() == 1 && now != old_proxy
+        });
+        lab.wait_for("the nodes are back", WAIT_LIMIT, || ready(manager) == 3);
+    });
+
+    without_failed_request(&lab, "-H 'sleep: 300'", || {
+        lab.power_off(3);
+        lab.wait_for("the task is replaced", WAIT_LIMIT, || {
+            let tasks = running(manager, "wiki_web");
+            tasks
+                .iter()
+                .filter(|it| text(it, "Node") == "rasp2")
+                .count()
+                == 2
+        });
+    });
+
+    skep(
+        &lab,
+        "service create -d --name typo --domain typo.local box:1 http 81",
+    )
+    .ok();
+    lab.wait_for("the wrong port is named", WAIT_LIMIT, || {
+        domain_status(manager, "typo.local").contains("port 80 was not open")
+    });
+
+    skep(&lab, "service rm wiki_web typo").ok();
+    lab.wait_for("the proxies end", WAIT_LIMIT, || {
+        proxies(manager).is_empty() && proxies(lab.host(2)).is_empty()
+    });
+}
+
+/// Starts the CA, which finds names in `/etc/hosts`, and makes `/root/ca.pem` its root.
+fn start_pebble(lab: &Lab, host: &Host) {
+    host.write_file("/root/pebble.json", PEBBLE.as_bytes());
+
+    let command = "env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=0 \
+                   pebble -config /root/pebble.json";
+    let command: Vec<String> = command.split(' ').map(str::to_owned).collect();
+    host.start_program("pebble", &command);
+
+    lab.wait_for("pebble answers", WAIT_LIMIT, || {
+        host.shell("curl -skf https://localhost:15000/roots/0 >ca.pem")
+            .is_ok()
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_public_name_gets_one_certificate_for_all_nodes() {
+    let lab = boot("acme", 4);
+    form(&lab, 3);
+    let manager = lab.host(1);
+    let ca = lab.host(4);
+    let issued = || {
+        ca.program_log("pebble")
+            .matches("Issued certificate")
+            .count()
+    };
+    let wait_for_status = |name: &str, part: &str| {
+        lab.wait_for(part, 3 * WAIT_LIMIT, || {
+            domain_status(manager, name).contains(part)
+        });
+    };
+    let point = |name: &str, node: usize| {
+        ca.shell(&format!(
+            "echo {} {name} >>/etc/hosts",
+            lab.host(node).address()
+        ))
+        .ok();
+    };
+
+    let make_certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+        -keyout pebble.key -out pebble.pem -subj /CN=rasp4 -addext subjectAltName=DNS:rasp4 \
+        -addext basicConstraints=CA:FALSE 2>/dev/null; cat pebble.pem";
+    manager.write_file(
+        "/root/pebble.pem",
+        ca.shell(make_certificate).ok().as_bytes(),
+    );
+    skep(
+        &lab,
+        "domain config --acme-url https://rasp4:14000/dir --acme-root /root/pebble.pem",
+    )
+    .ok();
+    point("blog.example.com", 2);
+    point("shop.example.com", 3);
+    point("late.example.com", 4);
+
+    // The CA is down at first.
+    let create =
+        "service create -q --name blog --mode global --domain blog.example.com box:1 http 80";
+    skep(&lab, create).ok();
+    wait_for_status("blog.example.com", "the CA is unreachable");
+    start_pebble(&lab, ca);
+    wait_for_status("blog.example.com", "ready");
+    for node in lab.hosts() {
+        lab.wait_for("the node serves it", WAIT_LIMIT, || {
+            curl(ca, node, "https://blog.example.com", "").is_ok()
+        });
+    }
+
+    // The name comes back with its certificate.
+    skep(&lab, "service rm blog").ok();
+    skep(&lab, create).ok();
+    wait_for_status("blog.example.com", "ready");
+    assert_eq!(issued(), 1);
+
+    // The provider blocks port 80.
+    let block = |port| format!("iptables -A OUTPUT -p tcp --dport {port} -j REJECT");
+    ca.shell(&block(80)).ok();
+    skep(&lab, "service update -q --domain-add shop.example.com blog").ok();
+    wait_for_status("shop.example.com", "ready");
+    assert_eq!(issued(), 2);
+
+    ca.shell(&block(443)).ok();
+    skep(&lab, "service update -q --domain-add late.example.com blog").ok();
+    wait_for_status("late.example.com", "The next attempt is in 4 minutes");
+    assert!(
+        skep(&lab, "status")
+            .stdout
+            .contains("late.example.com has no valid certificate")
+    );
+
+    // The leader dies while the CA waits for the answer to its challenge.
+    let orders = || ca.program_log("pebble").matches("Added order").count();
+    let orders_before = orders();
+    ca.shell("iptables -F OUTPUT").ok();
+    ca.shell(&format!("kill -STOP {}", proxies(ca))).ok();
+    skep(&lab, "domain retry late.example.com").ok();
+    lab.wait_for("the order is placed", WAIT_LIMIT, || {
+        orders() > orders_before
+    });
+    lab.wait_for("it is stored", WAIT_LIMIT, || {
+        ca.shell("ss -Htn state established '( sport = :80 )' | grep -q .")
+            .is_ok()
+    });
+
+    let old_leader = lab.host(leader(manager).expect("there is a leader"));
+    old_leader.kill_daemon(Signal::SIGKILL);
+    ca.shell(&format!("kill -CONT {}", proxies(ca))).ok();
+    lab.wait_for("the next leader finishes the order", 2 * WAIT_LIMIT, || {
+        curl(ca, ca, "https://late.example.com", "").is_ok()
+    });
+    assert_eq!((orders(), issued()), (orders_before + 1, 3));
+}
