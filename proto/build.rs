@@ -4,13 +4,14 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 23] = [
+const FILES: [&str; 24] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
     "skep/v1/backups.proto",
     "skep/v1/replications.proto",
     "skep/v1/volumes.proto",
     "skep/v1/networks.proto",
+    "skep/v1/addresses.proto",
     "skep/v1/domains.proto",
     "skep/v1/map.proto",
     "skep/v1/doctor.proto",

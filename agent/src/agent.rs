@@ -81,6 +81,7 @@ pub fn start<C: ContainerEngine>(
         owner,
         keys,
         foreign_ports,
+        networks.floating_addresses.subscribe(),
         own_images.clone(),
     );
 

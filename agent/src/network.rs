@@ -4,6 +4,7 @@
 pub(crate) mod address;
 mod bridges;
 mod dns_server;
+mod floating_addresses;
 mod handle;
 mod kernel_programmer;
 mod map_cache;
@@ -24,6 +25,7 @@ use agent_core::peers::PeerObservations;
 use bridges::{AffectedNetworks, Bridges};
 use common::{TaskId, network::map::NetworkMap};
 use dns_server::DnsServer;
+use floating_addresses::FloatingAddresses;
 use handle::Request;
 use kernel_programmer::KernelProgrammer;
 use map_cache::NetworkMapCache;
@@ -59,6 +61,7 @@ fn original_settings(run_dir: &Path) -> PathBuf {
 /// have stopped.
 pub(crate) async fn clear_kernel(run_dir: &Path) -> Result<(), KernelError> {
     dns::release();
+    floating_addresses::kernel(run_dir).retain(&[]).await?;
 
     let mut kernel = KernelNetwork::open(&original_settings(run_dir), keys(run_dir)).await?;
     match kernel.clear().await {
@@ -96,6 +99,19 @@ pub(crate) fn start(
 
     let peer_map = watch::Sender::new(Arc::new(map.clone()));
     let peers = peers::start(scope, owner.node, peers::PORT, peer_map.subscribe());
+
+    let floating = FloatingAddresses {
+        own: owner.node,
+        map: networks.map.subscribe(),
+        observations: peers.observations(),
+        held: networks.floating_addresses.clone(),
+        kernel: floating_addresses::kernel(run_dir),
+    };
+    scope.spawn_until_cancelled(
+        "floating addresses",
+        OnFailure::StopScope,
+        Box::pin(floating.run()),
+    );
 
     let view = LocalView {
         own: owner.node,

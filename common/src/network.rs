@@ -1,5 +1,6 @@
 //! Networks, published ports and the network settings of services.
 
+pub mod floating;
 mod interfaces;
 pub mod map;
 pub mod ports;
@@ -7,7 +8,7 @@ mod spec;
 mod subnet;
 pub mod watch;
 
-pub use interfaces::{BRIDGE_PREFIX, is_own_interface, is_virtual_interface};
+pub use interfaces::{BRIDGE_PREFIX, FLOATING_PREFIX, is_own_interface, is_virtual_interface};
 pub use spec::{AddressPool, BadOption, Network, NetworkDriver, NetworkSpec};
 pub use subnet::{BadSubnet, Subnet};
 

@@ -13,7 +13,7 @@ use crate::service::constraint::NodeAttributes;
 use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 /// How often an agent sends a heartbeat to the leader. Large clusters use a multiple.
@@ -166,6 +166,9 @@ pub struct NodeDescription {
     /// Published ports of the cluster that another program on the node already uses.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub foreign_ports: BTreeSet<(Protocol, u16)>,
+    /// The floating addresses that the node holds.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub floating_addresses: BTreeSet<Ipv4Addr>,
     pub platform: Platform,
     pub resources: Resources,
     pub generic: GenericResources,

@@ -46,6 +46,7 @@ pub fn description(mut node: v1::NodeDescription) -> Option<v1::NodeDescription>
     node.addresses = within(PROPERTY_BYTES_MAX, node.addresses);
     node.subnets = within(PROPERTY_BYTES_MAX, node.subnets);
     node.foreign_ports = within(PROPERTY_BYTES_MAX, node.foreign_ports);
+    node.floating_addresses = within(PROPERTY_BYTES_MAX, node.floating_addresses);
 
     if size(&node) > DESCRIPTION_BYTES_MAX {
         return None;

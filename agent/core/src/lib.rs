@@ -8,6 +8,7 @@ pub mod container;
 pub mod dns;
 pub mod doctor;
 pub mod engine_health;
+pub mod floating;
 pub mod health;
 pub mod lease;
 pub mod leased_state;

@@ -7,11 +7,11 @@ use crate::socket::{Result, Socket};
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::errno::Errno;
 use nix::libc::{
-    IFA_ADDRESS, IFA_LOCAL, IFLA_ADDRESS, IFLA_IFNAME, IFLA_INFO_DATA, IFLA_INFO_KIND,
-    IFLA_INFO_SLAVE_DATA, IFLA_LINKINFO, IFLA_MASTER, IFLA_MTU, IFLA_PROTINFO, NDA_DST, NDA_LLADDR,
-    NTF_SELF, NUD_PERMANENT, RT_SCOPE_HOST, RT_SCOPE_LINK, RT_SCOPE_UNIVERSE, RTA_DST, RTA_GATEWAY,
-    RTA_OIF, RTA_PRIORITY, RTA_TABLE, RTM_NEWADDR, RTM_NEWLINK, RTM_NEWNEIGH, RTM_NEWROUTE,
-    RTM_NEWRULE, RTM_SETLINK, RTN_LOCAL, RTN_UNICAST,
+    IFA_ADDRESS, IFA_CACHEINFO, IFA_LABEL, IFA_LOCAL, IFLA_ADDRESS, IFLA_IFNAME, IFLA_INFO_DATA,
+    IFLA_INFO_KIND, IFLA_INFO_SLAVE_DATA, IFLA_LINK, IFLA_LINKINFO, IFLA_MASTER, IFLA_MTU,
+    IFLA_PROTINFO, NDA_DST, NDA_LLADDR, NTF_SELF, NUD_PERMANENT, RT_SCOPE_HOST, RT_SCOPE_LINK,
+    RT_SCOPE_UNIVERSE, RTA_DST, RTA_GATEWAY, RTA_OIF, RTA_PRIORITY, RTA_TABLE, RTM_NEWADDR,
+    RTM_NEWLINK, RTM_NEWNEIGH, RTM_NEWROUTE, RTM_NEWRULE, RTM_SETLINK, RTN_LOCAL, RTN_UNICAST,
 };
 use std::net::Ipv4Addr;
 
@@ -69,6 +69,18 @@ impl RouteSocket {
     /// Removes the entry. It is not an error if the entry or its device does not exist.
     pub async fn remove<T: Entry>(&self, entry: &T) -> Result<()> {
         self.0.change(T::ADD + 1, 0, entry.write(), &MISSING).await
+    }
+
+    pub async fn put_expiring(&self, address: &ExpiringAddress) -> Result<()> {
+        self.0
+            .change(RTM_NEWADDR, CREATE | REPLACE, address.write(), &[])
+            .await
+    }
+
+    pub async fn create_macvlan(&self, device: &Macvlan) -> Result<()> {
+        self.0
+            .change(RTM_NEWLINK, CREATE | EXCLUSIVE, device.write(), &[])
+            .await
     }
 
     /// Lets a bridge port send packets back to where they came from. Does nothing if the port does
@@ -201,6 +213,55 @@ impl Entry for Address {
             address: ipv4(attributes, IFA_LOCAL)?,
             prefix_bits: header[1],
         })
+    }
+}
+
+/// An address with a name, which the kernel removes unless it is put again in time.
+#[derive(Debug, Clone)]
+pub struct ExpiringAddress {
+    pub address: Address,
+    pub label: String,
+    pub lifetime_seconds: u32,
+}
+
+impl ExpiringAddress {
+    fn write(&self) -> Attributes {
+        let lifetime = self.lifetime_seconds.to_ne_bytes();
+        // The preferred and the valid lifetime, and two times that only the kernel sets.
+        let times = [lifetime, lifetime, [0; 4], [0; 4]].concat();
+        self.address
+            .write()
+            .put(IFA_LABEL, &self.label)
+            .put(IFA_CACHEINFO, times)
+    }
+}
+
+/// A second Ethernet device on the cable of its parent, with a MAC address of its own.
+#[derive(Debug, Clone)]
+pub struct Macvlan {
+    pub name: String,
+    pub parent: u32,
+    pub mac: [u8; 6],
+}
+
+impl Macvlan {
+    fn write(&self) -> Attributes {
+        const IFLA_MACVLAN_MODE: u16 = 1;
+        const MODE_BRIDGE: u32 = 4;
+        let device = Device {
+            name: self.name.clone(),
+            mac: Some(self.mac),
+            is_up: true,
+            ..Device::default()
+        };
+
+        device
+            .write()
+            .put(IFLA_LINK, self.parent.to_ne_bytes())
+            .nest(IFLA_LINKINFO, |it| {
+                let mode = |it: Attributes| it.put(IFLA_MACVLAN_MODE, MODE_BRIDGE.to_ne_bytes());
+                it.put(IFLA_INFO_KIND, "macvlan").nest(IFLA_INFO_DATA, mode)
+            })
     }
 }
 

@@ -4,6 +4,7 @@
 mod conntrack;
 mod error;
 mod firewall;
+pub mod floating;
 mod iptables;
 mod kernel;
 mod keys;

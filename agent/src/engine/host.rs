@@ -33,6 +33,7 @@ pub(crate) fn description() -> NodeDescription {
         addresses: addresses().into_iter().flatten().collect(),
         subnets: subnets(),
         foreign_ports: BTreeSet::new(),
+        floating_addresses: BTreeSet::new(),
         platform: Platform::from_machine(std::env::consts::OS, std::env::consts::ARCH),
         resources: Resources::NONE,
         generic: GenericResources::new(),

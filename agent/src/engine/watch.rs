@@ -19,6 +19,7 @@ use overlay::{AddressChanges, WireGuardKeys};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -98,6 +99,7 @@ struct EngineWatch<C> {
     overload: watch::Sender<Option<Overload>>,
     node_report: watch::Sender<Option<NodeReport>>,
     foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+    floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
     own_images: OwnImages,
     schedule: Schedule<EngineQuery>,
     /// This is `None` while a ping is in progress.
@@ -112,6 +114,7 @@ pub(crate) fn start<C: ContainerEngine>(
     owner: Owner,
     keys: Option<WireGuardKeys>,
     foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+    floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
     own_images: OwnImages,
 ) -> EngineWatchHandle {
     let (events, received_events) = mpsc::channel(AGENT_EVENTS_MAX);
@@ -136,6 +139,7 @@ pub(crate) fn start<C: ContainerEngine>(
         overload,
         node_report,
         foreign_ports,
+        floating_addresses,
         own_images,
         schedule: first_queries(Instant::now()),
         next_ping: None,
@@ -301,6 +305,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
                     self.schedule.request(EngineQuery::Images, Instant::now());
                 }
                 Ok(()) = self.foreign_ports.changed() => self.update_host_properties(),
+                Ok(()) = self.floating_addresses.changed() => self.update_host_properties(),
                 Some(()) = next_address_change() => self.update_host_properties(),
             }
         }
@@ -466,6 +471,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
     /// report, because the first one should describe the engine.
     fn update_host_properties(&mut self) {
         let foreign_ports = self.foreign_ports.borrow_and_update().clone();
+        let floating_addresses = self.floating_addresses.borrow_and_update().clone();
         if self.node_report.borrow().is_none() {
             return;
         }
@@ -475,6 +481,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
             description.addresses = host::addresses().into_iter().flatten().collect();
             description.subnets = host::subnets();
             description.foreign_ports = foreign_ports;
+            description.floating_addresses = floating_addresses;
         });
     }
 

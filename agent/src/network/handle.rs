@@ -9,7 +9,8 @@ use common::network::map::{MapUpdate, NetworkMap};
 use common::network::{ListeningPorts, Protocol};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::{net::IpAddr, time::Duration};
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 const REQUESTS_MAX: usize = 64;
@@ -60,6 +61,8 @@ pub(crate) struct Networks {
     pub(crate) is_creating: watch::Sender<bool>,
     /// Published ports that other programs on this machine use.
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
+    /// The floating addresses that this node holds.
+    pub(crate) floating_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
 }
 
 impl Networks {
@@ -96,6 +99,7 @@ impl Networks {
             ready: watch::Sender::default(),
             is_creating: watch::Sender::default(),
             foreign_ports: watch::Sender::default(),
+            floating_addresses: watch::Sender::default(),
         };
         (networks, received_requests)
     }

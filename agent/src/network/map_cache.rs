@@ -81,6 +81,7 @@ mod tests {
         };
         let map = NetworkMap {
             proxy: Default::default(),
+            floating: Default::default(),
             key: Some(Secret::new(vec![1, 2, 3])),
             peers: [(NodeId(7), Arc::new(peer))].into(),
             segments: [(NetworkId(9), Arc::new(segment))].into(),

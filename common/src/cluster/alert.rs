@@ -45,6 +45,8 @@ string_enum! {
         UpdateFailed = "update-failed",
         JobFailed = "job-failed",
         ReplicasMissing = "replicas-missing",
+        /// No node holds a floating address.
+        Address = "address",
         /// A domain has no certificate, or its renewal fails.
         Domain = "domain",
         /// A standby is missing, too old, or could not take over by itself.
@@ -140,9 +142,11 @@ impl ProblemKind {
         use ProblemKind as Kind;
 
         match self {
-            Kind::Quorum | Kind::FailoverDelayed | Kind::Domain | Kind::Versions => {
-                ProblemOrigin::Cluster
-            }
+            Kind::Quorum
+            | Kind::FailoverDelayed
+            | Kind::Address
+            | Kind::Domain
+            | Kind::Versions => ProblemOrigin::Cluster,
             Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
             Kind::FailoverPossible | Kind::Standby | Kind::Backup | Kind::VolumeMoving => {
                 ProblemOrigin::Volume

@@ -3,8 +3,10 @@
 /// skep's bridges are named by this and the ID of their network.
 pub const BRIDGE_PREFIX: &str = "sk";
 const OWN_BRIDGE_LENGTH: usize = 15;
+/// The devices of floating addresses must not begin like bridges, which the firewall trusts more.
+pub const FLOATING_PREFIX: &str = "ipskep";
 /// The names of skep's other interfaces begin with these.
-const OWN_PREFIXES: &[&str] = &["skep", "vxskep", "wgskep"];
+const OWN_PREFIXES: &[&str] = &["skep", "vxskep", "wgskep", FLOATING_PREFIX];
 /// The interfaces of container engines and hypervisors begin with these.
 const VIRTUAL_PREFIXES: &[&str] = &["docker", "br-", "veth", "virbr", "vx"];
 

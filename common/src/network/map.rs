@@ -2,6 +2,7 @@
 //!
 //! Every node gets the same map, so that each node can route to any healthy task.
 
+use super::floating::MappedAddresses;
 use super::{ListeningPorts, Protocol, PublicKey, Subnet};
 use crate::domains::{ProxyConfig, Route};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
@@ -23,6 +24,7 @@ pub struct NetworkMap {
     pub segments: BTreeMap<NetworkId, Arc<Segment>>,
     pub services: BTreeMap<ServiceId, Arc<MappedService>>,
     pub proxy: Arc<ProxyConfig>,
+    pub floating: MappedAddresses,
 }
 
 /// A node, as other nodes see it.
@@ -167,6 +169,8 @@ pub struct MapUpdate {
     pub services: Edits<ServiceId, MappedService>,
     /// `None` means that it has not changed.
     pub proxy: Option<Arc<ProxyConfig>>,
+    /// `None` means that they have not changed.
+    pub floating: Option<MappedAddresses>,
     /// A hash of all peers after this update, which the agent tells the next leader. `None` means
     /// that they have not changed.
     pub peers_digest: Option<u64>,
@@ -206,6 +210,7 @@ impl NetworkMap {
             segments: Edits::all(&self.segments),
             services: Edits::all(&self.services),
             proxy: Some(Arc::clone(&self.proxy)),
+            floating: Some(self.floating.clone()),
             peers_digest: None,
             keeps_peers,
         }
@@ -218,6 +223,7 @@ impl NetworkMap {
             segments: Edits::between(&old.segments, &self.segments),
             services: Edits::between(&old.services, &self.services),
             proxy: (self.proxy != old.proxy).then(|| Arc::clone(&self.proxy)),
+            floating: (self.floating != old.floating).then(|| self.floating.clone()),
             ..MapUpdate::default()
         };
         if self.key != old.key {
@@ -247,6 +253,9 @@ impl NetworkMap {
         }
         if let Some(proxy) = update.proxy {
             self.proxy = proxy;
+        }
+        if let Some(floating) = update.floating {
+            self.floating = floating;
         }
         update.peers.apply_to(&mut self.peers);
         update.segments.apply_to(&mut self.segments);

@@ -35,6 +35,7 @@
 //! some lists, which remain messages of `proto::v1`.
 
 pub mod access;
+mod addresses;
 mod alerts;
 mod autolock;
 mod backups;

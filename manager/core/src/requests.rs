@@ -8,6 +8,7 @@ pub mod backups;
 pub mod configs;
 pub mod domains;
 mod edit;
+pub mod floating_addresses;
 pub mod image_updates;
 pub mod image_versions;
 pub mod images;

@@ -12,6 +12,7 @@ pub mod deployments;
 pub mod domains;
 mod event_log;
 mod feature_level;
+mod floating_addresses;
 pub mod homes;
 pub mod image_updates;
 pub mod lookup;
@@ -45,6 +46,7 @@ use common::config::ConfigObject;
 use common::image::platform::Platform;
 use common::image::registry::{Registry, RegistryLogin};
 use common::network::Network;
+use common::network::floating::FloatingAddress;
 use common::node::resources::Resources;
 use common::node::{Availability, Node, NodeState};
 use common::secret::Secret;
@@ -54,6 +56,7 @@ use common::volume::{Volume, VolumeName};
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// The limit for the replicas of a service and the completions of a job. The planner keeps a list
@@ -99,6 +102,7 @@ pub struct Tables {
     pub(crate) operators: BTreeMap<Name, Operator>,
     pub(crate) alerts: Arc<alerts::Alerts>,
     pub(crate) domains: Arc<domains::Domains>,
+    pub(crate) floating_addresses: BTreeMap<Ipv4Addr, FloatingAddress>,
 }
 
 /// Lookup tables derived from [`Tables`].

@@ -245,8 +245,7 @@ impl ManagerLifecycle for FullNode {
 
         let (identity, changes) = first_manager::new_cluster(&parameters)?;
         self.erase_store().await?;
-        self.run_first_manager(&parameters, identity, Start::NewCluster, changes)
-            .await
+        Box::pin(self.run_first_manager(&parameters, identity, Start::NewCluster, changes)).await
     }
 
     async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, LifecycleError> {
@@ -275,8 +274,7 @@ impl ManagerLifecycle for FullNode {
             .await
             .map_err(|error| LifecycleError::RaftStorage(error.into()))?;
 
-        self.run_first_manager(parameters, identity, Start::Resume, Vec::new())
-            .await
+        Box::pin(self.run_first_manager(parameters, identity, Start::Resume, Vec::new())).await
     }
 
     async fn failed(&self) -> String {

@@ -49,7 +49,7 @@ use common::{
     WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -121,7 +121,7 @@ macro_rules! texts {
 }
 
 texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, SnapshotId, Subnet }
-texts! { AllowedClients, DomainName, RoutePath }
+texts! { AllowedClients, DomainName, Ipv4Addr, RoutePath }
 
 impl Field<u64> for Duration {
     fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {

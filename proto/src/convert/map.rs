@@ -3,6 +3,7 @@
 use super::Malformed;
 use super::field::{Field, messages, same_messages};
 use crate::v1;
+use common::network::floating::{FloatingAddress, MappedAddress, MappedAddresses};
 use common::network::map::{
     Edits, MapUpdate, MappedEndpoint, MappedRoute, MappedService, MappedTask, Peer, PublishedPort,
     Segment,
@@ -18,6 +19,9 @@ same_messages! {
     "endpoint": MappedEndpoint;
     "published_port": PublishedPort;
     "mapped_route": MappedRoute;
+    "floating_address": FloatingAddress;
+    "mapped_address": MappedAddress;
+    "mapped_addresses": MappedAddresses;
 }
 
 messages! {
@@ -50,6 +54,7 @@ impl TryFrom<v1::MapUpdate> for MapUpdate {
             segments: read_edits(wire.segments, wire.segments_gone)?,
             services: read_edits(wire.services, wire.services_gone)?,
             proxy: Field::read(wire.proxy, "map")?,
+            floating: Field::read(wire.floating, "map")?,
             peers_digest: wire.peers_digest,
             keeps_peers: wire.keeps_peers,
         })
@@ -68,6 +73,7 @@ impl From<&MapUpdate> for v1::MapUpdate {
             services: update.services.put.write(),
             services_gone: update.services.remove.write(),
             proxy: update.proxy.write(),
+            floating: update.floating.write(),
             peers_digest: update.peers_digest,
             keeps_peers: update.keeps_peers,
         }

@@ -88,6 +88,7 @@ fn full() -> MapUpdate {
     };
     MapUpdate {
         proxy: Some(Default::default()),
+        floating: Some(Default::default()),
         is_complete: true,
         peers_digest: Some(5),
         keeps_peers: true,

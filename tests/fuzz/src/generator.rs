@@ -51,6 +51,7 @@ const TEXTS: &[(&str, &[&str])] = &[
         &["example.com", "www.example.com", "wiki.local"],
     ),
     ("RoutePath", &["", "/api"]),
+    ("Ipv4Addr", &["10.0.0.50", "192.168.1.50"]),
     ("AllowedClients", &["local", "all", "10.0.0.0/8"]),
     ("Registry", &["docker.io", "ghcr.io"]),
     ("Cron", &["* * * * *", "0 3 * * 1", "0 0 29 2 *"]),

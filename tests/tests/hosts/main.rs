@@ -16,6 +16,7 @@ mod doctor;
 mod domains;
 mod engine;
 mod failures;
+mod floating_addresses;
 mod homes;
 mod hostile;
 mod identity;

@@ -2,6 +2,7 @@
 
 mod any_order;
 mod bridges;
+mod floating;
 mod leases;
 mod network;
 mod peer_simulation;

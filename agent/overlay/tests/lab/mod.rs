@@ -606,6 +606,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
     });
     NetworkMap {
         proxy: Default::default(),
+        floating: Default::default(),
         key: None,
         peers: machines.iter().map(peer).collect(),
         segments: (1..=NETWORKS).map(segment).collect(),

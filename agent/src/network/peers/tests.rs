@@ -62,6 +62,7 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
     };
     NetworkMap {
         proxy: Default::default(),
+        floating: Default::default(),
         key: Some(Secret::new(vec![key; 32])),
         peers: (1..=nodes)
             .map(|it| (NodeId(it.into()), peer(it)))

@@ -4,7 +4,7 @@ use crate::error::CliError;
 use crate::terminal::out;
 use std::path::Path;
 
-const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
+const COMMAND_GROUPS: [(&str, &[&str]); 10] = [
     (
         "Applications",
         &["stack", "service", "build", "cron", "rebalance", "outdated"],
@@ -24,7 +24,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
             "image", "network", "volume", "config", "secret", "login", "logout",
         ],
     ),
-    ("Websites", &["domain"]),
+    ("Websites", &["domain", "address"]),
     (
         "Security",
         &["operator", "autolock", "unlock", "unlock-key", "ca"],

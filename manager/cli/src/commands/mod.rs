@@ -2,6 +2,7 @@
 //! prints the result.
 
 mod access;
+mod address;
 mod alert;
 mod autolock;
 mod backup;
@@ -154,6 +155,9 @@ Examples:
     /// To add one, use `skep service create --domain`, or `x-domain` in a Compose file.
     #[command(subcommand)]
     Domain(domains::DomainCommand),
+    /// Manage floating addresses, which a healthy node always holds
+    #[command(subcommand)]
+    Address(address::AddressCommand),
     /// Manage the receivers of alerts: ntfy, Gotify, webhooks and email
     #[command(subcommand)]
     Alert(alert::AlertCommand),
@@ -314,6 +318,7 @@ async fn call(
         Command::Logs(given) => service_logs::run(client, given).await,
         Command::Dashboard(given) => dashboard::run(client, given).await,
         Command::Domain(given) => domains::run(client, given).await,
+        Command::Address(given) => address::run(client, given).await,
         Command::Alert(given) => alert::run(client, given).await,
         Command::Cron(given) => Box::pin(cron::run(client, given)).await,
         Command::Rebalance(given) => Box::pin(rebalance::run(client, given)).await,

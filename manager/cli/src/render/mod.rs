@@ -1,5 +1,6 @@
 //! Renders responses as text or JSON. Pure functions: nothing here prints.
 
+pub(super) mod addresses;
 pub(super) mod alerts;
 pub(super) mod backups;
 pub(super) mod cluster;

@@ -352,6 +352,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
             addresses: Vec::new(),
             subnets: Vec::new(),
             foreign_ports: [].into(),
+            floating_addresses: [].into(),
             platform: Platform::from_machine("linux", "armv7l"),
             resources: Resources {
                 cpu_nanos: 4_000_000_000,

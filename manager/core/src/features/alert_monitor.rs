@@ -86,7 +86,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         ProblemKind::ReplicasMissing => (120, 30),
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),
         ProblemKind::Firewall => (30, 30),
-        ProblemKind::FailoverPossible => (30, 10),
+        ProblemKind::FailoverPossible | ProblemKind::Address => (30, 10),
         ProblemKind::Standby | ProblemKind::Domain => (300, 60),
         ProblemKind::UnderVoltage => (0, 300),
         ProblemKind::Overloaded => (600, 120),

@@ -143,6 +143,8 @@ impl NetworkMapBuilder {
         });
 
         let proxy = std::mem::take(&mut self.is_proxy_outdated).then(|| state.proxy_config());
+        // The candidates for an address depend only on the nodes.
+        let floating = (!self.peers.is_empty()).then(|| state.mapped_addresses());
         let peers = std::mem::take(&mut self.peers);
         let segments = std::mem::take(&mut self.segments);
         let mut update = MapUpdate {
@@ -151,6 +153,7 @@ impl NetworkMapBuilder {
             segments: edits(segments, &self.map.segments, |id| segment(state, id)),
             services,
             proxy: proxy.filter(|it| *it != *self.map.proxy).map(Arc::new),
+            floating: floating.filter(|it| *it != self.map.floating),
             ..MapUpdate::default()
         };
         if update == MapUpdate::default() {

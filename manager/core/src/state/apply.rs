@@ -187,6 +187,8 @@ impl State {
             Change::Schedule { service, change } => self.change_schedule(*service, change),
             Change::ImageUpdate { service, change } => self.change_image_updates(*service, change),
             Change::Rebalancing { service, change } => self.change_rebalancing(*service, change),
+            Change::AddFloatingAddress(floating) => self.add_floating_address(*floating),
+            Change::RemoveFloatingAddress(address) => self.remove_floating_address(*address),
             Change::Domain(change) => self.change_domains(change),
             Change::Alert(change) => self.change_alerts(change),
         }

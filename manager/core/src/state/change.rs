@@ -14,6 +14,7 @@ use common::cluster::{CertificateAuthority, Cluster};
 use common::config::ConfigObject;
 use common::image::registry::{Registry, RegistryLogin};
 use common::network::NetworkSpec;
+use common::network::floating::FloatingAddress;
 use common::node::{Node, NodeDescription, NodeKind, NodeSpec, NodeState, Role};
 use common::secret::Secret;
 use common::service::ServiceSpec;
@@ -23,7 +24,7 @@ use common::volume::{Home, VolumeName, VolumeOptions};
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// Changes that form one log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -230,6 +231,8 @@ pub enum Change {
     Backup(BackupChange),
     /// Changes the certificates of domains, and the settings of the proxies.
     Domain(DomainChange),
+    AddFloatingAddress(FloatingAddress),
+    RemoveFloatingAddress(Ipv4Addr),
 }
 
 /// Changes to configs and secrets.

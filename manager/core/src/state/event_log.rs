@@ -220,6 +220,8 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
             of_rebalancing(state, state.service(*service)?, change)?
         }
         Change::Deployment { stack, change, .. } => of_deployment(stack, change)?,
+        Change::AddFloatingAddress(it) => entry(Cluster, "add-address", it.address.to_string()),
+        Change::RemoveFloatingAddress(it) => entry(Cluster, "remove-address", it.to_string()),
         Change::Domain(change) => of_domain(change)?,
         Change::Alert(change) => of_alert(change)?,
         Change::ObserveTask {

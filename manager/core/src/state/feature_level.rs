@@ -45,6 +45,8 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Replication(_)
         | Change::Backup(_)
         | Change::Domain(_)
+        | Change::AddFloatingAddress(_)
+        | Change::RemoveFloatingAddress(_)
         | Change::Network(_)
         | Change::AddNode(_)
         | Change::SetNodeSpec { .. }

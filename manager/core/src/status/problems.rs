@@ -51,6 +51,7 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     problems.extend(failover::problem(view));
     problems.extend(replications::problems(view));
     problems.extend(backups::problems(view));
+    problems.extend(super::floating_addresses::problems(view.state));
     problems.extend(domains::problems(view));
     problems.extend(of_versions(view));
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));

@@ -160,6 +160,12 @@ table::calls! {
             = alerts::list, Users, LeaderOrStale, OnlyReads;
         test_receivers(ReceiverNames) -> ListReceiversResponse
             = alerts::test, Users, Leader, Privileged;
+        add_address(FloatingAddress) -> Empty
+            = addresses::add, Users, Leader, Privileged;
+        remove_address(FloatingAddress) -> Empty
+            = addresses::remove, Users, Leader, Privileged;
+        list_addresses(Empty) -> ListAddressesResponse
+            = addresses::list, Users, LeaderOrStale, OnlyReads;
         list_domains(Empty) -> ListDomainsResponse
             = domains::list, Users, LeaderOrStale, OnlyReads;
         configure_domains(DomainSettingsUpdate) -> Empty

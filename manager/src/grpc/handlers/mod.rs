@@ -1,6 +1,7 @@
 //! The handlers of the calls. Each takes the context and the request, converts the request, calls a
 //! feature or reads the state, and converts the result.
 
+pub(super) mod addresses;
 pub(super) mod alerts;
 pub(super) mod autolock;
 pub(super) mod autoscaling;

@@ -98,6 +98,7 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
     };
     NetworkMap {
         proxy: Default::default(),
+        floating: Default::default(),
         key: None,
         peers: (1..=nodes).map(|it| (NodeId(it), peer(it))).collect(),
         segments: BTreeMap::from([(NetworkId(1), Arc::new(segment))]),

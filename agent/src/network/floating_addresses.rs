@@ -1,0 +1,253 @@
+//! Takes part in the election for each floating address, and carries out its decisions.
+
+use crate::engine::host;
+use crate::waiting::{send_if_new, sleep_until};
+use agent_core::floating::{Action, Election, Heard, arp};
+use agent_core::peers::PeerObservations;
+use common::NodeId;
+use common::network::floating::FloatingAddress;
+use common::network::map::NetworkMap;
+use futures_util::future::select_all;
+use overlay::KernelError;
+use overlay::floating::{Addresses, ArpSocket, Uplink};
+use std::collections::BTreeSet;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// A cable may be pulled or plugged in, and a node may get another address.
+const CHECK_UPLINKS_EVERY: Duration = Duration::from_secs(2);
+
+pub(super) struct FloatingAddresses {
+    pub(super) own: NodeId,
+    pub(super) map: watch::Receiver<NetworkMap>,
+    pub(super) observations: watch::Receiver<Arc<PeerObservations>>,
+    pub(super) held: watch::Sender<BTreeSet<Ipv4Addr>>,
+    pub(super) kernel: Addresses,
+}
+
+/// This node's part in the election for one address.
+struct Participant {
+    floating: FloatingAddress,
+    number: u16,
+    election: Election,
+    /// `None` means that the node has no link to the address's network.
+    link: Option<(Uplink, ArpSocket)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ActionError {
+    #[error(transparent)]
+    Kernel(#[from] KernelError),
+    #[error("cannot send ARP: {0}")]
+    Arp(#[from] io::Error),
+}
+
+pub(super) fn kernel(run_dir: &Path) -> Addresses {
+    Addresses::new(run_dir.join("addresses-before"))
+}
+
+impl FloatingAddresses {
+    pub(super) async fn run(mut self) {
+        // Without a map, as after an upgrade, the addresses stay until they expire.
+        drop(self.map.wait_for(|it| !it.peers.is_empty()).await);
+
+        let mut participants = Vec::new();
+        self.update_participants(&mut participants).await;
+        let mut check_at = Instant::now();
+
+        loop {
+            if !self.has_same_addresses(&participants) {
+                self.update_participants(&mut participants).await;
+                check_at = Instant::now();
+            }
+            if check_at <= Instant::now() {
+                check_at = Instant::now() + CHECK_UPLINKS_EVERY;
+                for participant in &mut participants {
+                    participant.check_uplink(&self.kernel).await;
+                }
+            }
+
+            for participant in &mut participants {
+                let now = host::boot_time();
+                participant
+                    .election
+                    .set_candidates(self.candidates(participant), now);
+
+                let action = participant.election.poll(now);
+                participant.act(action, &self.kernel).await;
+            }
+            let holders = participants.iter().filter(|it| it.election.is_holding());
+            send_if_new(&self.held, holders.map(|it| it.floating.address).collect());
+
+            let wake_at = participants.iter().map(|it| it.wake_at(check_at)).min();
+            tokio::select! {
+                // A node that has been stalled must hear the claims before it misses them.
+                biased;
+                Ok(()) = self.map.changed() => {}
+                Ok(()) = self.observations.changed() => {}
+                (index, heard) = next_heard(&participants) => {
+                    let participant = &mut participants[index];
+                    let action = participant.election.receive(heard, host::boot_time());
+                    participant.act(action, &self.kernel).await;
+                }
+                () = sleep_until(wake_at) => {}
+            }
+        }
+    }
+
+    fn has_same_addresses(&self, participants: &[Participant]) -> bool {
+        let map = self.map.borrow();
+        let wanted = map
+            .floating
+            .all
+            .iter()
+            .filter(|_| map.peers.contains_key(&self.own));
+        wanted
+            .map(|it| it.floating)
+            .eq(participants.iter().map(|it| it.floating))
+    }
+
+    async fn update_participants(&self, participants: &mut Vec<Participant>) {
+        let map = self.map.borrow().clone();
+        let mut previous = std::mem::take(participants);
+
+        if let Some(own) = map.peers.get(&self.own) {
+            for mapped in &map.floating.all {
+                let known = previous
+                    .extract_if(.., |it| it.floating == mapped.floating)
+                    .next();
+                let new = || Participant::new(mapped.floating, own.number, &self.kernel);
+                participants.push(known.unwrap_or_else(new));
+            }
+        }
+
+        let wanted: Vec<Ipv4Addr> = participants.iter().map(|it| it.floating.address).collect();
+        if let Err(error) = self.kernel.retain(&wanted).await {
+            tracing::warn!(%error, "cannot remove a floating address");
+        }
+    }
+
+    fn candidates(&self, participant: &Participant) -> Vec<u16> {
+        if participant.link.is_none() {
+            return Vec::new();
+        }
+        let map = self.map.borrow();
+        let observations = self.observations.borrow();
+
+        let mapped = map
+            .floating
+            .all
+            .iter()
+            .filter(|it| it.floating == participant.floating);
+        mapped
+            .flat_map(|it| &it.candidates)
+            .filter(|node| !observations.unresponsive.contains(node))
+            .filter_map(|node| Some(map.peers.get(node)?.number))
+            .collect()
+    }
+}
+
+/// Returns the index of a participant, and what it has heard about its address.
+async fn next_heard(participants: &[Participant]) -> (usize, Heard) {
+    if participants.is_empty() {
+        return std::future::pending().await;
+    }
+
+    let (heard, index, _) = select_all(participants.iter().map(|it| Box::pin(it.listen()))).await;
+    (index, heard)
+}
+
+impl Participant {
+    fn new(floating: FloatingAddress, number: u16, kernel: &Addresses) -> Participant {
+        let is_held = kernel.is_held(floating.address);
+        let election = Election::new(number, is_held, host::boot_time());
+        Participant {
+            floating,
+            number,
+            election,
+            link: None,
+        }
+    }
+
+    fn wake_at(&self, latest: Instant) -> Instant {
+        let poll_at = self.election.next_poll_at();
+        poll_at.map_or(latest, |it| {
+            latest.min(Instant::now() + host::boot_time().until(it))
+        })
+    }
+
+    async fn check_uplink(&mut self, kernel: &Addresses) {
+        let uplink = Uplink::find(self.floating.address);
+        if uplink.as_ref() == self.link.as_ref().map(|(it, _)| it) {
+            return;
+        }
+
+        // The address cannot stay on the previous device.
+        if self.link.take().is_some() {
+            self.election.set_candidates(Vec::new(), host::boot_time());
+            let action = self.election.poll(host::boot_time());
+            self.act(action, kernel).await;
+        }
+
+        if let Some(uplink) = uplink {
+            match ArpSocket::open(&uplink) {
+                Ok(socket) => self.link = Some((uplink, socket)),
+                Err(error) => tracing::warn!(%error, "cannot open a socket for a floating address"),
+            }
+        }
+    }
+
+    async fn listen(&self) -> Heard {
+        let Some((_, socket)) = &self.link else {
+            return std::future::pending().await;
+        };
+
+        loop {
+            // The socket reports once that its device has gone down, which `check_uplink` handles.
+            if let Ok(frame) = socket.receive().await
+                && let Some(heard) = arp::read(&frame, self.floating.address)
+            {
+                return heard;
+            }
+        }
+    }
+
+    async fn act(&mut self, action: Option<Action>, kernel: &Addresses) {
+        let Some(action) = action else {
+            return;
+        };
+        let address = self.floating.address;
+
+        if let Err(error) = self.try_to_act(action, kernel).await {
+            tracing::warn!(%address, %error, ?action, "a step for a floating address has failed");
+            self.election.give_up(host::boot_time());
+            drop(kernel.remove(address).await);
+        }
+    }
+
+    async fn try_to_act(&self, action: Action, kernel: &Addresses) -> Result<(), ActionError> {
+        let address = self.floating.address;
+
+        match (action, &self.link) {
+            (Action::Probe, Some((uplink, socket))) => {
+                socket.send(&arp::probe(address, uplink.mac))?
+            }
+            (Action::Claim, Some((uplink, socket))) => {
+                let mac = kernel.hold(self.floating, uplink).await?;
+                socket.send(&arp::claim(address, mac, self.number))?;
+            }
+            (Action::Release, Some((uplink, socket))) => {
+                // Removing a device takes a while, in which the next holder can take over.
+                socket.send(&arp::release(address, uplink.mac, self.number))?;
+                kernel.remove(address).await?;
+            }
+            (Action::Yield, _) | (_, None) => kernel.remove(address).await?,
+        }
+        Ok(())
+    }
+}

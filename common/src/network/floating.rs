@@ -1,0 +1,33 @@
+//! Floating addresses: addresses on the local network that one healthy node always holds.
+
+use crate::id::NodeId;
+use serde::{Deserialize, Serialize};
+use std::net::Ipv4Addr;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FloatingAddress {
+    pub address: Ipv4Addr,
+    /// Whether it has the MAC address of its holder, instead of one that moves with it.
+    pub uses_node_mac: bool,
+}
+
+/// The managers choose only the candidates. These elect the holder among themselves, so the address
+/// also moves if the failed node was the only manager.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MappedAddress {
+    pub floating: FloatingAddress,
+    pub candidates: Vec<NodeId>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MappedAddresses {
+    pub all: Vec<MappedAddress>,
+}
+
+impl FloatingAddress {
+    /// Routers see one device, whose port forwardings stay valid when the holder changes.
+    pub fn own_mac(self) -> [u8; 6] {
+        let [a, b, c, d] = self.address.octets();
+        [0x02, b'S', a, b, c, d]
+    }
+}

@@ -1,0 +1,84 @@
+//! `skep address …`.
+
+use crate::args::format::ListFormat;
+use crate::error::CliError;
+use crate::render::addresses;
+use crate::terminal::out;
+use clap::Subcommand;
+use client::Client;
+use common::network::floating::FloatingAddress;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const HOLDER_LIMIT: Duration = Duration::from_secs(10);
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub(super) enum AddressCommand {
+    /// Add an address for domains and published ports, to which your router can forward
+    Add {
+        /// Use the MAC address of the holder, for virtual machines that allow no second one
+        #[arg(long)]
+        node_mac: bool,
+        /// Free IPv4 address in the network of the nodes, outside the range of your DHCP server
+        address: Ipv4Addr,
+    },
+    /// List floating addresses and their holders
+    #[command(alias = "list")]
+    Ls {
+        #[arg(long, default_value = "table", help = ListFormat::HELP)]
+        format: ListFormat,
+    },
+    /// Remove a floating address
+    #[command(alias = "remove")]
+    Rm {
+        /// Floating address
+        address: Ipv4Addr,
+    },
+}
+
+pub(super) async fn run(client: &Client, command: AddressCommand) -> Result<(), CliError> {
+    match command {
+        AddressCommand::Add { node_mac, address } => {
+            out::line(&format!("Checking that no device has {address}"))?;
+            client
+                .add_address(FloatingAddress {
+                    address,
+                    uses_node_mac: node_mac,
+                })
+                .await?;
+            wait_for_holder(client, &address.to_string()).await
+        }
+        AddressCommand::Ls { format } => {
+            let listed = client.addresses().await?;
+            out::write(addresses::list(&listed).render(&format)?)
+        }
+        AddressCommand::Rm { address } => {
+            client.remove_address(address).await?;
+            out::line(&address.to_string())
+        }
+    }
+}
+
+async fn wait_for_holder(client: &Client, address: &str) -> Result<(), CliError> {
+    let deadline = Instant::now() + HOLDER_LIMIT;
+
+    loop {
+        let listed = client.addresses().await?;
+        let Some(view) = listed.iter().find(|it| it.address == address) else {
+            return Err(CliError::Failed(format!("{address} was removed again")));
+        };
+
+        if view.problem.is_empty() {
+            return out::line(&format!("{} holds {address}", view.holders.join(", ")));
+        }
+        if Instant::now() >= deadline {
+            return Err(CliError::Failed(format!(
+                "{address} was added, but {}",
+                view.problem
+            )));
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}

@@ -1,0 +1,68 @@
+//! Adds floating addresses, and checks from the leader's machine that the network delivers them.
+
+use super::error::OperationResult;
+use crate::cluster::ClusterHandle;
+use common::network::floating::FloatingAddress;
+use common::network::ports;
+use manager_core::requests::{RequestError, floating_addresses};
+use manager_core::state::change::Change;
+use std::io::ErrorKind;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// This is enough for a second attempt of ARP.
+const ANSWER_LIMIT: Duration = Duration::from_millis(1_500);
+const ARP_TABLE: &str = "/proc/net/arp";
+/// The flags of an entry with a MAC address.
+const COMPLETE: &str = "0x2";
+
+pub(crate) async fn add(cluster: &ClusterHandle, floating: FloatingAddress) -> OperationResult {
+    let change = floating_addresses::add(&cluster.state(), floating)?;
+
+    // A device with a firewall answers only ARP. An entry with the address's own MAC is left over
+    // from an earlier time as a floating address.
+    let address = floating.address;
+    let own_mac = display_mac(floating.own_mac());
+    let answers = answers(address).await;
+    if answers || arp_entry(address).is_some_and(|it| it != own_mac) {
+        let text = format!(
+            "another device uses {address}: choose a free address outside the range of your DHCP \
+             server"
+        );
+        return Err(RequestError::Conflict(text).into());
+    }
+    Ok(cluster.commit(vec![change]).await?)
+}
+
+pub(crate) async fn remove(cluster: &ClusterHandle, address: Ipv4Addr) -> OperationResult {
+    Ok(cluster
+        .commit(vec![Change::RemoveFloatingAddress(address)])
+        .await?)
+}
+
+/// Whether a kernel accepts or refuses a connection to the address.
+pub(crate) async fn answers(address: Ipv4Addr) -> bool {
+    match timeout(ANSWER_LIMIT, TcpStream::connect((address, ports::TRANSFER))).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
+        Err(_) => false,
+    }
+}
+
+pub(crate) fn display_mac(mac: [u8; 6]) -> String {
+    mac.map(|it| format!("{it:02x}")).join(":")
+}
+
+/// Returns the MAC address that the kernel knows for the address.
+fn arp_entry(address: Ipv4Addr) -> Option<String> {
+    let table = std::fs::read_to_string(ARP_TABLE).ok()?;
+
+    table.lines().find_map(
+        |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [ip, _, COMPLETE, mac, ..] if ip.parse() == Ok(address) => Some(mac.to_owned()),
+            _ => None,
+        },
+    )
+}

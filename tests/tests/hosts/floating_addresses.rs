@@ -1,0 +1,153 @@
+//! One node always holds a floating address, also after the only manager has failed.
+
+use common::network::ports;
+use std::time::Instant;
+use tests::cluster::{WAIT_LIMIT, boot, form, ready, rows, skep, text};
+use tests::hosts::{Daemon, Host, Lab, Signal, binary};
+
+/// Asks for `wiki.local` as a phone does, and prints the address.
+const MDNS_QUERY: &str = r"import socket
+s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+s.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'eth0')
+s.settimeout(2)
+s.sendto(b'\0\7\0\0\0\1' + bytes(6) + b'\4Wiki\5local\0\0\1\0\1', ('224.0.0.251', 5353))
+print(socket.inet_ntoa(s.recv(512)[-4:]))";
+
+fn beside(host: &Host, last: u8) -> String {
+    let (network, _) = host
+        .address()
+        .rsplit_once('.')
+        .expect("it is an IPv4 address");
+    format!("{network}.{last}")
+}
+
+fn holders(lab: &Lab, address: &str) -> Vec<usize> {
+    let holds = |it: &&Host| {
+        it.is_on()
+            && !it
+                .run(&["ip", "-o", "addr", "show", "to", address])
+                .ok()
+                .is_empty()
+    };
+    lab.hosts().filter(holds).map(Host::index).collect()
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
+    let lab = boot("floating", 4);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    let client = lab.host(4);
+    client.skep(&["leave"]).ok();
+    skep(&lab, "node rm --force --yes rasp4").ok();
+
+    let refusal = skep(&lab, &format!("address add {}", client.address())).refused();
+    assert!(refusal.contains("another device uses"), "{refusal}");
+    assert!(
+        skep(&lab, "address add 203.0.113.1")
+            .refused()
+            .contains("no node is in the network")
+    );
+
+    let address = beside(manager, 50);
+    let plain = beside(manager, 51);
+    skep(&lab, &format!("address add {address}")).ok();
+    skep(&lab, &format!("address add --node-mac {plain}")).ok();
+    skep(
+        &lab,
+        "service create -q --name web --mode global -p 8000:80 --domain wiki.local box:1 http 80",
+    )
+    .ok();
+
+    // Like many home routers, the client knows only the first MAC address.
+    let listed = rows(manager, &["address", "ls"]).remove(0);
+    let mac = text(&listed, "Mac");
+    client
+        .shell(&format!("ip neigh replace {address} lladdr {mac} dev eth0"))
+        .ok();
+    assert_eq!(client.run(&["python3", "-c", MDNS_QUERY]).ok(), address);
+
+    let wait_for_holder = |what: &str, is_expected: &dyn Fn(usize) -> bool| {
+        let started_at = Instant::now();
+        for address in [&address, &plain] {
+            let requests = format!(
+                "curl -sfk -m 1 --resolve wiki.local:443:{address} https://wiki.local
+                 curl -sf -m 1 {address}:8000"
+            );
+            lab.wait_for(what, WAIT_LIMIT, || {
+                matches!(holders(&lab, address)[..], [holder] if is_expected(holder))
+                    && client.shell(&requests).is_ok()
+            });
+        }
+        eprintln!("{what}: {:?}", started_at.elapsed());
+        holders(&lab, &address)[0]
+    };
+    let first = wait_for_holder("it answers", &|_| true);
+
+    skep(
+        &lab,
+        &format!("node update -d --availability drain rasp{first}"),
+    )
+    .ok();
+    let second = wait_for_holder("it leaves the drained node", &|it| it != first);
+    skep(
+        &lab,
+        &format!("node update -d --availability active rasp{first}"),
+    )
+    .ok();
+
+    // The firewall treats the address like any other one of the node.
+    assert_eq!(
+        text(&rows(manager, &["address", "ls"])[0], "Status"),
+        "ready"
+    );
+    let testbox = binary("testbox").display().to_string();
+    let reaches = |port| {
+        client
+            .run(&[&testbox, "reach", &format!("{address}:{port}")])
+            .is_ok()
+    };
+    assert!(reaches(ports::TRANSFER) && !reaches(ports::DNS));
+
+    lab.host(second).kill_daemon(Signal::SIGTERM);
+    lab.host(second).start_daemon(Daemon::Full);
+    lab.wait_for("the agent is back", WAIT_LIMIT, || ready(manager) == 3);
+    assert_eq!(holders(&lab, &address), [second]);
+
+    lab.cut_silently(second);
+    lab.wait_for("another node takes it", WAIT_LIMIT, || {
+        holders(&lab, &address).len() == 2
+    });
+    lab.heal_all();
+    wait_for_holder("one of the two yields", &|_| true);
+
+    // Only the manager may hold it for a moment.
+    lab.wait_for("the node is back", WAIT_LIMIT, || ready(manager) == 3);
+    for availability in ["drain", "active"] {
+        for worker in ["rasp2", "rasp3"] {
+            skep(
+                &lab,
+                &format!("node update --availability {availability} {worker}"),
+            )
+            .ok();
+        }
+        wait_for_holder("the manager holds it", &|it| it == 1);
+    }
+    tests::cluster::wait_running(&lab, manager, "web", 3);
+
+    lab.power_off(1);
+    wait_for_holder("it leaves the only manager", &|it| it != 1);
+
+    lab.power_on(1);
+    lab.wait_for("the manager is back", WAIT_LIMIT, || ready(manager) == 3);
+    manager
+        .shell(&format!(
+            "skep address rm {address}; skep address rm {plain}"
+        ))
+        .ok();
+    let is_clean = "! ip addr | grep -E 'skep[0-9a-f]{8}' && grep -q 0 /proc/sys/net/ipv4/conf/eth0/arp_ignore";
+    lab.wait_for("nothing is left", WAIT_LIMIT, || {
+        lab.hosts().all(|it| it.shell(is_clean).is_ok())
+    });
+}
