@@ -7,6 +7,7 @@ mod dns_server;
 mod floating_addresses;
 mod handle;
 mod kernel_programmer;
+mod local_names;
 mod map_cache;
 pub(crate) mod peers;
 mod process_watch;
@@ -112,6 +113,9 @@ pub(crate) fn start(
         OnFailure::StopScope,
         Box::pin(floating.run()),
     );
+
+    let announce = local_names::announce(owner.node, networks.map.subscribe());
+    scope.spawn_until_cancelled("local names", OnFailure::Log, announce);
 
     let view = LocalView {
         own: owner.node,

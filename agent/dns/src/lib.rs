@@ -3,6 +3,7 @@
 
 mod fd_store;
 pub mod message;
+pub mod multicast;
 mod name_servers;
 mod resolver;
 mod sockets;

@@ -126,7 +126,7 @@ fn error_response(message: &Message<[u8]>, code: Rcode) -> Vec<u8> {
 }
 
 /// The name as text. Characters that no service name has become `?`.
-fn text(name: &ParsedName<&[u8]>) -> String {
+pub(crate) fn text(name: &ParsedName<&[u8]>) -> String {
     let mut text = String::with_capacity(64);
     for label in name.iter().filter(|it| !it.is_root()) {
         for byte in label.iter() {
