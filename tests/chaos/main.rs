@@ -4,6 +4,7 @@
 mod checks;
 mod data;
 mod faults;
+mod front_door;
 mod ledgers;
 mod migrations;
 mod replacements;
@@ -15,6 +16,7 @@ use clap::Parser;
 use common::IdGen;
 use data::Data;
 use faults::{Fault, KINDS, Kind, Machines};
+use front_door::FrontDoor;
 use ledgers::Ledgers;
 use migrations::Migrations;
 use replacements::IdleTasks;
@@ -146,6 +148,7 @@ struct Chaos<'a> {
     workload: Workload,
     data: Data,
     ledgers: Ledgers<'a>,
+    front_door: FrontDoor,
     migrations: Migrations,
     history: checks::History,
 }
@@ -162,6 +165,7 @@ fn run(lab: &Lab, seed: u64, duration: Duration, kinds: &[Kind], rounds: &mut Ve
         workload,
         data,
         ledgers: Ledgers::deploy(lab),
+        front_door: FrontDoor::create(lab),
         migrations: Migrations::prepare(lab),
         history: checks::History::default(),
     };
@@ -187,6 +191,7 @@ impl Chaos<'_> {
         checks::wait_converged(self.lab, &mut self.workload, &mut self.history);
         self.data.wait_converged(self.lab);
         self.ledgers.wait_converged();
+        self.front_door.wait_converged(self.lab);
     }
 
     /// Node by node, with a command after each. No request may fail.

@@ -1,0 +1,49 @@
+//! A site with a domain, behind a floating address.
+
+use crate::checks::eventually;
+use anyhow::ensure;
+use tests::cluster::skep;
+use tests::hosts::{Host, Lab};
+
+/// No host gets this number as a new address.
+const HOST_NUMBER: u8 = 200;
+
+#[derive(Debug)]
+pub(crate) struct FrontDoor {
+    address: String,
+}
+
+impl FrontDoor {
+    pub(crate) fn create(lab: &Lab) -> FrontDoor {
+        let (network, _) = lab.host(1).address().rsplit_once('.').expect("it is IPv4");
+        let address = format!("{network}.{HOST_NUMBER}");
+
+        skep(lab, &format!("address add {address}")).ok();
+        let flags = "--name site --replicas 2 --network back --domain site.local";
+        skep(lab, &format!("service create -q {flags} box:1 http 80")).ok();
+        FrontDoor { address }
+    }
+
+    /// Exactly one node holds the address, and every host reaches the site there.
+    pub(crate) fn wait_converged(&self, lab: &Lab) {
+        let address = &self.address;
+        let holds = |it: &&Host| {
+            !it.run(&["ip", "addr", "show", "to", address])
+                .ok()
+                .is_empty()
+        };
+        let request =
+            format!("curl -sSfk -m 3 --resolve site.local:443:{address} https://site.local");
+
+        eventually(|| {
+            let holders: Vec<&str> = lab.hosts().filter(holds).map(Host::name).collect();
+            ensure!(holders.len() == 1, "{address} is on {holders:?}");
+
+            for host in lab.hosts() {
+                let answer = host.shell(&request);
+                ensure!(answer.is_ok(), "on {}: {}", host.name(), answer.stderr);
+            }
+            Ok(())
+        });
+    }
+}
