@@ -8,7 +8,7 @@ mod generator;
 mod stacks;
 mod targets;
 
-use targets::{apply, archive, backup, compose, datagram, dns, protobuf};
+use targets::{apply, archive, backup, compose, datagram, dns, protobuf, routing};
 
 pub struct Target {
     pub name: &'static str,
@@ -24,7 +24,7 @@ pub enum Verdict {
     Refused,
 }
 
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [Target; 8] = [
     Target {
         name: "apply",
         run: apply::run,
@@ -59,6 +59,11 @@ pub const TARGETS: [Target; 7] = [
         name: "datagram",
         run: datagram::run,
         seeds: datagram::seeds,
+    },
+    Target {
+        name: "routing",
+        run: routing::run,
+        seeds: routing::seeds,
     },
 ];
 

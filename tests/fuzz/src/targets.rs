@@ -7,3 +7,4 @@ pub(crate) mod compose;
 pub(crate) mod datagram;
 pub(crate) mod dns;
 pub(crate) mod protobuf;
+pub(crate) mod routing;
