@@ -197,9 +197,9 @@ fn assignment(lab: &Lab) {
             ],
         ],
     );
-    // Its input and output files are on the host where it was deployed.
-    let host = lab.host(2);
+    // The file that it reads is sent along, so it may run on any node.
     let service = "assignment_notifications-service";
+    let host = host_of(lab, service);
     let arguments = inside(host, service, &["/testbox", "cat", "/proc/1/cmdline"]);
     let arguments: Vec<&str> = arguments
         .split('\0')
@@ -238,6 +238,9 @@ fn assignment(lab: &Lab) {
         ),
         (&"100m".into(), &"5".into())
     );
+
+    // The output of the job is on the host where it was deployed.
+    let host = lab.host(2);
     assert_eq!(
         host.read_file(&format!("{FOLDER}/results/latencies.txt"))
             .lines()
