@@ -69,6 +69,7 @@ pub fn start<C: ContainerEngine>(
         owner,
         run_dir,
         &config.unresponsive_peers,
+        &config.usage,
     );
 
     // A fake engine has no networks, so it needs no keys.
@@ -96,6 +97,7 @@ pub fn start<C: ContainerEngine>(
         &engine,
         NodeReports {
             loads,
+            traffic: networks.traffic.subscribe(),
             firewall_problems,
             replications: reports_for_leader,
         },
@@ -529,6 +531,7 @@ impl<C: ContainerEngine> Agent<C> {
             Some(Request::LoadHistory(service)) => {
                 Answer::LoadHistory(self.usage.history(common::ServiceId(*service)))
             }
+            Some(Request::RequestLog(_)) => Answer::RequestLog(self.usage.request_log()),
             Some(Request::CreateVolume(request)) => match self.containers.docker() {
                 Some(docker) => Answer::CreateVolume(docker.clone(), Box::new(request.clone())),
                 None => Answer::Unsupported,

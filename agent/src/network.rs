@@ -19,6 +19,7 @@ pub(crate) use handle::{NetworkDiagnostics, Networks};
 pub(crate) use proxy_process::stop as stop_proxy;
 
 use crate::engine::{Owner, docker::Docker, host};
+use crate::usage::Usage;
 use crate::waiting::{Schedule, send_if_new, sleep_until};
 use agent_core::network::bridges::BridgeOutcome;
 use agent_core::network::{LocalView, ServiceAvailability};
@@ -88,6 +89,7 @@ pub(crate) fn start(
     owner: Owner,
     run_dir: &Path,
     unresponsive_peers: &UnresponsivePeers,
+    usage: &Usage,
 ) -> Networks {
     let Some(docker) = docker else {
         let (networks, _) = Networks::connect(NetworkMap::default());
@@ -135,7 +137,7 @@ pub(crate) fn start(
         bridges: Bridges::new(docker.clone(), owner),
         kernel: KernelProgrammer::new(keys(run_dir), original_settings(run_dir)),
         dns_server: DnsServer::new(scope.child("names"), &view),
-        proxy: ProxyProcess::start(scope, run_dir, &view),
+        proxy: ProxyProcess::start(scope, run_dir, &view, &networks, usage),
         process_watches: ProcessWatches::new(docker.clone()),
         map_cache,
         view,

@@ -5,6 +5,7 @@ mod cgroup;
 pub(crate) mod machine;
 pub mod metrics;
 pub(crate) mod sampler;
+mod traffic;
 
 use crate::engine::host;
 use agent_core::container::ContainerId;
@@ -21,7 +22,7 @@ use tokio::sync::watch;
 
 const CPU_SAMPLE_MIN: Duration = Duration::from_millis(500);
 
-/// What the sampler has found. Clones share it.
+/// What the sampler has found, and the proxy has reported. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Usage(watch::Sender<Sampled>);
 
@@ -30,6 +31,7 @@ struct Sampled {
     tasks: BTreeMap<TaskId, Arc<RunningTask>>,
     history: History,
     node: NodeLoad,
+    traffic: traffic::RecordedTraffic,
 }
 
 #[derive(Debug)]

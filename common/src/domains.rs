@@ -2,6 +2,7 @@
 
 pub mod name;
 pub mod route;
+pub mod traffic;
 
 pub use name::DomainName;
 pub use route::{AllowedClients, Route, RoutePath, RouteProtocol, TlsMode};

@@ -7,9 +7,9 @@ pub use routing::{Decision, Refusal, RequestFacts};
 
 use crate::network::plan::ipv4;
 use crate::network::{LocalView, tunnel};
-use common::TaskId;
 use common::domains::{AllowedClients, DomainName, ProxyConfig, Route, TlsMode};
 use common::network::map::{MappedRoute, MappedService, MappedTask};
+use common::{ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +42,7 @@ pub struct Site {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteRoute {
     pub route: Route,
+    pub service: ServiceId,
     pub is_sticky: bool,
     pub targets: Vec<Target>,
 }
@@ -78,9 +79,9 @@ impl ProxyTable {
     pub fn new(view: &LocalView) -> Option<ProxyTable> {
         let mut sites = BTreeMap::new();
 
-        for service in view.map.services.values() {
+        for (id, service) in &view.map.services {
             for mapped in &service.routes {
-                add_route(&mut sites, site_route(view, service, mapped));
+                add_route(&mut sites, site_route(view, *id, service, mapped));
             }
         }
 
@@ -153,7 +154,12 @@ fn add_route(sites: &mut BTreeMap<DomainName, Site>, added: SiteRoute) {
     routes.sort_by_key(|it| Reverse(it.route.path.as_str().len()));
 }
 
-fn site_route(view: &LocalView, service: &MappedService, mapped: &MappedRoute) -> SiteRoute {
+fn site_route(
+    view: &LocalView,
+    id: ServiceId,
+    service: &MappedService,
+    mapped: &MappedRoute,
+) -> SiteRoute {
     let target = |task: &MappedTask| {
         Some(Target {
             task: task.id,
@@ -164,6 +170,7 @@ fn site_route(view: &LocalView, service: &MappedService, mapped: &MappedRoute) -
 
     SiteRoute {
         route: mapped.route.clone(),
+        service: id,
         is_sticky: service.sticky,
         targets: service.tasks.iter().filter_map(target).collect(),
     }

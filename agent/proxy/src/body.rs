@@ -4,6 +4,7 @@ use crate::backend::Exchange;
 use crate::server::OpenRequest;
 use agent_core::proxy::TargetState;
 use bytes::Bytes;
+use common::TaskId;
 use futures_util::future::BoxFuture;
 use http_body::{Frame, SizeHint};
 use http_body_util::{Either, Full};
@@ -19,6 +20,8 @@ pub(crate) struct Body {
     content: Either<Incoming, Full<Bytes>>,
     exchange: Option<Exchange>,
     pub(crate) request: Option<OpenRequest>,
+    /// The task that has answered.
+    pub(crate) task: Option<TaskId>,
     /// The body is cut off when its backend has this state, or a later one.
     ends_at: TargetState,
     /// It exists only once the body had to wait, which most never do.
@@ -29,6 +32,7 @@ impl Body {
     pub(crate) fn of_text(text: String) -> Body {
         Body {
             content: Either::Right(text.into()),
+            task: None,
             exchange: None,
             request: None,
             ends_at: TargetState::Lost,
@@ -40,6 +44,7 @@ impl Body {
     pub(crate) fn of_task(content: Incoming, exchange: Exchange, is_endless: bool) -> Body {
         Body {
             content: Either::Left(content),
+            task: Some(exchange.backend.key.task),
             exchange: Some(exchange),
             request: None,
             ends_at: if is_endless {

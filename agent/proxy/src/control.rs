@@ -1,11 +1,13 @@
 //! The messages on the proxy's Unix socket, each a line of JSON.
 //!
 //! The agent and the proxy differ in their versions during an upgrade. So all messages but the
-//! table must keep their form.
+//! table and the report must keep their form.
 
 use agent_core::proxy::ProxyTable;
+use common::domains::traffic::{LoggedRequest, TrafficReport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -29,6 +31,14 @@ pub enum Instruction {
 pub struct Identity {
     pub program: String,
     pub ports: [u16; 2],
+}
+
+/// The proxy sends these to the caller from which it has its table.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    pub traffic: TrafficReport,
+    /// Under load, these are only the newest ones.
+    pub requests: VecDeque<LoggedRequest>,
 }
 
 /// What a new proxy writes to its standard output.

@@ -268,7 +268,10 @@ impl<'a> Forwarding<'a> {
                 .shared
                 .scope
                 .spawn_until_cancelled("tunnel", OnFailure::Log, tunnel);
-            return Ok(response.map(|_| Body::of_text(String::new())));
+
+            let mut body = Body::of_text(String::new());
+            body.task = Some(task);
+            return Ok(response.map(|_| body));
         }
 
         let content_type = response.headers().get(header::CONTENT_TYPE);

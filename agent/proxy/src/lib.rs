@@ -17,3 +17,4 @@ mod routing;
 pub mod server;
 mod silence;
 mod tls;
+mod traffic;

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 use tokio::net::UnixListener;
+use tokio::time::timeout;
 
 /// An internal subcommand, with the run directory and the two ports as its arguments.
 const SUBCOMMAND: &str = "serve-domains";
@@ -26,6 +27,8 @@ const UNPRIVILEGED_ID: u32 = 65_534;
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
 /// A proxy that has stopped serves its remaining connections for so long.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3_600);
+/// An agent that reads no reports loses its link, so that it cannot block the next caller.
+const REPORT_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 enum StartError {
@@ -135,7 +138,7 @@ fn run(sockets: Sockets) -> io::Result<()> {
         let server = Server::new(&Scope::root("proxy"));
         follow_instructions(sockets, &server).await?;
 
-        drop(tokio::time::timeout(DRAIN_LIMIT, server.drain()).await);
+        drop(timeout(DRAIN_LIMIT, server.drain()).await);
         Ok(())
     })
 }
@@ -150,6 +153,8 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
     let control = UnixListener::from_std(control)?;
     let mut link: Option<Link> = None;
     let mut is_accepting = false;
+    // Other callers expect nothing but their answers.
+    let mut wants_reports = false;
 
     loop {
         let receive = async { link.as_mut()?.receive::<Instruction>().await.into() };
@@ -159,11 +164,22 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
             Some(received) = receive => Some(received),
             accepted = control.accept() => {
                 link = accepted.ok().map(|(stream, _)| Link::new(stream));
+                wants_reports = false;
+                continue;
+            }
+            report = server.next_report(), if wants_reports => {
+                if let Some(caller) = &mut link
+                    && !matches!(timeout(REPORT_LIMIT, caller.send(&report)).await, Ok(Ok(())))
+                {
+                    link = None;
+                    wants_reports = false;
+                }
                 continue;
             }
         };
         let (Some(Ok(instruction)), Some(caller)) = (received, &mut link) else {
             link = None;
+            wants_reports = false;
             continue;
         };
 
@@ -171,6 +187,7 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
             Instruction::Identify => drop(caller.send(&identity).await),
             Instruction::Table(table) => {
                 server.set_table(table);
+                wants_reports = true;
 
                 // Until now, the kernel has queued the connections.
                 if !std::mem::replace(&mut is_accepting, true) {

@@ -7,6 +7,8 @@ use crate::pages::{self, ErrorPage};
 use crate::server::Client;
 use agent_core::proxy::{Decision, RequestFacts};
 use common::domains::TLS_CHALLENGE_HEADER;
+use common::domains::traffic::LoggedRequest;
+use common::{ServiceId, WallTime};
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
 use std::convert::Infallible;
@@ -18,17 +20,28 @@ use tokio::time::Instant;
 const HOLD_LIMIT: Duration = Duration::from_secs(10);
 /// A task that starts to listen does not change the table.
 const HOLD_RETRY: Duration = Duration::from_millis(100);
+/// Longer hosts, methods and paths are cut off in the log.
+const LOGGED_BYTES_MAX: usize = 160;
+
+/// What is known about a request so far.
+struct Record {
+    logged: LoggedRequest,
+    service: Option<ServiceId>,
+    started_at: Instant,
+}
 
 pub(crate) async fn answer(
     client: Arc<Client>,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     let is_http_1 = request.version() < Version::HTTP_2;
-    let answered = route(&client, request).await;
+    let mut record = Record::new(&client, &request);
+    let answered = route(&client, request, &mut record).await;
 
     // After a malformed request, it is not certain where the next one begins.
     let is_malformed = matches!(answered, Err(ErrorPage::Malformed | ErrorPage::Unsupported));
     let mut response = answered.unwrap_or_else(ErrorPage::response);
+    record.finish(&client, &response);
 
     let is_last = is_malformed || *client.is_stopping.borrow();
     if is_http_1 && is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -41,6 +54,7 @@ pub(crate) async fn answer(
 async fn route(
     client: &Arc<Client>,
     request: Request<Incoming>,
+    record: &mut Record,
 ) -> Result<Response<Body>, ErrorPage> {
     let (head, body) = request.into_parts();
     let host = headers::check(&head)?;
@@ -62,6 +76,8 @@ async fn route(
         is_relayed: !is_trusted && headers::is_relayed(&head.headers),
         own: client.own,
     };
+    record.logged.client = facts.client;
+    record.logged.host = shortened(facts.host);
     if !facts.path.starts_with('/') {
         return Err(ErrorPage::Malformed);
     }
@@ -87,6 +103,7 @@ async fn route(
             }
         };
 
+        record.service = Some(route.service);
         match forwarding.try_next_task(&routing, route).await? {
             Tried::Answered(mut response) => {
                 response.body_mut().request = Some(open_request);
@@ -112,4 +129,40 @@ fn challenge_response(key_authorization: String, has_tls_challenge: bool) -> Res
         response.headers_mut().insert(TLS_CHALLENGE_HEADER, ready);
     }
     response
+}
+
+impl Record {
+    fn new(client: &Client, request: &Request<Incoming>) -> Record {
+        let logged = LoggedRequest {
+            answered_at: WallTime::default(),
+            client: client.peer,
+            method: shortened(request.method().as_str()),
+            host: String::new(),
+            path: shortened(request.uri().path()),
+            status: 0,
+            latency_micros: 0,
+            task: None,
+        };
+
+        Record {
+            logged,
+            service: None,
+            started_at: Instant::now(),
+        }
+    }
+
+    fn finish(self, client: &Client, response: &Response<Body>) {
+        let logged = LoggedRequest {
+            answered_at: runtime::clock::wall(),
+            status: response.status().as_u16(),
+            latency_micros: self.started_at.elapsed().as_micros() as u64,
+            task: response.body().task,
+            ..self.logged
+        };
+        client.shared.traffic.record(self.service, logged);
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text[..text.floor_char_boundary(LOGGED_BYTES_MAX)].to_owned()
 }

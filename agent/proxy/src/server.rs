@@ -1,7 +1,9 @@
 //! Accepts the connections of clients, and serves HTTP/1.1 or HTTP/2 on them.
 
+use crate::control::Report;
 use crate::routing::Routing;
 use crate::silence::LimitSilence;
+use crate::traffic::Recorder;
 use crate::{proxy_protocol, request, tls};
 use agent_core::proxy::ProxyTable;
 use hyper::server::conn::{http1, http2};
@@ -52,6 +54,7 @@ pub struct Server {
 pub(crate) struct Shared {
     pub(crate) scope: Scope,
     pub(crate) routing: watch::Sender<Arc<Routing>>,
+    pub(crate) traffic: Recorder,
     connections: Limit,
     requests: Limit,
 }
@@ -102,6 +105,7 @@ impl Server {
         let shared = Shared {
             scope: scope.clone(),
             routing: watch::Sender::default(),
+            traffic: Recorder::default(),
             connections: Limit::new(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX),
             requests: Limit::new(REQUESTS_MAX, REQUESTS_PER_CLIENT_MAX),
         };
@@ -116,6 +120,11 @@ impl Server {
     pub fn set_table(&self, table: Arc<ProxyTable>) {
         let next = self.shared.routing().update(table);
         self.shared.routing.send_replace(Arc::new(next));
+    }
+
+    /// The call can be cancelled without losing a report.
+    pub async fn next_report(&self) -> Report {
+        self.shared.traffic.next_report().await
     }
 
     pub fn accept(

@@ -491,6 +491,7 @@ mod tests {
             owner,
             Path::new(""),
             &<_>::default(),
+            &<_>::default(),
         );
         let mut operations = Operations::new(
             Arc::new(engine),

@@ -11,6 +11,7 @@ use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
 use common::doctor::Check;
+use common::domains::traffic::TrafficReport;
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{NodeKind, Role};
@@ -90,6 +91,7 @@ pub(crate) struct Session {
     /// Nodes that have stopped sending heartbeats to this one.
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
     pub(crate) loads: watch::Receiver<v1::Loads>,
+    pub(crate) traffic: watch::Receiver<TrafficReport>,
     firewall_problems: watch::Receiver<Vec<Check>>,
     replications: watch::Receiver<replication::Reports>,
     answers: mpsc::Receiver<v1::SessionAnswer>,
@@ -128,6 +130,7 @@ pub(crate) struct SessionHandle {
 #[derive(Debug)]
 pub(crate) struct NodeReports {
     pub(crate) loads: watch::Receiver<v1::Loads>,
+    pub(crate) traffic: watch::Receiver<TrafficReport>,
     pub(crate) firewall_problems: watch::Receiver<Vec<Check>>,
     pub(crate) replications: watch::Receiver<replication::Reports>,
 }
@@ -166,6 +169,7 @@ pub(crate) fn start(
         overload: engine.overload.clone(),
         unresponsive_peers: config.unresponsive_peers.subscribe(),
         loads: node_reports.loads,
+        traffic: node_reports.traffic,
         firewall_problems: node_reports.firewall_problems,
         replications: node_reports.replications,
         answers: received_answers,

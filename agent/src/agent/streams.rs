@@ -50,6 +50,7 @@ pub(crate) enum Answer<C> {
     TaskIo(TaskIo, Box<TaskIoRequest>),
     Usage(Usage, v1::UsageRequest),
     LoadHistory(v1::LoadHistory),
+    RequestLog(v1::RequestLog),
     CreateVolume(Docker, Box<v1::CreateVolumeRequest>),
     Backup(Box<Backup>),
     Unsupported,
@@ -175,6 +176,7 @@ async fn run<C: ContainerEngine>(
         }
         Answer::Usage(usage, request) => frame::Of::Usage(usage.measure(request).await),
         Answer::LoadHistory(history) => frame::Of::LoadHistory(history),
+        Answer::RequestLog(log) => frame::Of::RequestLog(log),
         Answer::CreateVolume(docker, request) => {
             match Box::pin(docker.create_volume(*request)).await {
                 Ok(()) => frame::Of::Complete(v1::Empty {}),
@@ -216,6 +218,7 @@ async fn with_images(
         | Request::AccessTask(_)
         | Request::Usage(_)
         | Request::LoadHistory(_)
+        | Request::RequestLog(_)
         | Request::Backup(_)
         | Request::CreateVolume(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
     }

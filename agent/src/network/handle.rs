@@ -5,6 +5,7 @@ use crate::engine::{NetworkAttachments, OperationResult};
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::network::LocalView;
 use agent_core::proxy::DRAIN_LIMIT;
+use common::domains::traffic::TrafficReport;
 use common::network::map::{MapUpdate, NetworkMap};
 use common::network::{ListeningPorts, Protocol};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
@@ -63,6 +64,8 @@ pub(crate) struct Networks {
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
     /// The floating addresses that this node holds.
     pub(crate) floating_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
+    /// The last report of the proxy.
+    pub(crate) traffic: watch::Sender<TrafficReport>,
 }
 
 impl Networks {
@@ -100,6 +103,7 @@ impl Networks {
             is_creating: watch::Sender::default(),
             foreign_ports: watch::Sender::default(),
             floating_addresses: watch::Sender::default(),
+            traffic: watch::Sender::default(),
         };
         (networks, received_requests)
     }

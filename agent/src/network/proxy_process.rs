@@ -1,10 +1,13 @@
-//! Keeps a proxy running while the cluster has a domain, and sends it each new table.
+//! Keeps a proxy running while the cluster has a domain, sends it each new table, and takes its
+//! reports.
 
+use super::Networks;
+use crate::usage::Usage;
 use crate::waiting::send_if_new;
 use agent_core::network::LocalView;
 use agent_core::proxy::ProxyTable;
 use common::network::Protocol;
-use proxy::control::{self, Identity, Instruction, Link, Started};
+use proxy::control::{self, Identity, Instruction, Link, Report, Started};
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeSet;
 use std::io;
@@ -52,12 +55,20 @@ struct Supervisor {
     run_dir: PathBuf,
     wanted: watch::Receiver<Wanted>,
     foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
+    networks: Networks,
+    usage: Usage,
     /// An error is logged only if it differs from this one.
     last_error: String,
 }
 
 impl ProxyProcess {
-    pub(super) fn start(scope: &Scope, run_dir: &Path, view: &LocalView) -> ProxyProcess {
+    pub(super) fn start(
+        scope: &Scope,
+        run_dir: &Path,
+        view: &LocalView,
+        networks: &Networks,
+        usage: &Usage,
+    ) -> ProxyProcess {
         let wanted = watch::Sender::new(Wanted::of(view));
         let (foreign_sender, foreign_ports) = watch::channel(BTreeSet::new());
 
@@ -66,6 +77,8 @@ impl ProxyProcess {
             run_dir: run_dir.to_owned(),
             wanted: wanted.subscribe(),
             foreign_ports: foreign_sender,
+            networks: networks.clone(),
+            usage: usage.clone(),
             last_error: String::new(),
         };
         scope.spawn_until_cancelled("proxy", OnFailure::StopScope, supervisor.run());
@@ -96,6 +109,7 @@ impl Supervisor {
             let wanted = self.wanted.borrow_and_update().clone();
             let Wanted::Proxy(table) = wanted else {
                 send_if_new(&self.foreign_ports, BTreeSet::new());
+                self.usage.forget_traffic();
                 if wanted == Wanted::NoProxy
                     && let Err(error) = stop(&self.run_dir).await
                 {
@@ -186,10 +200,22 @@ impl Supervisor {
                 Wanted::Proxy(_) | Wanted::NoProxy | Wanted::Unknown => return Ok(()),
             }
 
-            tokio::select! {
-                Ok(()) = self.wanted.changed() => {}
-                // The proxy sends nothing by itself, so this only notices its end.
-                ended = link.receive::<()>() => ended?,
+            self.take_reports(&mut link).await?;
+        }
+    }
+
+    /// Returns when the table has changed.
+    async fn take_reports(&mut self, link: &mut Link) -> io::Result<()> {
+        loop {
+            let mut report: Report = tokio::select! {
+                Ok(()) = self.wanted.changed() => return Ok(()),
+                report = link.receive() => report?,
+            };
+
+            self.networks
+                .read_map(|map| self.usage.record_traffic(map, &mut report));
+            if !report.traffic.services.is_empty() {
+                self.networks.traffic.send_replace(report.traffic);
             }
         }
     }

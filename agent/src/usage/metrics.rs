@@ -118,6 +118,7 @@ pub fn serve<F: Future<Output = Metrics> + Send>(
             of_machine(&mut metrics, usage);
             of_network(&mut metrics);
             of_tasks(&mut metrics, usage);
+            usage.0.borrow().traffic.add_metrics(&mut metrics);
             metrics.0 += &of_manager().await.0;
             response(StatusCode::OK, CONTENT_TYPE, metrics.0)
         })

@@ -26,6 +26,12 @@ impl DomainName {
         &self.0
     }
 
+    /// `host` is the value of the header `Host`, which may have a port.
+    pub fn matches_host(&self, host: &str) -> bool {
+        let name = host.split(':').next().unwrap_or_default();
+        name.parse::<DomainName>().is_ok_and(|it| it == *self)
+    }
+
     pub fn is_local(&self) -> bool {
         let is_below = |domain: &&str| {
             let rest = self.0.strip_suffix(*domain);

@@ -5,6 +5,15 @@ use std::fmt::Write;
 #[derive(Debug, Default)]
 pub struct Metrics(pub String);
 
+#[derive(Debug)]
+pub struct Histogram<'a> {
+    pub label: (&'a str, &'a str),
+    /// Each bound, with the number of values up to it.
+    pub buckets: Vec<(f64, u64)>,
+    pub sum: f64,
+    pub count: u64,
+}
+
 impl Metrics {
     /// Adds a metric, unless it has no samples. A sample has [`labels`] and a value. By the
     /// convention of Prometheus, the names of counters end with `_total`.
@@ -30,6 +39,27 @@ impl Metrics {
         for (labels, value) in samples {
             let labels = labels.as_ref();
             writeln!(self.0, "{name}{labels} {value}").expect("strings can be written");
+        }
+    }
+
+    /// Adds a histogram, unless it has no series. Each series has one label.
+    pub fn add_histogram(&mut self, name: &str, help: &str, all: &[Histogram<'_>]) {
+        if all.is_empty() {
+            return;
+        }
+        self.0 += &format!("# HELP {name} {help}\n# TYPE {name} histogram\n");
+
+        for series in all {
+            let buckets = series.buckets.iter();
+            let buckets = buckets.map(|(bound, count)| (bound.to_string(), *count));
+            for (bound, count) in buckets.chain([("+Inf".to_owned(), series.count)]) {
+                let labels = labels(&[series.label, ("le", &bound)]);
+                self.0 += &format!("{name}_bucket{labels} {count}\n");
+            }
+
+            let labels = labels(&[series.label]);
+            self.0 += &format!("{name}_sum{labels} {}\n", series.sum);
+            self.0 += &format!("{name}_count{labels} {}\n", series.count);
         }
     }
 

@@ -33,6 +33,7 @@ use crate::state::State;
 use crate::state::change::{Atomicity, Batch};
 use crate::state::outcome::Event;
 use common::doctor::Check;
+use common::domains::traffic::TrafficReport;
 use common::image::NodeImage;
 use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
@@ -137,6 +138,10 @@ pub enum Input {
         session: SessionId,
         node: Option<NodeLoad>,
         tasks: Vec<(TaskId, Load)>,
+    },
+    Traffic {
+        session: SessionId,
+        report: TrafficReport,
     },
     Described {
         session: SessionId,
@@ -323,6 +328,11 @@ impl Leader {
             } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.loads_reported(node, load, tasks, now);
+                }
+            }
+            Input::Traffic { session, report } => {
+                if self.sessions.node(session).is_some() {
+                    self.reported.add_traffic(&self.state, &report, now.at);
                 }
             }
             Input::Described {

@@ -2,6 +2,7 @@
 
 mod chart;
 mod data;
+mod domains;
 mod node;
 mod overview;
 mod service;

@@ -3,6 +3,7 @@
 
 mod acme;
 mod certificates;
+pub(crate) mod logs;
 
 use super::error::OperationResult;
 use crate::cluster::ClusterHandle;

@@ -95,7 +95,21 @@ fn add_stored(metrics: &mut Metrics, cluster: &ClusterHandle) {
     add_nodes(metrics, &state);
     add_services(metrics, &state, cluster.now());
     add_backups(metrics, &state);
+    add_certificates(metrics, &state);
     add_alerts(metrics, &state);
+}
+
+fn add_certificates(metrics: &mut Metrics, state: &State) {
+    let samples = state.names_with_tls().into_iter().filter_map(|name| {
+        let certificate = state.domains().certificates.get(name)?;
+        Some((
+            labels(&[("domain", name.as_str())]),
+            seconds(certificate.expires),
+        ))
+    });
+
+    let name = "skep_domain_certificate_expiry_timestamp_seconds";
+    metrics.add(name, "The end of its certificate.", samples);
 }
 
 fn add_backups(metrics: &mut Metrics, state: &State) {

@@ -2,6 +2,7 @@
 
 use super::field::{enums, same_messages};
 use crate::v1;
+use common::domains::traffic::{Answers, LoggedRequest, ServiceTraffic, Traffic, TrafficReport};
 use common::domains::{
     AcmeSettings, CertifiedKey, DomainSettingsUpdate, ProxyConfig, ProxySettings, Route,
     RouteProtocol, TlsMode,
@@ -14,6 +15,11 @@ same_messages! {
     "domain_settings": DomainSettingsUpdate;
     "certified_key": CertifiedKey;
     "proxy_config": ProxyConfig;
+    "answers": Answers;
+    "traffic": Traffic;
+    "service_traffic": ServiceTraffic;
+    "traffic_report": TrafficReport;
+    "logged_request": LoggedRequest;
 }
 
 enums! {

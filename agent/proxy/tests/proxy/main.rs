@@ -6,4 +6,5 @@ mod http2;
 mod requests;
 mod streams;
 mod task;
+mod traffic;
 mod world;

@@ -2,8 +2,8 @@
 
 use crate::task::Task;
 use agent_core::proxy::{ProxyTable, Site, SiteRoute, Target, TargetState};
-use common::TaskId;
 use common::domains::{AllowedClients, ProxyConfig, Route, RouteProtocol, TlsMode};
+use common::{ServiceId, TaskId};
 use proxy::server::Server;
 use runtime::supervisor::Scope;
 use std::net::{SocketAddr, TcpListener};
@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 pub(crate) const NAME: &str = "a.example";
+pub(crate) const SERVICE: ServiceId = ServiceId(1);
 
 pub(crate) struct World {
     pub(crate) scope: Scope,
@@ -62,6 +63,7 @@ impl World {
             redirect_to: None,
             routes: vec![SiteRoute {
                 route,
+                service: SERVICE,
                 is_sticky: false,
                 targets,
             }],

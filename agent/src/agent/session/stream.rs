@@ -216,6 +216,10 @@ impl Session {
                 Ok(()) = self.loads.changed(), if stream.has_room() => {
                     stream.send(agent_message::Of::Loads(self.loads.borrow_and_update().clone()));
                 }
+                Ok(()) = self.traffic.changed(), if stream.has_room() => {
+                    let report = v1::TrafficReport::from(&*self.traffic.borrow_and_update());
+                    stream.send(agent_message::Of::Traffic(report));
+                }
                 Ok(()) = self.path_states.changed(), if stream.has_room() => {
                     let states = v1::PathStates::from(&*self.path_states.borrow_and_update());
                     stream.send(agent_message::Of::Paths(states));

@@ -1,14 +1,16 @@
 //! `skep domain …`.
 
-use crate::args::format::ListFormat;
+use crate::args::format::{Format, ListFormat};
 use crate::error::CliError;
 use crate::render::domains;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::Client;
 use common::domains::route::parse_port;
+use common::domains::traffic::REPORT_EVERY;
 use common::domains::{DomainName, DomainSettingsUpdate};
 use common::network::Subnet;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
@@ -19,6 +21,10 @@ pub(super) enum DomainCommand {
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
     },
+    /// Show the recent requests
+    ///
+    /// Each node keeps its last 500 in memory, and at most 100 of each second.
+    Logs(Logs),
     /// Show or change the settings of all domains
     Config(Box<Config>),
     /// Print the certificate of the CA for local names, such as wiki.local
@@ -30,6 +36,21 @@ pub(super) enum DomainCommand {
         /// Name of the domain
         name: DomainName,
     },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Logs {
+    /// Only show the requests for this name
+    name: Option<DomainName>,
+    /// Keep showing new requests
+    #[arg(short, long)]
+    follow: bool,
+    /// Number of requests to show from the end of the log
+    #[arg(short = 'n', long, value_name = "NUMBER", default_value = "100")]
+    tail: usize,
+    /// Output format: table or json
+    #[arg(long, default_value = "table")]
+    format: Format,
 }
 
 #[derive(Debug, Args)]
@@ -65,6 +86,7 @@ pub(super) async fn run(client: &Client, command: DomainCommand) -> Result<(), C
             let listed = client.domains().await?;
             out::write(domains::list(&listed.domains).render(&format)?)
         }
+        DomainCommand::Logs(given) => logs(client, given).await,
         DomainCommand::Config(config) => configure(client, *config).await,
         DomainCommand::Ca => match client.domains().await?.local_ca_pem {
             Some(pem) => out::line(pem.trim_end()),
@@ -78,6 +100,37 @@ pub(super) async fn run(client: &Client, command: DomainCommand) -> Result<(), C
                 "Ordering a certificate for {name}. `skep domain ls` shows the result."
             ))
         }
+    }
+}
+
+async fn logs(client: &Client, given: Logs) -> Result<(), CliError> {
+    let mut log = client.request_log().await?;
+    out::warnings(&log.failures);
+    let mut tail = given.tail;
+    // The clocks of the nodes differ, so each has its own position.
+    let mut shown_until = BTreeMap::new();
+
+    loop {
+        let mut requests = log.requests;
+        requests.retain(|it| shown_until.get(&it.node) < Some(&it.request.answered_at));
+        shown_until.extend(
+            requests
+                .iter()
+                .map(|it| (it.node.clone(), it.request.answered_at)),
+        );
+
+        if let Some(name) = &given.name {
+            requests.retain(|it| name.matches_host(&it.request.host));
+        }
+        let newest = &requests[requests.len().saturating_sub(tail)..];
+        out::write(domains::requests(newest, given.format))?;
+
+        if !given.follow {
+            return Ok(());
+        }
+        tokio::time::sleep(REPORT_EVERY).await;
+        log = client.request_log().await?;
+        tail = usize::MAX;
     }
 }
 

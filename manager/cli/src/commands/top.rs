@@ -78,7 +78,7 @@ async fn show(
 
     let measure_after = |delay| async move {
         tokio::time::sleep(delay).await;
-        client.usage(Measure::Everything).await
+        tokio::try_join!(client.usage(Measure::Everything), client.traffic())
     };
     let mut measurement = Box::pin(measure_after(Duration::ZERO));
     let mut started = Instant::now();
@@ -97,7 +97,8 @@ async fn show(
         tokio::select! {
             result = &mut measurement => {
                 match result {
-                    Ok(nodes) => {
+                    Ok((nodes, traffic)) => {
+                        screen.traffic = traffic;
                         screen.notice = None;
                         screen.update(nodes, updated_at.elapsed());
                         *updated_at = Instant::now();

@@ -1,7 +1,8 @@
 //! The screen of `skep top`, and what its keys do.
 
-use super::one_line;
 use super::usage::{self, Level, Row};
+use super::{domains, one_line};
+use common::domains::traffic::Traffic;
 use proto::v1::{NodeUsage, Usage};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,6 +46,8 @@ pub(crate) struct Screen {
     nodes: Vec<NodeUsage>,
     /// The last totals, by task.
     totals: BTreeMap<u64, Usage>,
+    /// The services with domains.
+    pub(crate) traffic: BTreeMap<String, Traffic>,
     /// Replaces the summary in the first line, such as why the figures are old.
     pub(crate) notice: Option<String>,
     level: Level,
@@ -60,6 +63,7 @@ impl Screen {
         Screen {
             nodes: Vec::new(),
             totals: BTreeMap::new(),
+            traffic: BTreeMap::new(),
             notice: Some("measuring …".to_owned()),
             level: Level::Task,
             order: Order::Cpu,
@@ -184,11 +188,18 @@ impl Screen {
         }
     }
 
-    /// Returns exactly `height` lines. The nodes get a third of them at most.
+    /// Returns exactly `height` lines. The nodes get a third of them at most, and the traffic a
+    /// quarter.
     pub(crate) fn lines(&self, height: usize, width: usize) -> Vec<String> {
         let mut lines = vec![self.summary(), String::new()];
         lines.extend(self.node_lines(width).into_iter().take(height / 3));
         lines.push(String::new());
+
+        if !self.traffic.is_empty() {
+            let table = domains::traffic(&self.traffic).table();
+            lines.extend(table.lines().take(height / 4).map(str::to_owned));
+            lines.push(String::new());
+        }
 
         // The header and the footer take a line each. The rows scroll to show the selected one.
         let (rows, selected) = self.rows();

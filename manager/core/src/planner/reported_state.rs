@@ -2,6 +2,7 @@
 //! send it to the new leader.
 
 mod replications;
+mod traffic;
 
 pub(crate) use replications::Point;
 
@@ -16,7 +17,7 @@ use common::node::overload::Overload;
 use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{Observation, Task, TaskState};
 use common::volume::{PathState, VolumeKind, VolumeName};
-use common::{NodeId, ReplicationId, Stamp, TaskId, Timestamp};
+use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 #[derive(Debug, Clone, Default)]
@@ -42,6 +43,7 @@ pub struct ReportedState {
     /// Only nodes whose firewall has problems are listed.
     firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     task_loads: BTreeMap<TaskId, Samples>,
+    traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
     replications: BTreeMap<ReplicationId, replications::Received>,
 }

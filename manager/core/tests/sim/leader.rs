@@ -115,6 +115,7 @@ impl LeaderProcess {
             | Input::Replications { .. }
             | Input::FirewallProblems { .. }
             | Input::Loads { .. }
+            | Input::Traffic { .. }
             | Input::Described { .. }
             | Input::QuorumConfirmed { .. }
             | Input::UplinkChecked(_)

@@ -1,8 +1,8 @@
 //! The view of a service.
 
 use super::chart::Charts;
-use super::data;
 use super::widgets::{self, Tone, ago, badge, form};
+use super::{data, domains};
 use crate::error::PageError;
 use crate::sessions::Session;
 use client::views::ServiceView;
@@ -64,6 +64,7 @@ pub(super) async fn sections(
         head,
         actions(session, &service),
         widgets::problems(problems),
+        Box::pin(domains::section(client, &service)).await,
         charts.section(client, LoadOf::Service(name.as_str())).await,
         widgets::tasks(&tasks.value, now),
         data::section(&volumes),

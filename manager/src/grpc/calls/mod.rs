@@ -172,6 +172,8 @@ table::calls! {
             = domains::configure, Users, Leader, Privileged;
         retry_certificate(RetryCertificateRequest) -> Empty
             = domains::retry, Users, Leader, Privileged;
+        read_request_logs(Empty) -> ReadRequestLogsResponse
+            = domains::read_logs, Users, Leader, OnlyReads;
         open_dashboard(OpenDashboardRequest) -> OpenDashboardResponse
             = dashboard::open, Users, Local, Privileged;
         stop_dashboard(Empty) -> Empty

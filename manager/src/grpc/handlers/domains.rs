@@ -11,11 +11,16 @@ use tonic::Status;
 pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListDomainsResponse> {
     let response = call.cluster().read(|view| {
         let stored = view.state.domains();
+        let traffic = view.state.routes().map(|(service, _)| {
+            let recent = view.reported.recent_traffic(service.id, view.now.at);
+            (service.spec.name.to_string(), (&recent).into())
+        });
 
         v1::ListDomainsResponse {
             domains: status::domains(view).into_iter().map(write_view).collect(),
             proxy: Some((&stored.proxy).into()),
             acme: Some((&stored.acme).into()),
+            traffic: traffic.collect(),
             local_ca_pem: stored
                 .local_ca
                 .as_ref()
@@ -42,6 +47,10 @@ pub(crate) async fn retry(
 
     domains::retry(call.cluster(), name).await?;
     Ok(v1::Empty {})
+}
+
+pub(crate) async fn read_logs(call: &Context, _: v1::Empty) -> Reply<v1::ReadRequestLogsResponse> {
+    Ok(domains::logs::read(call.cluster()).await)
 }
 
 fn write_view(view: DomainView) -> v1::DomainView {

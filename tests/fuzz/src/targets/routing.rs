@@ -21,6 +21,7 @@ static TABLE: LazyLock<ProxyTable> = LazyLock::new(|| {
             redirect_to: redirect_to.map(|it| it.parse().expect("a name")),
             routes: vec![SiteRoute {
                 route,
+                service: common::ServiceId(1),
                 is_sticky: false,
                 targets: Vec::new(),
             }],

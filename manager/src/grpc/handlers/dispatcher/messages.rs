@@ -107,6 +107,10 @@ pub(super) fn read(
                 tasks: tasks.into_iter().map(read_task).collect::<Reply<_>>()?,
             }
         }
+        Of::Traffic(report) => Input::Traffic {
+            session,
+            report: report.try_into()?,
+        },
         Of::Description(description) => Input::Described {
             session,
             description: Box::new(read_description(description)?),

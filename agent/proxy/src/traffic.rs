@@ -1,0 +1,72 @@
+//! Counts and logs the requests until the next report to the agent.
+
+use crate::control::Report;
+use common::ServiceId;
+use common::domains::traffic::{Answers, LoggedRequest, REPORT_EVERY};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+const REQUESTS_PER_REPORT_MAX: usize = 100;
+
+/// Receivers are notified only when the time of the next report changes.
+#[derive(Debug, Default)]
+pub(crate) struct Recorder(watch::Sender<Pending>);
+
+#[derive(Debug, Default)]
+struct Pending {
+    report: Report,
+    /// It is `None` while there is nothing to report, so that an idle proxy never wakes up.
+    due_at: Option<Instant>,
+}
+
+impl Recorder {
+    /// `service` is `None` if the request has not been admitted to any.
+    pub(crate) fn record(&self, service: Option<ServiceId>, request: LoggedRequest) {
+        self.edit(REPORT_EVERY, |report| {
+            if let Some(service) = service {
+                let counted = report.traffic.services.entry(service).or_default();
+                counted.total.count(request.status, request.latency_micros);
+
+                if let Some(task) = request.task {
+                    *counted.tasks.entry(task).or_default() += Answers::of_status(request.status);
+                }
+            }
+
+            if report.requests.len() == REQUESTS_PER_REPORT_MAX {
+                report.requests.pop_front();
+            }
+            report.requests.push_back(request);
+        });
+    }
+
+    /// The call can be cancelled without losing a report.
+    pub(crate) async fn next_report(&self) -> Report {
+        let mut pending = self.0.subscribe();
+
+        loop {
+            let due_at = pending.borrow_and_update().due_at;
+            let due = tokio::time::sleep_until(due_at.unwrap_or_else(Instant::now));
+
+            tokio::select! {
+                () = due, if due_at.is_some() => break,
+                _ = pending.changed() => {}
+            }
+        }
+        self.0.send_replace(Pending::default()).report
+    }
+
+    /// The report is sent within this time.
+    fn edit(&self, within: Duration, edit: impl FnOnce(&mut Report)) {
+        self.0.send_if_modified(|pending| {
+            edit(&mut pending.report);
+
+            let due_at = Instant::now() + within;
+            let is_earlier = pending.due_at.is_none_or(|it| due_at < it);
+            if is_earlier {
+                pending.due_at = Some(due_at);
+            }
+            is_earlier
+        });
+    }
+}

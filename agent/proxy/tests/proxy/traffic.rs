@@ -1,0 +1,29 @@
+//! What the proxy reports to its agent.
+
+use crate::world::{SERVICE, World, soon};
+
+#[tokio::test]
+async fn requests_are_counted_by_task_and_logged_without_their_query() {
+    let world = World::start().await;
+    world.request("GET /a?token=private", "").await;
+    world.request("GET /b", "").await;
+    let mut stranger = world.send("GET / HTTP/1.0\nHost: other.example\n\n").await;
+    stranger.read_all().await;
+
+    let mut logged = Vec::new();
+    let mut tasks = Vec::new();
+    while logged.len() < 3 {
+        let report = soon(world.server.next_report()).await;
+        logged.extend(report.requests.into_iter().map(|it| (it.path, it.status)));
+
+        let counted = report.traffic.services.get(&SERVICE).into_iter();
+        tasks.extend(counted.flat_map(|it| it.tasks.values().map(|it| it.requests)));
+    }
+
+    let expected = [("/a", 200), ("/b", 200), ("/", 404)];
+    assert_eq!(
+        logged,
+        expected.map(|(path, status)| (path.to_owned(), status))
+    );
+    assert_eq!(tasks, [1, 1]);
+}
