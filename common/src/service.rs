@@ -138,9 +138,14 @@ impl ServiceSpec {
         }
 
         // Replicas that write to the same storage already expect other writers.
-        let is_single = replicas <= 1 && self.autoscale.is_none();
+        let is_single = replicas <= 1 && !self.scales_out();
         let has_one_writer = |source: &str| is_single || depends_on_slot(source);
         self.task.written_shared_storage().any(has_one_writer)
+    }
+
+    /// Whether autoscaling can lead to several replicas.
+    pub fn scales_out(&self) -> bool {
+        self.autoscale.as_ref().is_some_and(|it| it.max > 1)
     }
 
     /// Whether an update or a rollback runs a task beside the one that it replaces.
@@ -525,6 +530,15 @@ impl Service {
             .filter_map(|port| Some((self.published_number(port)?, port)))
     }
 
+    /// Whether the leader stops its last task when it is idle, and starts one for the next request.
+    pub fn can_sleep(&self) -> bool {
+        !self.autoscaling.is_paused && self.spec.autoscale.as_ref().is_some_and(|it| it.min == 0)
+    }
+
+    pub fn is_asleep(&self) -> bool {
+        self.can_sleep() && self.spec.mode == Mode::Replicated { replicas: 0 }
+    }
+
     /// Describes the range of replicas, such as `1–6`, with the reason if the autoscaler does not
     /// follow the load.
     pub fn describe_autoscaling(&self) -> Option<String> {
@@ -532,6 +546,9 @@ impl Service {
 
         if self.autoscaling.is_paused {
             return Some(format!("{min}–{max}, paused"));
+        }
+        if self.is_asleep() {
+            return Some(format!("{min}–{max}, asleep"));
         }
         if let Some(wanted) = self.autoscaling.replicas_wanted
             && let Mode::Replicated { replicas } = self.spec.mode

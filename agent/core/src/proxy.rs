@@ -44,6 +44,7 @@ pub struct SiteRoute {
     pub route: Route,
     pub service: ServiceId,
     pub is_sticky: bool,
+    pub can_sleep: bool,
     pub targets: Vec<Target>,
 }
 
@@ -172,6 +173,7 @@ fn site_route(
         route: mapped.route.clone(),
         service: id,
         is_sticky: service.sticky,
+        can_sleep: mapped.can_sleep,
         targets: service.tasks.iter().filter_map(target).collect(),
     }
 }

@@ -5,7 +5,7 @@ use crate::forward::{Forwarding, Tried};
 use crate::headers;
 use crate::pages::{self, ErrorPage};
 use crate::server::Client;
-use agent_core::proxy::{Decision, RequestFacts};
+use agent_core::proxy::{Decision, RequestFacts, SiteRoute};
 use common::domains::TLS_CHALLENGE_HEADER;
 use common::domains::traffic::LoggedRequest;
 use common::{ServiceId, WallTime};
@@ -18,6 +18,8 @@ use tokio::time::Instant;
 
 /// A request waits for so long if no task takes it, as during a failover or an update.
 const HOLD_LIMIT: Duration = Duration::from_secs(10);
+/// A large application needs so long to start on a small machine.
+const HOLD_LIMIT_FOR_WAKING: Duration = Duration::from_secs(120);
 /// A task that starts to listen does not change the table.
 const HOLD_RETRY: Duration = Duration::from_millis(100);
 /// Longer hosts, methods and paths are cut off in the log.
@@ -104,6 +106,10 @@ async fn route(
         };
 
         record.service = Some(route.service);
+        if route.can_sleep {
+            client.shared.traffic.keep_awake(route.service);
+        }
+
         match forwarding.try_next_task(&routing, route).await? {
             Tried::Answered(mut response) => {
                 response.body_mut().request = Some(open_request);
@@ -111,14 +117,33 @@ async fn route(
             }
             Tried::Failed => {}
             Tried::NoTaskLeft(page) => {
-                if held_since.get_or_insert_with(Instant::now).elapsed() >= HOLD_LIMIT {
+                if !hold(client, route, &mut held_since).await {
                     return Err(page);
                 }
-                tokio::time::sleep(HOLD_RETRY).await;
             }
         }
         routing = client.shared.routing();
     }
+}
+
+/// Waits until another attempt is worthwhile. Returns `false` if the request has waited too long.
+async fn hold(client: &Client, route: &SiteRoute, held_since: &mut Option<Instant>) -> bool {
+    if route.can_sleep && held_since.is_none() {
+        client.shared.traffic.wake(route.service);
+    }
+
+    let limit = if route.can_sleep {
+        HOLD_LIMIT_FOR_WAKING
+    } else {
+        HOLD_LIMIT
+    };
+    if held_since.get_or_insert_with(Instant::now).elapsed() >= limit {
+        return false;
+    }
+
+    let mut tables = client.shared.routing.subscribe();
+    drop(tokio::time::timeout(HOLD_RETRY, tables.changed()).await);
+    true
 }
 
 fn challenge_response(key_authorization: String, has_tls_challenge: bool) -> Response<Body> {

@@ -8,6 +8,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const REQUESTS_PER_REPORT_MAX: usize = 100;
+/// Limits the early reports that many requests for a service without a task cause.
+const WAKE_EVERY_MIN: Duration = Duration::from_millis(250);
 
 /// Receivers are notified only when the time of the next report changes.
 #[derive(Debug, Default)]
@@ -18,6 +20,7 @@ struct Pending {
     report: Report,
     /// It is `None` while there is nothing to report, so that an idle proxy never wakes up.
     due_at: Option<Instant>,
+    reported_at: Option<Instant>,
 }
 
 impl Recorder {
@@ -40,6 +43,24 @@ impl Recorder {
         });
     }
 
+    /// The next report has the service, even if none of its requests has an answer by then.
+    pub(crate) fn keep_awake(&self, service: ServiceId) {
+        self.mention(service, REPORT_EVERY);
+    }
+
+    /// Reports the service at once, because a request waits for its first task.
+    pub(crate) fn wake(&self, service: ServiceId) {
+        let since_report = self.0.borrow().reported_at.map(|it| it.elapsed());
+        let within = WAKE_EVERY_MIN.saturating_sub(since_report.unwrap_or(Duration::MAX));
+        self.mention(service, within);
+    }
+
+    fn mention(&self, service: ServiceId, within: Duration) {
+        self.edit(within, |report| {
+            report.traffic.services.entry(service).or_default();
+        });
+    }
+
     /// The call can be cancelled without losing a report.
     pub(crate) async fn next_report(&self) -> Report {
         let mut pending = self.0.subscribe();
@@ -53,7 +74,12 @@ impl Recorder {
                 _ = pending.changed() => {}
             }
         }
-        self.0.send_replace(Pending::default()).report
+
+        let next = Pending {
+            reported_at: Some(Instant::now()),
+            ..Pending::default()
+        };
+        self.0.send_replace(next).report
     }
 
     /// The report is sent within this time.

@@ -136,6 +136,8 @@ pub struct MappedRoute {
     pub network: NetworkId,
     /// The tasks of an earlier version in which the route had another port.
     pub previous_ports: BTreeMap<TaskId, u16>,
+    /// Whether the service has tasks only while it has requests.
+    pub can_sleep: bool,
 }
 
 impl MappedRoute {

@@ -9,13 +9,14 @@ pub const SCALE_DOWN_DELAY_DEFAULT: Duration = Duration::from_secs(300);
 /// The limits and targets of autoscaling. A target is the average load that a task should have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Autoscale {
+    /// With 0, a service without requests sleeps, and the next request to its domain wakes it.
     pub min: u32,
     pub max: u32,
     /// A percentage of the CPU limit, or else of the reservation, or else of one core.
     pub cpu_percent: Option<u32>,
     /// A percentage of the memory limit, or else of the reservation.
     pub memory_percent: Option<u32>,
-    /// New TCP connections per second.
+    /// Requests per second to its domains, or new TCP connections if it has none.
     pub requests: Option<u32>,
     /// How long fewer replicas must have been enough, before one is removed.
     pub down_delay: Duration,

@@ -331,8 +331,8 @@ impl Leader {
                 }
             }
             Input::Traffic { session, report } => {
-                if self.sessions.node(session).is_some() {
-                    self.reported.add_traffic(&self.state, &report, now.at);
+                if let Some(node) = self.sessions.node(session) {
+                    self.traffic_reported(node, &report, now);
                 }
             }
             Input::Described {
@@ -380,6 +380,18 @@ impl Leader {
                 self.planner.on_load_reported(task.service);
                 self.plan_due = true;
             }
+        }
+    }
+
+    fn traffic_reported(&mut self, node: NodeId, report: &TrafficReport, now: Stamp) {
+        self.reported.add_traffic(&self.state, node, report, now.at);
+
+        for service in report
+            .services
+            .keys()
+            .filter_map(|it| self.state.service(*it))
+        {
+            self.plan_due |= self.planner.on_traffic_reported(service);
         }
     }
 

@@ -258,6 +258,15 @@ impl Planner {
         self.autoscaler.mark_due(service);
     }
 
+    /// Call this when a proxy has reported requests for the service. Returns whether a plan is due.
+    pub fn on_traffic_reported(&mut self, service: &Service) -> bool {
+        // The loads of its tasks lead to a decision each second, unless it has none.
+        if service.is_asleep() {
+            self.autoscaler.mark_due(service.id);
+        }
+        service.is_asleep()
+    }
+
     /// Call this when a node is no longer overloaded, so that tasks can spread to it.
     pub fn on_overload_ended(&mut self) {
         self.rebalancer.mark_all_due();

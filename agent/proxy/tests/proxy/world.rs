@@ -65,6 +65,7 @@ impl World {
                 route,
                 service: SERVICE,
                 is_sticky: false,
+                can_sleep: false,
                 targets,
             }],
         };

@@ -371,6 +371,7 @@ fn routes(state: &State, service: &Service, network: NetworkId) -> Vec<MappedRou
             route: route.clone(),
             network,
             previous_ports: outdated.filter_map(|it| previous_port(route, it)).collect(),
+            can_sleep: service.can_sleep(),
         }
     });
     mapped.collect()

@@ -44,10 +44,13 @@ impl ScaledServices {
 }
 
 fn metrics(state: &State, id: ServiceId) -> Option<ScalingMetrics> {
-    let policy = state.service(id)?.spec.autoscale.as_ref()?;
+    let spec = &state.service(id)?.spec;
+    let policy = spec.autoscale.as_ref()?;
+
     Some(ScalingMetrics {
         cpu: policy.cpu_percent.is_some(),
         memory: policy.memory_percent.is_some(),
-        requests: policy.requests.is_some(),
+        // The proxies count the requests of domains.
+        requests: policy.requests.is_some() && spec.domains.is_empty(),
     })
 }

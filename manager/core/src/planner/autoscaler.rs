@@ -2,11 +2,15 @@
 //!
 //! The demand is the total load divided by the target for one task: the number of replicas that
 //! would be just enough. Between the limits for scaling up and down, nothing changes.
+//!
+//! The step between one replica and none does not follow the load: a service sleeps only without
+//! any request, and the first one wakes it.
 
 use super::draft::Draft;
 use super::scheduler;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::Change;
+use common::formats::units::display_duration;
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
 use common::service::{Mode, Service, TaskSpec};
@@ -106,10 +110,18 @@ fn decide(
         return Some(scale_to(allowed, reason));
     }
 
-    // While the picture of the load is incomplete, the current number counts as needed.
-    let demand = demand(draft, service, policy);
     let update = service.update.as_ref();
     let is_updating = update.is_some_and(|it| it.state.is_under_way());
+    if from == 0 {
+        return reason_to_wake(draft, service, is_updating).map(|it| scale_to(1, it.to_owned()));
+    }
+    if from == 1 && policy.min == 0 && !is_updating && is_idle(draft, service, policy) {
+        let reason = format!("no request for {}", display_duration(policy.down_delay));
+        return Some(scale_to(0, reason));
+    }
+
+    // While the picture of the load is incomplete, the current number counts as needed.
+    let demand = demand(draft, service, policy);
     let was_unwatched = now.since(needed.checked_at) > SAMPLE_AGE_MAX;
     if is_updating || was_unwatched || demand.tasks < placed(draft, service) {
         needed.at.insert(from, now);
@@ -134,10 +146,39 @@ fn decide(
 
     let step_every = STEP_DOWN_EVERY.min(policy.down_delay);
     let has_waited = now.since(service.autoscaling.scaled_at) >= step_every;
-    if recently_needed < from && from > policy.min && has_waited {
+    if recently_needed < from && from > policy.min.max(1) && has_waited {
         return Some(scale_to(from - 1, demand.figures));
     }
     None
+}
+
+fn reason_to_wake(draft: &Draft<'_>, service: &Service, is_updating: bool) -> Option<&'static str> {
+    let requested_at = draft.reported.last_request_at(service.id);
+
+    if requested_at >= Some(service.autoscaling.scaled_at) {
+        Some("a request has come")
+    } else if is_updating {
+        // A visitor must not be the first to find out that the new version fails.
+        Some("it is updated")
+    } else {
+        None
+    }
+}
+
+/// A task that fails to start keeps the service awake, so that its problem stays visible.
+fn is_idle(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> bool {
+    let running = draft
+        .tasks_of(service.id)
+        .filter(|it| it.is_live() && it.status.state == TaskState::Running);
+    let Some(started_at) = running.filter_map(|it| it.ran).max() else {
+        return false;
+    };
+
+    let requested_at = draft.reported.last_request_at(service.id);
+    let busy_at = started_at
+        .max(draft.reported.leader_since)
+        .max(requested_at.unwrap_or_default());
+    draft.now.at.since(busy_at) >= policy.down_delay.max(SAMPLE_AGE_MAX)
 }
 
 /// Adds replicas as far as the nodes have room. One step at most doubles them.
@@ -249,6 +290,10 @@ fn total_load(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> (Load
             total = total + load;
             tasks += 1;
         }
+    }
+
+    if !service.spec.domains.is_empty() {
+        total.requests = draft.reported.sustained_requests(service.id, now);
     }
     (total, tasks)
 }

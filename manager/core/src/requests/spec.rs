@@ -54,8 +54,10 @@ enum SpecError {
     IdleTimeout(DomainName),
     #[error("only a replicated service can be scaled automatically")]
     AutoscaleMode,
-    #[error("autoscaling needs a minimum of 1: only tasks have a load")]
-    AutoscaleMinimum,
+    #[error("a minimum of 0 replicas needs a domain, because only its requests wake the service")]
+    SleepWithoutDomain,
+    #[error("a minimum of 0 replicas does not go with a published port, which wakes no service")]
+    SleepWithPort,
     #[error("autoscaling needs a maximum from {min} to {REPLICAS_MAX} replicas")]
     AutoscaleMaximum { min: u32 },
     #[error("autoscaling needs a target above 0 for CPU, memory or requests")]
@@ -222,11 +224,16 @@ fn check_autoscale(spec: &ServiceSpec) -> Checked {
     if !matches!(spec.mode, Mode::Replicated { .. }) {
         return Err(SpecError::AutoscaleMode);
     }
-    if autoscale.min == 0 {
-        return Err(SpecError::AutoscaleMinimum);
+    if autoscale.min == 0 && spec.domains.is_empty() {
+        return Err(SpecError::SleepWithoutDomain);
     }
-    if autoscale.max < autoscale.min || autoscale.max > REPLICAS_MAX {
-        return Err(SpecError::AutoscaleMaximum { min: autoscale.min });
+    if autoscale.min == 0 && !spec.ports.is_empty() {
+        return Err(SpecError::SleepWithPort);
+    }
+
+    let min = autoscale.min.max(1);
+    if autoscale.max < min || autoscale.max > REPLICAS_MAX {
+        return Err(SpecError::AutoscaleMaximum { min });
     }
 
     let targets = [
@@ -234,7 +241,8 @@ fn check_autoscale(spec: &ServiceSpec) -> Checked {
         autoscale.memory_percent,
         autoscale.requests,
     ];
-    if targets.iter().all(Option::is_none) || targets.contains(&Some(0)) {
+    let only_sleeps = (autoscale.min, autoscale.max) == (0, 1);
+    if (targets.iter().all(Option::is_none) && !only_sleeps) || targets.contains(&Some(0)) {
         return Err(SpecError::NoTarget);
     }
 
@@ -405,8 +413,7 @@ fn check_allowed_sources(port: &Port) -> Checked {
 
 /// A fixed address requires a service with a single task.
 fn check_addresses(spec: &ServiceSpec) -> Checked {
-    let is_single =
-        !spec.mode.is_per_node() && spec.mode.slot_count() <= 1 && spec.autoscale.is_none();
+    let is_single = !spec.mode.is_per_node() && spec.mode.slot_count() <= 1 && !spec.scales_out();
     let fixed = |it: &Attachment| it.ipv4_address.or(it.ipv6_address);
 
     if !is_single && let Some(address) = spec.task.networks.values().find_map(fixed) {

@@ -168,6 +168,10 @@ fn remedy(failure: &OrderFailure) -> &'static str {
 }
 
 fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {
+    if service.is_asleep() {
+        return None;
+    }
+
     let running = view.state.tasks_of(service.id).filter(|task| {
         let is_up = task.placement.node().is_some_and(|it| view.state.is_up(it));
         is_up && task.is_live() && task.status.state == TaskState::Running

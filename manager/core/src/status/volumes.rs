@@ -120,7 +120,7 @@ fn location(
 
 /// Returns a remark on what the home means for a service with several tasks.
 fn remark_on_replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String {
-    let is_single = service.spec.mode.slot_count() <= 1 && service.spec.autoscale.is_none();
+    let is_single = service.spec.mode.slot_count() <= 1 && !service.spec.scales_out();
     if is_single || volume.source.is_per_slot() {
         let has_overlap = service.spec.starts_first() && volume.source.is_writable;
         let remark = if has_overlap {

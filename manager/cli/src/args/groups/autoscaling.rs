@@ -14,7 +14,8 @@ pub(crate) struct AutoscaleFlags {
     /// Maximum number of replicas; 0 turns autoscaling off
     #[arg(long, value_name = "NUMBER")]
     scale_max: Option<u32>,
-    /// Minimum number of replicas [default: 1]
+    /// Minimum number of replicas; with 0, a service with a domain sleeps while it has no requests
+    /// [default: 1]
     #[arg(long, value_name = "NUMBER")]
     scale_min: Option<u32>,
     /// Target CPU usage per task, as a percentage of --limit-cpu. If there is no limit, skep uses
@@ -24,7 +25,8 @@ pub(crate) struct AutoscaleFlags {
     /// Target memory usage per task, such as 80% of its memory limit or reservation
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     scale_memory: Option<u32>,
-    /// Target load per task, in new TCP connections per second, such as 50
+    /// Target load per task, in requests per second, such as 50. Without a domain, skep counts new
+    /// TCP connections
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     scale_requests: Option<u32>,
     /// How long the load must be low before a replica is removed [default: 5m]

@@ -2,23 +2,41 @@
 
 use super::ReportedState;
 use crate::state::State;
-use common::domains::traffic::{Traffic, TrafficReport};
-use common::{ServiceId, Timestamp};
-use std::collections::VecDeque;
+use common::domains::traffic::{REPORT_EVERY, Traffic, TrafficReport};
+use common::{NodeId, ServiceId, Timestamp};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 const RECENT: Duration = Duration::from_secs(60);
 const PERIOD: Duration = Duration::from_secs(5);
+/// A proxy that is silent for longer has no requests.
+const RATE_AGE_MAX: Duration = REPORT_EVERY.saturating_mul(3);
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReportedTraffic {
     /// The sums of the recent periods, each with its beginning. The oldest comes first.
     periods: VecDeque<(Timestamp, Traffic)>,
+    rates: BTreeMap<NodeId, Rate>,
+    reported_at: Timestamp,
+}
+
+/// The requests in the last two reports of a node.
+#[derive(Debug, Clone, Copy)]
+struct Rate {
+    previous: u64,
+    last: u64,
+    at: Timestamp,
 }
 
 impl ReportedState {
     /// Each proxy serves all services, so any node may report on any of them.
-    pub fn add_traffic(&mut self, state: &State, report: &TrafficReport, now: Timestamp) {
+    pub fn add_traffic(
+        &mut self,
+        state: &State,
+        node: NodeId,
+        report: &TrafficReport,
+        now: Timestamp,
+    ) {
         let with_domain =
             |id: &ServiceId| state.service(*id).filter(|it| !it.spec.domains.is_empty());
         self.traffic.retain(|id, _| with_domain(id).is_some());
@@ -30,7 +48,29 @@ impl ReportedState {
 
             let known = self.traffic.entry(service.id).or_default();
             known.add_to_period(&reported.total, now);
+            known.set_rate(node, reported.total.answers.requests, now);
+            known.reported_at = now;
         }
+    }
+
+    /// A request that is still open counts too, if the service can sleep.
+    pub(crate) fn last_request_at(&self, service: ServiceId) -> Option<Timestamp> {
+        Some(self.traffic.get(&service)?.reported_at)
+    }
+
+    /// Returns the requests per second. A single peak does not count.
+    pub(crate) fn sustained_requests(&self, service: ServiceId, now: Timestamp) -> u32 {
+        let rates = self
+            .traffic
+            .get(&service)
+            .into_iter()
+            .flat_map(|it| it.rates.values());
+        let current = rates.filter(|it| now.since(it.at) < RATE_AGE_MAX);
+
+        let sum = current
+            .map(|it| it.previous.min(it.last))
+            .fold(0, u64::saturating_add);
+        u32::try_from(sum).unwrap_or(u32::MAX)
     }
 
     /// Returns the sum over all nodes for the last minute.
@@ -50,6 +90,17 @@ impl ReportedState {
 }
 
 impl ReportedTraffic {
+    fn set_rate(&mut self, node: NodeId, requests: u64, now: Timestamp) {
+        self.rates.retain(|_, it| now.since(it.at) < RATE_AGE_MAX);
+
+        let rate = Rate {
+            previous: self.rates.get(&node).map_or(0, |it| it.last),
+            last: requests,
+            at: now,
+        };
+        self.rates.insert(node, rate);
+    }
+
     fn add_to_period(&mut self, traffic: &Traffic, now: Timestamp) {
         self.periods.retain(|(begun, _)| now.since(*begun) < RECENT);
 

@@ -4,6 +4,7 @@
 mod alerts;
 mod autoscaling;
 mod schedules;
+mod traffic;
 
 use common::container::ContainerSpec;
 use common::node::resources::Resources;

@@ -1,0 +1,120 @@
+//! What the leader makes of the reports of the proxies.
+
+use super::{Cluster, spec};
+use common::domains::traffic::{Answers, ServiceTraffic, TrafficReport};
+use common::node::load::Load;
+use common::service::autoscaling::Autoscale;
+use common::service::{Mode, ServiceSpec};
+use common::task::Task;
+use common::{NodeId, Stamp};
+use manager_core::requests;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn site(replicas: u32, autoscale: Option<Autoscale>) -> Cluster {
+    let spec = ServiceSpec {
+        domains: vec!["web.example".parse().expect("a route")],
+        autoscale,
+        ..spec(Mode::Replicated { replicas })
+    };
+    Cluster::new(spec, Stamp::default())
+}
+
+fn sleeping_site() -> Cluster {
+    let autoscale = Autoscale {
+        min: 0,
+        max: 1,
+        ..Autoscale::default()
+    };
+    site(1, Some(autoscale))
+}
+
+impl Cluster {
+    /// The tasks take turns. `status` gets the task, and the number of the request in its second.
+    fn visit(&mut self, seconds: u64, rate: usize, status: impl Fn(&Task, usize) -> u16) {
+        for _ in 0..seconds {
+            self.advance(Duration::from_secs(1));
+            let tasks = self.running();
+            for task in &tasks {
+                self.reported
+                    .add_task_load(task.id, Load::default(), self.now.at);
+                self.planner.on_load_reported(task.service);
+            }
+
+            let mut traffic = ServiceTraffic::default();
+            for (number, task) in tasks.iter().cycle().take(rate).enumerate() {
+                let status = status(task, number);
+                traffic.total.count(status, 0);
+                *traffic.tasks.entry(task.id).or_default() += Answers::of_status(status);
+            }
+
+            if rate > 0 {
+                let report = TrafficReport {
+                    services: [(self.service().id, traffic)].into(),
+                };
+                self.reported
+                    .add_traffic(&self.state, NodeId(1), &report, self.now.at);
+                self.planner.on_traffic_reported(&self.service());
+            }
+            self.planner.mark_dirty(self.service().id);
+            self.settle();
+        }
+    }
+
+    fn replicas_after(&mut self, seconds: u64, rate: usize) -> usize {
+        self.visit(seconds, rate, |_, _| 200);
+        self.running().len()
+    }
+
+    fn edit_site(&mut self, edit: impl FnOnce(&mut ServiceSpec)) {
+        let service = self.service();
+        let mut spec = service.spec.clone();
+        edit(&mut spec);
+
+        let changes = requests::update_service(&self.state, service.id, service.version, spec);
+        self.commit(changes.expect("the spec is valid").0);
+        self.settle();
+    }
+}
+
+#[test]
+fn the_replicas_follow_the_requests_of_a_domain() {
+    let autoscale = Autoscale {
+        max: 6,
+        requests: Some(50),
+        ..Autoscale::default()
+    };
+    let mut cluster = site(1, Some(autoscale));
+
+    assert_eq!(cluster.replicas_after(30, 50), 1);
+    assert_eq!(cluster.replicas_after(1, 900), 1, "one peak does not count");
+    assert_eq!(cluster.replicas_after(30, 0), 1);
+    assert_eq!(cluster.replicas_after(30, 190), 4);
+    assert_eq!(cluster.replicas_after(600, 0), 1);
+}
+
+#[test]
+fn a_service_sleeps_only_without_any_request() {
+    let mut cluster = sleeping_site();
+
+    for _ in 0..3 {
+        assert_eq!(cluster.replicas_after(290, 0), 1);
+        assert_eq!(cluster.replicas_after(1, 1), 1);
+    }
+    assert_eq!(cluster.replicas_after(301, 0), 0);
+    assert!(cluster.service().is_asleep());
+
+    cluster.elect();
+    assert_eq!(cluster.replicas_after(600, 0), 0);
+    assert_eq!(cluster.replicas_after(1, 1), 1);
+}
+
+#[test]
+fn an_update_wakes_a_service() {
+    let mut cluster = sleeping_site();
+    assert_eq!(cluster.replicas_after(301, 0), 0);
+
+    cluster.edit_site(|it| Arc::make_mut(&mut it.task).force += 1);
+    assert_eq!(cluster.replicas_after(10, 0), 1);
+    assert_eq!(cluster.replicas_after(300, 0), 0);
+}
