@@ -28,6 +28,7 @@ pub mod reported_state;
 pub(crate) mod restart;
 pub(crate) mod rolling_update;
 pub mod scheduler;
+mod server_errors;
 pub mod task_counts;
 pub(crate) mod update_policy;
 mod volumes;
@@ -264,7 +265,15 @@ impl Planner {
         if service.is_asleep() {
             self.autoscaler.mark_due(service.id);
         }
-        service.is_asleep()
+
+        let is_updating = service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state.is_under_way());
+        if is_updating {
+            self.dirty.insert(service.id);
+        }
+        service.is_asleep() || is_updating
     }
 
     /// Call this when a node is no longer overloaded, so that tasks can spread to it.

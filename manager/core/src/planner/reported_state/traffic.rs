@@ -1,8 +1,11 @@
 //! What the proxies have reported about the services with domains.
 
 use super::ReportedState;
+use crate::planner::server_errors::Comparison;
 use crate::state::State;
 use common::domains::traffic::{REPORT_EVERY, Traffic, TrafficReport};
+use common::service::Service;
+use common::service::update::UpdateFailure;
 use common::{NodeId, ServiceId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,6 +21,7 @@ pub(super) struct ReportedTraffic {
     periods: VecDeque<(Timestamp, Traffic)>,
     rates: BTreeMap<NodeId, Rate>,
     reported_at: Timestamp,
+    comparison: Comparison,
 }
 
 /// The requests in the last two reports of a node.
@@ -50,7 +54,16 @@ impl ReportedState {
             known.add_to_period(&reported.total, now);
             known.set_rate(node, reported.total.answers.requests, now);
             known.reported_at = now;
+
+            for (task, answers) in &reported.tasks {
+                known.comparison.add(state, service, *task, *answers);
+            }
         }
+    }
+
+    /// Returns a failure if the new tasks of the service's update answer clearly more 5xx.
+    pub(crate) fn server_errors(&self, service: &Service) -> Option<UpdateFailure> {
+        self.traffic.get(&service.id)?.comparison.failure(service)
     }
 
     /// A request that is still open counts too, if the service can sleep.

@@ -4,6 +4,7 @@ use super::{Cluster, spec};
 use common::domains::traffic::{Answers, ServiceTraffic, TrafficReport};
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
+use common::service::update::{FailureAction, UpdateState};
 use common::service::{Mode, ServiceSpec};
 use common::task::Task;
 use common::{NodeId, Stamp};
@@ -117,4 +118,41 @@ fn an_update_wakes_a_service() {
     cluster.edit_site(|it| Arc::make_mut(&mut it.task).force += 1);
     assert_eq!(cluster.replicas_after(10, 0), 1);
     assert_eq!(cluster.replicas_after(300, 0), 0);
+}
+
+#[test]
+fn an_update_fails_only_if_its_tasks_answer_clearly_more_errors() {
+    // The requests per second, and the errors in percent: before, of old tasks, and of new ones.
+    for (rate, [before, of_old, of_new], expected) in [
+        (100, [0, 0, 100], UpdateState::RolledBack),
+        (100, [1, 1, 30], UpdateState::RolledBack),
+        (2, [0, 0, 100], UpdateState::RolledBack),
+        (100, [0, 0, 2], UpdateState::Completed),
+        (100, [30, 30, 30], UpdateState::Completed),
+        // The database fails during the update.
+        (100, [0, 100, 100], UpdateState::Completed),
+        (0, [0, 0, 100], UpdateState::Completed),
+    ] {
+        let mut cluster = site(2, None);
+        let status = |percent: usize, number: usize| if number < percent { 500 } else { 200 };
+        cluster.visit(30, rate, |_, number| status(before, number));
+
+        let old = cluster.service().template;
+        cluster.edit_site(|it| {
+            Arc::make_mut(&mut it.task).force += 1;
+            it.update.delay = Duration::from_secs(3);
+            it.update.on_failure = FailureAction::Rollback;
+        });
+        let new = cluster.service().template;
+        assert_ne!(old, new);
+
+        cluster.visit(30, rate, |task, number| {
+            status(if task.template == new { of_new } else { of_old }, number)
+        });
+        let update = cluster.service().update.clone().expect("it was updated");
+        assert_eq!(
+            update.state, expected,
+            "{rate}, {before}, {of_old}, {of_new}"
+        );
+    }
 }
