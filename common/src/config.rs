@@ -73,8 +73,8 @@ impl ConfigKind {
 
 /// The content of a config, or the encrypted content of a secret.
 ///
-/// The command line encrypts a secret, and only the agents that mount it decrypt it. Managers never
-/// have it in clear text.
+/// The command line encrypts a secret, and only the agents that mount it decrypt it. Managers
+/// decrypt only the secrets of domains.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigContent {
     Config(Blob),

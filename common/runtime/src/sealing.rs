@@ -1,6 +1,6 @@
 //! Encryption of secrets between the command line and the nodes that mount them.
 //!
-//! Managers store the key and the encrypted secrets, but never decrypt them.
+//! Managers store the key and the encrypted secrets, but decrypt only those of domains.
 
 use crate::clock;
 use crate::codec::{SealContext, SealKey};

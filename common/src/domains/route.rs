@@ -1,6 +1,7 @@
 //! A route leads the requests for a name and a path to a port of a service.
 
 use super::name::{BadDomainName, DomainName};
+use crate::name::Name;
 use crate::network::Subnet;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -22,6 +23,8 @@ pub struct Route {
     pub redirect_from: Vec<DomainName>,
     pub protocol: RouteProtocol,
     pub tls: TlsMode,
+    /// The secret with the user's own certificate and its key. Its newest version counts.
+    pub certificate: Option<Name>,
     /// An empty list stands for the default, which depends on the name.
     pub allow: Vec<AllowedClients>,
     /// A request ends if no byte passes in either direction for so long.
@@ -46,7 +49,7 @@ string_enum! {
 string_enum! {
     #[derive(Default)]
     pub enum TlsMode {
-        /// The leader gets a certificate, from the local CA or by ACME.
+        /// The leader gets a certificate, from the local CA, by ACME, or from a secret.
         #[default]
         Auto = "auto",
         Off = "off",
@@ -85,6 +88,7 @@ impl Route {
             redirect_from: Vec::new(),
             protocol: RouteProtocol::default(),
             tls: TlsMode::default(),
+            certificate: None,
             allow: Vec::new(),
             idle_timeout: IDLE_TIMEOUT_DEFAULT,
         }
@@ -93,6 +97,11 @@ impl Route {
     /// Returns the route's own name, and those that redirect to it.
     pub fn names(&self) -> impl Iterator<Item = &DomainName> {
         [&self.name].into_iter().chain(&self.redirect_from)
+    }
+
+    /// Returns the names of the secrets that the route needs.
+    pub fn secrets(&self) -> impl Iterator<Item = &Name> {
+        self.certificate.iter()
     }
 
     /// Once a router forwards a port, anyone can ask for a local name. So it is closed by default.

@@ -4,11 +4,12 @@
 mod acme;
 mod certificates;
 pub(crate) mod logs;
+mod secrets;
 
 use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
 use common::domains::{DomainName, DomainSettingsUpdate};
-use manager_core::features::domains::{Step, after_failure, after_success, next_step};
+use manager_core::features::domains::{Step, after_failure, after_success, next_import, next_step};
 use manager_core::requests::domains as requests;
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -30,10 +31,11 @@ pub(crate) async fn run(cluster: ClusterHandle) {
         let changes = match next_step(&state, now) {
             Step::ClearFailure(name) => vec![DomainChange::ClearFailure { name }],
             Step::Forget(name) => vec![DomainChange::Forget { name }],
+            Step::Import(import) => vec![secrets::import(&state, import, now)],
             Step::Certify(name) if name.is_local() => certify_locally(&cluster, &state, &name),
             Step::Certify(name) => tokio::select! {
                 changes = Box::pin(order(&cluster, &name)) => changes,
-                _ = states.wait_for(|it| it.domains().acme != state.domains().acme) => continue,
+                _ = states.wait_for(|it| interrupts(&state, it)) => continue,
             },
             Step::Wait(until) => {
                 drop(state);
@@ -57,6 +59,11 @@ pub(crate) async fn run(cluster: ClusterHandle) {
             tokio::time::sleep(COMMIT_RETRY).await;
         }
     }
+}
+
+/// An order can take minutes, and is continued later.
+fn interrupts(before: &State, now: &State) -> bool {
+    now.domains().acme != before.domains().acme || next_import(now).is_some()
 }
 
 pub(crate) async fn configure(

@@ -189,6 +189,7 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         endpoint: EndpointMode::DnsRoundRobin,
         domains: vec![common::domains::Route {
             strip_path: true,
+            certificate: Some("site.pem".parse().expect("a name")),
             redirect_from: vec!["www.example.com".parse().expect("a name")],
             protocol: common::domains::RouteProtocol::H2c,
             tls: common::domains::TlsMode::Off,

@@ -24,7 +24,23 @@ pub(crate) fn check(tree: &YamlNode, report: &Report) {
                 }
             }
         }
+        for secret in secrets_of_domains(service) {
+            if let Some(name) = secret.as_text() {
+                check_defined(tree, "secrets", name, secret.at, report);
+            }
+        }
     }
+}
+
+/// Returns the values in `x-domain` that name secrets.
+pub(super) fn secrets_of_domains(service: &YamlNode) -> impl Iterator<Item = &YamlNode> {
+    let given = service.get("x-domain").into_iter();
+    let routes = given.flat_map(|it| it.as_list().unwrap_or(std::slice::from_ref(it)));
+
+    routes.flat_map(|route| {
+        let keys = [("tls", "secret")].into_iter();
+        keys.filter_map(|(section, key)| route.get(section)?.get(key))
+    })
 }
 
 fn check_defined(tree: &YamlNode, kind: &str, name: &str, at: Position, report: &Report) {

@@ -3,6 +3,7 @@
 //! Removes the other services from the tree, and then the networks, volumes, configs and secrets
 //! that no remaining service uses.
 
+use super::references::secrets_of_domains;
 use crate::problem::{Fault, Report, quote};
 use crate::source::Position;
 use crate::yaml::node::{Map, YamlNode, parse_bool};
@@ -225,6 +226,11 @@ pub(crate) fn drop_unused(tree: &mut YamlNode) {
                 .or_default()
                 .extend(sources.map(str::to_owned));
         }
+
+        let secrets = secrets_of_domains(service).filter_map(YamlNode::as_text);
+        used.entry("secrets")
+            .or_default()
+            .extend(secrets.map(str::to_owned));
     }
 
     for (kind, names) in used {

@@ -65,11 +65,14 @@ static STANDBY: Object = object("`x-standby`").with(&[(
 
 static DOMAIN: Object = object("a domain").with(&[
     (
-        "name port path redirect_from protocol tls allow idle_timeout",
+        "name port path redirect_from protocol allow idle_timeout",
         Value,
     ),
     ("strip_path", Flag),
+    ("tls", Mapping(&DOMAIN_TLS)),
 ]);
+
+static DOMAIN_TLS: Object = object("`tls`").with(&[("secret", Value)]);
 
 static CONFIG: Object = object("a config").with(&[
     ("name file environment content labels", Value),

@@ -9,6 +9,7 @@ use crate::load::Loaded;
 use crate::model::{self, Service};
 use crate::problem::{Fault, Report};
 use common::Name;
+use common::domains::Route;
 use common::name::BadName;
 use common::service::{Dependency, DependencyCondition, STACK_IMAGE_LABEL, ServiceSpec};
 use std::collections::BTreeMap;
@@ -51,7 +52,7 @@ impl ServiceConverter<'_> {
             rollback: given.rollback.clone(),
             depends_on: self.depends_on(),
             ports: self.ports(),
-            domains: given.domains.clone(),
+            domains: self.domains(),
             endpoint: given.endpoint,
             sticky: given.sticky,
             no_rebalance: given.no_rebalance,
@@ -71,6 +72,23 @@ impl ServiceConverter<'_> {
     /// Returns the name in the cluster of the service with this key.
     fn full_name(&self, key: &str) -> Result<Name, BadName> {
         format!("{}_{key}", self.loaded.project.name).parse()
+    }
+
+    /// Returns the routes, with the names that their secrets have in the cluster.
+    fn domains(&self) -> Vec<Route> {
+        // Undefined secrets and invalid names are reported elsewhere.
+        let rename_secret = |name: &mut Name| {
+            let defined = self.loaded.project.secrets.get(name.as_str());
+            if let Some(in_cluster) = defined.and_then(|it| it.owner.name().parse().ok()) {
+                *name = in_cluster;
+            }
+        };
+
+        let mut routes = self.service.domains.clone();
+        for route in &mut routes {
+            route.certificate.iter_mut().for_each(rename_secret);
+        }
+        routes
     }
 
     /// Returns the dependencies of the service. Links count too, because Docker Compose starts

@@ -3,10 +3,12 @@
 //! Let's Encrypt allows five failed validations of a name per hour, and five certificates per week.
 
 use crate::state::State;
-use crate::state::domains::{Certificate, DomainChange, Domains, FailureKind, OrderFailure};
-use common::WallTime;
+use crate::state::domains::{
+    Certificate, DomainChange, Domains, FailureKind, Issuer, OrderFailure,
+};
 use common::domains::DomainName;
 use common::time::{backoff, millis};
+use common::{ConfigId, WallTime};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -30,11 +32,18 @@ const WAIT_MAX: Duration = HOUR.saturating_mul(48);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     Certify(DomainName),
+    Import(Import),
     /// No order is needed any more, such as after a wrong clock was corrected.
     ClearFailure(DomainName),
     Forget(DomainName),
     /// Without a time, only a change of the state leads to another step.
     Wait(Option<WallTime>),
+}
+
+/// The leader decrypts a secret, so that the proxies need no key for all secrets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Import {
+    Certificate { name: DomainName, secret: ConfigId },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,8 +53,12 @@ pub enum Challenge {
 }
 
 pub fn next_step(state: &State, now: WallTime) -> Step {
+    if let Some(import) = next_import(state) {
+        return Step::Import(import);
+    }
+
     let domains = state.domains();
-    let used = state.names_with_tls();
+    let mut used = state.names_with_tls();
 
     // A board without a battery starts in 1970, and gets the time soon afterwards.
     if now < WallTime::PLAUSIBLE {
@@ -60,10 +73,12 @@ pub fn next_step(state: &State, now: WallTime) -> Step {
         return Step::Forget(name.clone());
     }
 
-    let mut failed = domains.failures.keys();
-    if let Some(name) = failed.find(|it| renew_at(domains, it, now) > Some(now)) {
+    let mut failures = domains.failures.iter();
+    if let Some((name, _)) = failures.find(|(name, it)| is_obsolete(state, name, it, now)) {
         return Step::ClearFailure(name.clone());
     }
+
+    used.retain(|it| !state.issuer_for(it).is_secret());
 
     // Local names come first, because they wait for no other server.
     let due_times = used.iter().map(|name| {
@@ -73,6 +88,38 @@ pub fn next_step(state: &State, now: WallTime) -> Step {
     match due_times.min() {
         Some((due_at, _, name)) if due_at <= now => Step::Certify(name.clone()),
         next => Step::Wait(next.map(|(due_at, ..)| due_at)),
+    }
+}
+
+pub fn next_import(state: &State) -> Option<Import> {
+    let domains = state.domains();
+
+    state.names_with_tls().into_iter().find_map(|name| {
+        let issuer = state.issuer_for(name);
+        let Issuer::Secret { version, .. } = issuer else {
+            return None;
+        };
+
+        let is_imported = domains
+            .certificates
+            .get(name)
+            .is_some_and(|it| it.issuer == issuer);
+        let failure = domains.failures.get(name);
+        let has_failed = failure.is_some_and(|it| it.kind == FailureKind::BadSecret(version));
+        (!is_imported && !has_failed).then(|| Import::Certificate {
+            name: name.clone(),
+            secret: version,
+        })
+    })
+}
+
+fn is_obsolete(state: &State, name: &DomainName, failure: &OrderFailure, now: WallTime) -> bool {
+    match (state.issuer_for(name), failure.kind) {
+        (Issuer::Secret { version, .. }, kind) => kind != FailureKind::BadSecret(version),
+        (Issuer::LocalCa | Issuer::Acme { .. }, FailureKind::BadSecret(_)) => true,
+        (Issuer::LocalCa | Issuer::Acme { .. }, _) => {
+            renew_at(state.domains(), name, now) > Some(now)
+        }
     }
 }
 
@@ -127,7 +174,7 @@ pub fn after_failure(
         }
         FailureKind::Challenge | FailureKind::UnknownAccount | FailureKind::Refused => usual_wait,
         FailureKind::RateLimited => usual_wait.max(WAIT_AFTER_RATE_LIMIT),
-        FailureKind::WrongClock => WAIT_MAX,
+        FailureKind::WrongClock | FailureKind::BadSecret(_) => WAIT_MAX,
     };
 
     let (refusals, outages) = if kind == FailureKind::Unreachable {
@@ -161,7 +208,7 @@ fn renew_at(domains: &Domains, name: &DomainName, now: WallTime) -> Option<WallT
 
     // Only the local CA can have had a clock that was ahead.
     let is_from_future = name.is_local() && certificate.begins > now;
-    let is_suitable = certificate.issuer == domains.issuer_for(name) && !is_from_future;
+    let is_suitable = certificate.issuer == domains.ca_for(name) && !is_from_future;
     is_suitable.then(|| certificate.renew_at())
 }
 
@@ -170,7 +217,7 @@ fn is_worthless(domains: &Domains, name: &DomainName, now: WallTime) -> bool {
     let is_valid = domains
         .certificates
         .get(name)
-        .is_some_and(|it| it.expires > now);
+        .is_some_and(|it| it.expires > now && !it.issuer.is_secret());
     let has_failed_recently = domains
         .failures
         .get(name)

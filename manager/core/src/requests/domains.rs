@@ -3,7 +3,7 @@
 use super::{Answer, conflict, invalid};
 use crate::state::State;
 use crate::state::change::Change;
-use crate::state::domains::DomainChange;
+use crate::state::domains::{DomainChange, Issuer};
 use common::domains::{DomainName, DomainSettingsUpdate};
 
 pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> {
@@ -46,6 +46,11 @@ pub fn retry(state: &State, name: DomainName) -> Answer<Change> {
     if !state.domains().failures.contains_key(&name) {
         return conflict(format!(
             "no order for {name} has failed: see `skep domain ls`"
+        ));
+    }
+    if let Issuer::Secret { name: secret, .. } = state.issuer_for(&name) {
+        return conflict(format!(
+            "the certificate of {name} comes from the secret {secret}: deploy a new version of that"
         ));
     }
     Ok(Change::Domain(DomainChange::Retry { name }))

@@ -4,6 +4,7 @@ use crate::state::State;
 use crate::state::change::{Batch, Change, ConfigChange};
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::config::{ConfigKind, ConfigObject};
+use common::domains::Route;
 use common::service::ServiceSpec;
 use common::{ConfigId, Version};
 use std::cmp::Reverse;
@@ -144,6 +145,7 @@ impl State {
         let uses_config = |spec: &&ServiceSpec| {
             let references = &spec.task.container.config_refs;
             references.iter().any(|it| it.file == config.id)
+                || self.secrets_of_domains(spec).any(|it| it == config.id)
         };
 
         // A service that waits for a migration needs the config afterwards.
@@ -169,13 +171,34 @@ impl State {
                 return Err(Conflict::MissingConfig { kind, name });
             }
         }
+
+        let kind = ConfigKind::Secret;
+        for name in spec.domains.iter().flat_map(Route::secrets) {
+            if self.config_named(kind, name.as_str()).is_none() {
+                let name = name.clone();
+                return Err(Conflict::MissingConfig { kind, name });
+            }
+        }
         Ok(())
+    }
+
+    /// Routes use the newest version, so that no rollback brings a replaced key or password back.
+    fn secrets_of_domains<'a>(
+        &'a self,
+        spec: &'a ServiceSpec,
+    ) -> impl Iterator<Item = ConfigId> + 'a {
+        let names = spec.domains.iter().flat_map(Route::secrets);
+        names.filter_map(|it| Some(self.config_named(ConfigKind::Secret, it.as_str())?.id))
     }
 
     /// Configs and secrets of stacks that no service references, neither in its spec nor in a
     /// previous version to which it can roll back. Also the oldest files beyond their limit.
     pub(crate) fn unused_configs(&self) -> Vec<ConfigId> {
-        let used = referenced_by(self.specs_with_history());
+        let mut used = referenced_by(self.specs_with_history());
+        used.extend(
+            self.specs_with_history()
+                .flat_map(|it| self.secrets_of_domains(it)),
+        );
 
         let of_stacks = self.tables.configs.values().filter(|it| it.stack.is_some());
         let (kept, unused): (Vec<_>, Vec<_>) = of_stacks.partition(|it| used.contains(&it.id));

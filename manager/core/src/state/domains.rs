@@ -9,13 +9,14 @@ pub use conflicts::DomainConflict;
 
 use crate::state::State;
 use crate::state::outcome::{Conflict, Event, Outcome};
-use common::WallTime;
 use common::cluster::CertificateAuthority;
+use common::config::ConfigKind;
 use common::domains::{
     AcmeSettings, CertifiedKey, DomainName, ProxyConfig, ProxySettings, Route, TlsMode,
 };
 use common::secret::Secret;
 use common::service::Service;
+use common::{ConfigId, Name, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -52,7 +53,14 @@ pub struct Certificate {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Issuer {
     LocalCa,
-    Acme { directory_url: String },
+    Acme {
+        directory_url: String,
+    },
+    /// The user has the certificate from elsewhere, and renews it.
+    Secret {
+        name: Name,
+        version: ConfigId,
+    },
 }
 
 /// An order that the CA has accepted. A new leader continues it instead of placing another one.
@@ -89,6 +97,8 @@ pub enum FailureKind {
     Refused,
     /// By the leader's clock, a new certificate was old already.
     WrongClock,
+    /// This version of a secret has no usable certificate.
+    BadSecret(ConfigId),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,6 +145,7 @@ impl fmt::Display for Issuer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Issuer::LocalCa => f.write_str("the local CA"),
+            Issuer::Secret { name, .. } => write!(f, "secret {name}"),
             Issuer::Acme { directory_url } => {
                 let host = directory_url.split('/').nth(2);
                 f.write_str(host.unwrap_or(directory_url))
@@ -143,8 +154,15 @@ impl fmt::Display for Issuer {
     }
 }
 
+impl Issuer {
+    pub fn is_secret(&self) -> bool {
+        matches!(self, Issuer::Secret { .. })
+    }
+}
+
 impl Domains {
-    pub fn issuer_for(&self, name: &DomainName) -> Issuer {
+    /// Returns the CA for a name without a certificate of the user's own.
+    pub fn ca_for(&self, name: &DomainName) -> Issuer {
         if name.is_local() {
             return Issuer::LocalCa;
         }
@@ -167,7 +185,7 @@ impl Domains {
         self.acme.clone_from(acme);
 
         for (name, former) in std::mem::take(&mut self.former_certificates) {
-            if former.issuer == self.issuer_for(&name) {
+            if former.issuer == self.ca_for(&name) {
                 self.put_certificate(&name, former);
             } else {
                 self.former_certificates.insert(name, former);
@@ -179,7 +197,7 @@ impl Domains {
         let issuer = certificate.issuer.clone();
 
         let replaced = self.certificates.insert(name.clone(), certificate);
-        if let Some(former) = replaced.filter(|it| it.issuer != issuer) {
+        if let Some(former) = replaced.filter(|it| it.issuer != issuer && !it.issuer.is_secret()) {
             self.former_certificates.insert(name.clone(), former);
         }
     }
@@ -221,6 +239,21 @@ impl State {
         let routes = self.routes().map(|(_, route)| route);
         let with_tls = routes.filter(|it| it.tls == TlsMode::Auto);
         with_tls.flat_map(Route::names).collect()
+    }
+
+    pub fn issuer_for(&self, name: &DomainName) -> Issuer {
+        let mut routes = self
+            .routes()
+            .filter(|(_, route)| route.names().any(|it| it == name));
+        let secret = routes.find_map(|(_, route)| route.certificate.as_ref());
+
+        match secret.and_then(|it| self.config_named(ConfigKind::Secret, it.as_str())) {
+            Some(secret) => Issuer::Secret {
+                name: secret.name.clone(),
+                version: secret.id,
+            },
+            None => self.domains().ca_for(name),
+        }
     }
 
     /// The nodes get only the keys of names that are in use.

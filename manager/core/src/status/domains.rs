@@ -12,6 +12,9 @@ use common::task::TaskState;
 use common::{Name, WallTime};
 use std::time::Duration;
 
+/// Users renew their own certificates by hand, which takes time.
+const OWN_CERTIFICATE_WARNING: Duration = Duration::from_secs(14 * 86_400);
+
 /// A route, or a name that redirects to one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainView {
@@ -42,7 +45,7 @@ pub fn domains(view: ClusterView<'_>) -> Vec<DomainView> {
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let domains = view.state.domains();
     let is_clock_set = view.now.wall >= WallTime::PLAUSIBLE;
-    if domains.failures.is_empty() && is_clock_set {
+    if domains.failures.is_empty() && domains.certificates.is_empty() && is_clock_set {
         return Vec::new();
     }
 
@@ -57,7 +60,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
             (None, None) if !is_clock_set => {
                 format!("{name} gets no certificate, because the leader's clock is not set")
             }
-            (_, None) => return None,
+            (_, None) => format!("{name}: {}", of_own_certificate(view, name)?),
         };
 
         Some(Problem {
@@ -126,6 +129,9 @@ fn of_certificate(view: ClusterView<'_>, name: &DomainName) -> Option<String> {
     let is_valid = valid_certificate(view, name).is_some();
 
     let Some(failure) = view.state.domains().failures.get(name) else {
+        if let Some(problem) = of_own_certificate(view, name) {
+            return Some(problem);
+        }
         return match (is_valid, view.now.wall >= WallTime::PLAUSIBLE) {
             (true, _) => None,
             (false, true) => Some("its certificate is being ordered".to_owned()),
@@ -134,6 +140,10 @@ fn of_certificate(view: ClusterView<'_>, name: &DomainName) -> Option<String> {
             }
         };
     };
+
+    if let FailureKind::BadSecret(_) = failure.kind {
+        return Some(format!("{}. {}", failure.reason, remedy(failure)));
+    }
 
     let what = if is_valid {
         "its renewal has failed"
@@ -153,6 +163,25 @@ fn of_certificate(view: ClusterView<'_>, name: &DomainName) -> Option<String> {
     ))
 }
 
+fn of_own_certificate(view: ClusterView<'_>, name: &DomainName) -> Option<String> {
+    let Certificate {
+        issuer, expires, ..
+    } = view.state.domains().certificates.get(name)?;
+    let is_soon = expires.0 < view.now.wall.0 + common::time::millis(OWN_CERTIFICATE_WARNING);
+    if !is_soon || !issuer.is_secret() || !view.state.issuer_for(name).is_secret() {
+        return None;
+    }
+
+    let when = if *expires > view.now.wall {
+        format!("expires in {}", time_until(view, *expires))
+    } else {
+        "has expired".to_owned()
+    };
+    Some(format!(
+        "the certificate in the {issuer} {when}: deploy a new one"
+    ))
+}
+
 fn remedy(failure: &OrderFailure) -> &'static str {
     match failure.kind {
         FailureKind::Unreachable => "Check that the managers can reach the CA",
@@ -164,6 +193,9 @@ fn remedy(failure: &OrderFailure) -> &'static str {
         FailureKind::UnknownAccount => "skep will create a new account",
         FailureKind::Refused => "Check the name, and `skep domain config`",
         FailureKind::WrongClock => "Check the clocks of the managers",
+        FailureKind::BadSecret(_) => {
+            "Put the certificate, its chain and its key into one PEM file, and deploy that"
+        }
     }
 }
 

@@ -96,7 +96,7 @@ impl World {
                 chain_pem: String::new(),
                 key_pem: Default::default(),
             },
-            issuer: self.state.domains().issuer_for(&name()),
+            issuer: self.state.issuer_for(&name()),
             begins,
             expires: WallTime(begins.0 + 90 * DAY),
         };

@@ -152,11 +152,9 @@ async fn continue_order(
     }
 
     let chain_pem = Box::pin(order.poll_certificate(&polling)).await?;
-    let issuer = cluster.state().domains().issuer_for(name);
-    let certificate = certificates::read(chain_pem, open.key_pem, issuer);
-    certificate.ok_or(OrderError::Unusable(
-        "has sent a certificate for another key",
-    ))
+    let issuer = cluster.state().domains().ca_for(name);
+    let certificate = certificates::read(name, chain_pem, open.key_pem, issuer);
+    certificate.map_err(|_| OrderError::Unusable("has sent a certificate for another name or key"))
 }
 
 /// Creates the cluster's account if it has none, which agrees to the CA's terms.

@@ -11,13 +11,29 @@ use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, CustomExtension, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
 };
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use time::Duration;
+use x509_parser::extensions::GeneralName;
 
 /// Certificates begin so long ago, because the clocks of visitors may be behind.
 const BACKDATING: Duration = Duration::days(1);
 const LOCAL_VALIDITY: Duration = Duration::days(365);
 const AUTHORITY_VALIDITY: Duration = Duration::days(20 * 365);
+const BEGIN: &str = "-----BEGIN ";
 const VALID: &str = "skep has made the parameters and the keys";
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum BadCertificate {
+    #[error("it has no certificate in PEM format")]
+    NoCertificate,
+    #[error("it has no key in PEM format, or one with a passphrase")]
+    NoKey,
+    #[error("its key is not that of its first certificate, or is of an unsupported kind")]
+    OtherKey,
+    #[error("its certificate is not for {0}")]
+    OtherName(DomainName),
+}
 
 /// The CA can certify only local names. So a device that trusts it risks no other site.
 pub(super) fn make_local_ca(cluster: ClusterId, now: WallTime) -> CertificateAuthority {
@@ -70,7 +86,7 @@ pub(super) fn sign_locally(
 
     let key = new_key();
     let signed = params.signed_by(&key, &issuer.expect(VALID)).expect(VALID);
-    read(signed.pem(), secret(&key), Issuer::LocalCa).expect(VALID)
+    read(name, signed.pem(), secret(&key), Issuer::LocalCa).expect(VALID)
 }
 
 /// Returns the answer to TLS-ALPN-01.
@@ -95,23 +111,67 @@ pub(super) fn make_request(name: &DomainName, key_pem: &Secret) -> Vec<u8> {
     request.expect(VALID).der().to_vec()
 }
 
-/// Returns `None` unless the chain begins with a certificate for this key.
-pub(super) fn read(chain_pem: String, key_pem: Secret, issuer: Issuer) -> Option<Certificate> {
-    let (_, pem) = x509_parser::pem::parse_x509_pem(chain_pem.as_bytes()).ok()?;
-    let certificate = pem.parse_x509().ok()?;
-    if *certificate.public_key().subject_public_key.data != *read_key(&key_pem).public_key_raw() {
-        return None;
+/// Reads a user's file, which has a chain and its key.
+pub(super) fn import(
+    name: &DomainName,
+    pem: &Secret,
+    issuer: Issuer,
+) -> Result<Certificate, BadCertificate> {
+    let text = String::from_utf8_lossy(pem.reveal());
+    let is_certificate = |block: &&str| block.starts_with("CERTIFICATE-----");
+    let (chain, others): (Vec<&str>, Vec<&str>) =
+        text.split(BEGIN).skip(1).partition(is_certificate);
+    let join = |blocks: Vec<&str>| blocks.iter().flat_map(|it| [BEGIN, it]).collect::<String>();
+
+    read(
+        name,
+        join(chain),
+        Secret::new(join(others).into_bytes()),
+        issuer,
+    )
+}
+
+/// Fails unless the chain begins with a certificate for this name and this key.
+pub(super) fn read(
+    name: &DomainName,
+    chain_pem: String,
+    key_pem: Secret,
+    issuer: Issuer,
+) -> Result<Certificate, BadCertificate> {
+    let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes());
+    let chain: Vec<_> = chain.collect::<Result<_, _>>().unwrap_or_default();
+    let first = chain
+        .first()
+        .and_then(|it| x509_parser::parse_x509_certificate(it).ok());
+    let (_, first) = first.ok_or(BadCertificate::NoCertificate)?;
+
+    let key = PrivateKeyDer::from_pem_slice(key_pem.reveal()).map_err(|_| BadCertificate::NoKey)?;
+    let provider = rustls::crypto::ring::default_provider();
+    rustls::sign::CertifiedKey::from_der(chain.clone(), key, &provider)
+        .map_err(|_| BadCertificate::OtherKey)?;
+
+    let names = first.subject_alternative_name().ok().flatten();
+    let mut names = names.iter().flat_map(|it| &it.value.general_names);
+    if !names.any(|it| matches!(it, GeneralName::DNSName(it) if covers(it, name))) {
+        return Err(BadCertificate::OtherName(name.clone()));
     }
 
     let time = |it: x509_parser::time::ASN1Time| {
-        Some(WallTime(u64::try_from(it.timestamp()).ok()? * 1_000))
+        WallTime(u64::try_from(it.timestamp()).unwrap_or(0) * 1_000)
     };
-    Some(Certificate {
-        begins: time(certificate.validity().not_before)?,
-        expires: time(certificate.validity().not_after)?,
+    Ok(Certificate {
+        begins: time(first.validity().not_before),
+        expires: time(first.validity().not_after),
         key: CertifiedKey { chain_pem, key_pem },
         issuer,
     })
+}
+
+/// A wildcard stands for exactly one label.
+fn covers(certified: &str, name: &DomainName) -> bool {
+    let certified = certified.to_ascii_lowercase();
+    let parent = name.as_str().split_once('.').map(|(_, parent)| parent);
+    certified == name.as_str() || certified.strip_prefix("*.") == parent
 }
 
 /// The subject is empty, because a name can be too long for it.
@@ -131,4 +191,41 @@ fn read_key(pem: &Secret) -> KeyPair {
 
 fn secret(key: &KeyPair) -> Secret {
     Secret::new(key.serialize_pem().into_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_own_certificate_must_fit_its_name_and_its_key() {
+        let key = new_key();
+        let params = CertificateParams::new(["*.example.com".to_owned()]).unwrap();
+        let chain = params.self_signed(&key).unwrap().pem();
+        let check = |name: &str, parts: &[&str]| {
+            let pem = Secret::new(parts.concat().into_bytes());
+            import(&name.parse().unwrap(), &pem, Issuer::LocalCa).map(|it| it.key.chain_pem)
+        };
+
+        let key = key.serialize_pem();
+        assert_eq!(check("a.example.com", &[&key, &chain]), Ok(chain.clone()));
+        assert_eq!(
+            check("a.example.com", &[&chain]),
+            Err(BadCertificate::NoKey)
+        );
+        assert_eq!(
+            check("a.example.com", &[&key]),
+            Err(BadCertificate::NoCertificate)
+        );
+
+        let other_key = new_key().serialize_pem();
+        assert_eq!(
+            check("a.example.com", &[&chain, &other_key]),
+            Err(BadCertificate::OtherKey)
+        );
+        for name in ["example.com", "a.b.example.com"] {
+            let refusal = BadCertificate::OtherName(name.parse().unwrap());
+            assert_eq!(check(name, &[&chain, &key]), Err(refusal));
+        }
+    }
 }

@@ -132,7 +132,7 @@ fn between(
     // A path cannot protect anything: applications differ in how they decode it.
     let setting = if route.allowed_clients() != other_route.allowed_clients() {
         "allow"
-    } else if route.tls != other_route.tls {
+    } else if route.tls != other_route.tls || route.certificate != other_route.certificate {
         "tls"
     } else {
         return None;

@@ -1,0 +1,55 @@
+//! Reads the secrets of domains. They are the only ones that a manager decrypts.
+
+use super::certificates;
+use common::domains::DomainName;
+use common::secret::Secret;
+use common::{ConfigId, WallTime};
+use manager_core::features::domains::{Import, after_failure};
+use manager_core::state::State;
+use manager_core::state::domains::{DomainChange, FailureKind};
+use runtime::sealing::SecretsKey;
+
+pub(super) fn import(state: &State, import: Import, now: WallTime) -> DomainChange {
+    match import {
+        Import::Certificate { name, secret } => import_certificate(state, name, secret, now),
+    }
+}
+
+/// The error never has a part of the content.
+pub(super) fn read(state: &State, secret: ConfigId) -> Result<Secret, String> {
+    let (Some(cluster), Some(secret)) = (state.cluster(), state.config(secret)) else {
+        return Err("it does not exist".to_owned());
+    };
+
+    let key = SecretsKey::new(&cluster.secrets_key);
+    let content = key.and_then(|it| it.unseal(&secret.name, secret.content.blob()));
+    content
+        .map(|it| Secret::new(it.to_vec()))
+        .map_err(|it| it.to_string())
+}
+
+fn import_certificate(
+    state: &State,
+    name: DomainName,
+    secret: ConfigId,
+    now: WallTime,
+) -> DomainChange {
+    let issuer = state.issuer_for(&name);
+    let imported = read(state, secret).and_then(|pem| {
+        certificates::import(&name, &pem, issuer.clone()).map_err(|it| it.to_string())
+    });
+
+    match imported {
+        Ok(certificate) => DomainChange::Issued { name, certificate },
+        Err(error) => {
+            let reason = format!("the {issuer} is unusable: {error}");
+            after_failure(
+                state.domains(),
+                &name,
+                FailureKind::BadSecret(secret),
+                reason,
+                now,
+            )
+        }
+    }
+}
