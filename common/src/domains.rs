@@ -1,12 +1,15 @@
 //! Domains: the names under which the proxy on each node serves a service.
 
+pub mod auth;
 pub mod name;
 pub mod route;
 pub mod traffic;
 
+pub use auth::{Auth, ForwardAuth, Logins};
 pub use name::DomainName;
 pub use route::{AllowedClients, Route, RoutePath, RouteProtocol, TlsMode};
 
+use crate::name::Name;
 use crate::network::Subnet;
 use crate::secret::Secret;
 use serde::{Deserialize, Serialize};
@@ -64,6 +67,8 @@ pub struct ProxyConfig {
     pub account_thumbprint: Option<String>,
     /// The certificates that answer TLS-ALPN-01.
     pub challenges: BTreeMap<DomainName, CertifiedKey>,
+    /// The logins for basic auth, by the name of their secret.
+    pub logins: BTreeMap<Name, Logins>,
 }
 
 impl ProxySettings {

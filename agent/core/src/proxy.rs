@@ -7,7 +7,7 @@ pub use routing::{Decision, Refusal, RequestFacts};
 
 use crate::network::plan::ipv4;
 use crate::network::{LocalView, tunnel};
-use common::domains::{AllowedClients, DomainName, ProxyConfig, Route, TlsMode};
+use common::domains::{AllowedClients, Auth, DomainName, ForwardAuth, ProxyConfig, Route, TlsMode};
 use common::network::map::{MappedRoute, MappedService, MappedTask};
 use common::{ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,8 @@ const DRAIN_LIMIT_OF_LAST_TASK: Duration = Duration::from_secs(5);
 pub struct ProxyTable {
     pub config: Arc<ProxyConfig>,
     pub sites: BTreeMap<DomainName, Site>,
+    /// The routes to the services that check logins for others.
+    pub auth_routes: BTreeMap<ForwardAuth, SiteRoute>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,15 +81,24 @@ impl ProxyTable {
     /// Returns `None` if the cluster has no domain, and so needs no proxy.
     pub fn new(view: &LocalView) -> Option<ProxyTable> {
         let mut sites = BTreeMap::new();
+        let mut auth_routes = BTreeMap::new();
 
         for (id, service) in &view.map.services {
             for mapped in &service.routes {
                 add_route(&mut sites, site_route(view, *id, service, mapped));
+
+                if let Some(Auth::Forward(forward)) = &mapped.route.auth {
+                    auth_routes.extend(auth_route(view, forward).map(|it| (forward.clone(), it)));
+                }
             }
         }
 
         let config = Arc::clone(&view.map.proxy);
-        (!sites.is_empty()).then_some(ProxyTable { config, sites })
+        (!sites.is_empty()).then_some(ProxyTable {
+            config,
+            sites,
+            auth_routes,
+        })
     }
 }
 
@@ -153,6 +164,24 @@ fn add_route(sites: &mut BTreeMap<DomainName, Site>, added: SiteRoute) {
     let routes = &mut sites.entry(route.name.clone()).or_insert(site(None)).routes;
     routes.push(added);
     routes.sort_by_key(|it| Reverse(it.route.path.as_str().len()));
+}
+
+/// The service has a domain for its login page, so all proxies reach its tasks already.
+fn auth_route(view: &LocalView, forward: &ForwardAuth) -> Option<SiteRoute> {
+    let (id, service) = view
+        .map
+        .services
+        .iter()
+        .find(|(_, it)| it.name == forward.service)?;
+    let mapped = service
+        .routes
+        .iter()
+        .find(|it| it.route.port == forward.port)?;
+
+    let mut found = site_route(view, *id, service, mapped);
+    found.route.strip_path = false;
+    found.is_sticky = false;
+    Some(found)
 }
 
 fn site_route(

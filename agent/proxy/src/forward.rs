@@ -21,9 +21,17 @@ use runtime::supervisor::OnFailure;
 use std::error::Error as _;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// A request that crashes its task must not crash all of them.
 const SENDS_MAX: u32 = 3;
+/// A request waits for so long if no task takes it, as during a failover or an update.
+const HOLD_LIMIT: Duration = Duration::from_secs(10);
+/// A large application needs so long to start on a small machine.
+const HOLD_LIMIT_FOR_WAKING: Duration = Duration::from_secs(120);
+/// A task that starts to listen does not change the table.
+const HOLD_RETRY: Duration = Duration::from_millis(100);
 const STICKY_COOKIE: &str = "skep_task";
 
 /// A request on its way to a task.
@@ -31,7 +39,7 @@ pub(crate) struct Forwarding<'a> {
     client: &'a Arc<Client>,
     method: Method,
     uri: Uri,
-    headers: HeaderMap,
+    pub(crate) headers: HeaderMap,
     body: Option<Incoming>,
     /// Whether a task may get the request although another one may have got it.
     is_repeatable: bool,
@@ -40,10 +48,11 @@ pub(crate) struct Forwarding<'a> {
     /// The tasks that have failed since the last wait.
     failed: Vec<TaskId>,
     sends: u32,
+    held_since: Option<Instant>,
 }
 
 #[expect(clippy::large_enum_variant, reason = "the large one is the usual one")]
-pub(crate) enum Tried {
+enum Tried {
     Answered(Response<Body>),
     Failed,
     /// The page is for the case that waiting does not help.
@@ -81,10 +90,80 @@ impl<'a> Forwarding<'a> {
             upgrade,
             failed: Vec::new(),
             sends: 0,
+            held_since: None,
         }
     }
 
-    pub(crate) async fn try_next_task(
+    /// Returns a `GET` that describes this request to a service that checks logins.
+    pub(crate) fn describe_at(&self, uri: Uri) -> Result<Forwarding<'a>, ErrorPage> {
+        let value = |text: &str| HeaderValue::try_from(text).map_err(|_| ErrorPage::Malformed);
+        let target = self.uri.path_and_query().ok_or(ErrorPage::Malformed)?;
+
+        let mut headers = self.headers.clone();
+        headers.remove(header::CONTENT_LENGTH);
+        headers.remove(header::EXPECT);
+        headers.insert(headers::FORWARDED_METHOD, value(self.method.as_str())?);
+        headers.insert(headers::FORWARDED_URI, value(target.as_str())?);
+
+        Ok(Forwarding {
+            client: self.client,
+            method: Method::GET,
+            uri,
+            headers,
+            body: None,
+            is_repeatable: true,
+            is_https: self.is_https,
+            upgrade: None,
+            failed: Vec::new(),
+            sends: 0,
+            held_since: None,
+        })
+    }
+
+    /// Returns `None` if another attempt is worthwhile, with the newest table.
+    pub(crate) async fn attempt(
+        &mut self,
+        routing: &Routing,
+        route: &SiteRoute,
+    ) -> Result<Option<Response<Body>>, ErrorPage> {
+        if route.can_sleep {
+            self.client.shared.traffic.keep_awake(route.service);
+        }
+
+        match self.try_next_task(routing, route).await? {
+            Tried::Answered(response) => Ok(Some(response)),
+            Tried::Failed => Ok(None),
+            Tried::NoTaskLeft(page) => {
+                if Box::pin(self.hold(route)).await {
+                    Ok(None)
+                } else {
+                    Err(page)
+                }
+            }
+        }
+    }
+
+    /// Waits a moment for a task. Returns `false` if the request has waited too long.
+    async fn hold(&mut self, route: &SiteRoute) -> bool {
+        let shared = &self.client.shared;
+        if route.can_sleep && self.held_since.is_none() {
+            shared.traffic.wake(route.service);
+        }
+
+        let limit = if route.can_sleep {
+            HOLD_LIMIT_FOR_WAKING
+        } else {
+            HOLD_LIMIT
+        };
+        if self.held_since.get_or_insert_with(Instant::now).elapsed() >= limit {
+            return false;
+        }
+
+        drop(tokio::time::timeout(HOLD_RETRY, shared.routing.subscribe().changed()).await);
+        true
+    }
+
+    async fn try_next_task(
         &mut self,
         routing: &Routing,
         route: &SiteRoute,

@@ -9,6 +9,8 @@ use std::net::IpAddr;
 pub(crate) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(crate) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub(crate) const FORWARDED_METHOD: HeaderName = HeaderName::from_static("x-forwarded-method");
+pub(crate) const FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarded-uri");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
@@ -119,14 +121,7 @@ pub(crate) fn prepare_for_task(
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
 
-    let forged: Vec<HeaderName> = headers
-        .keys()
-        .filter(|it| is_of_proxies(it))
-        .cloned()
-        .collect();
-    for name in forged {
-        headers.remove(name);
-    }
+    remove_if(headers, is_of_proxies);
 
     let client = HeaderValue::try_from(client.to_string()).expect("an address is text");
     let scheme = if is_https { "https" } else { "http" };
@@ -137,6 +132,13 @@ pub(crate) fn prepare_for_task(
     headers.insert(REAL_IP, client);
 
     join_cookies(headers);
+}
+
+pub(crate) fn remove_if(headers: &mut HeaderMap, condition: fn(&HeaderName) -> bool) {
+    let names: Vec<HeaderName> = headers.keys().filter(|it| condition(it)).cloned().collect();
+    for name in names {
+        headers.remove(name);
+    }
 }
 
 fn has_entry(headers: &HeaderMap, name: &HeaderName, entry: &str) -> bool {

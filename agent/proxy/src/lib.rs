@@ -1,9 +1,11 @@
 //! The proxy for domains. It is a process of its own, without root, and outlives the agent.
 //!
 //! A connection passes the modules in this order: [`server`] accepts it and ends its TLS, `request`
-//! checks each request and asks `agent_core::proxy` what to do with it, and `forward` sends it to
-//! one of the `backend`s. hyper parses and frames all messages again, in both directions.
+//! checks each request and asks `agent_core::proxy` what to do with it, `auth` checks its login,
+//! and `forward` sends it to one of the `backend`s. hyper parses and frames all messages again, in
+//! both directions.
 
+mod auth;
 mod backend;
 mod body;
 pub mod control;

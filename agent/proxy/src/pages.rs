@@ -10,6 +10,9 @@ pub(crate) enum ErrorPage {
     Malformed,
     Unsupported,
     Busy,
+    LoginNeeded,
+    TooManyLogins,
+    NoLoginService,
     NoTask,
     NoConnection,
     BrokenAnswer,
@@ -24,6 +27,10 @@ impl ErrorPage {
         let headers = response.headers_mut();
         if status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("10"));
+        }
+        if self == ErrorPage::LoginNeeded {
+            let challenge = HeaderValue::from_static(r#"Basic realm="login", charset="UTF-8""#);
+            headers.insert(header::WWW_AUTHENTICATE, challenge);
         }
         response
     }
@@ -61,6 +68,18 @@ impl ErrorPage {
             ErrorPage::Busy => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "There are too many requests at once.",
+            ),
+            ErrorPage::LoginNeeded => (
+                StatusCode::UNAUTHORIZED,
+                "This site needs a user name and a password.",
+            ),
+            ErrorPage::TooManyLogins => (
+                StatusCode::TOO_MANY_REQUESTS,
+                "Too many wrong passwords have come from your address. Try again in a moment.",
+            ),
+            ErrorPage::NoLoginService => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "This site cannot check logins now. If it is yours, `skep status` says why.",
             ),
             ErrorPage::NoTask => (
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -1,11 +1,11 @@
 //! Answers one request: by itself, or with the answer of a task.
 
 use crate::body::Body;
-use crate::forward::{Forwarding, Tried};
-use crate::headers;
+use crate::forward::Forwarding;
 use crate::pages::{self, ErrorPage};
 use crate::server::Client;
-use agent_core::proxy::{Decision, RequestFacts, SiteRoute};
+use crate::{auth, headers};
+use agent_core::proxy::{Decision, RequestFacts};
 use common::domains::TLS_CHALLENGE_HEADER;
 use common::domains::traffic::LoggedRequest;
 use common::{ServiceId, WallTime};
@@ -13,15 +13,8 @@ use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
 
-/// A request waits for so long if no task takes it, as during a failover or an update.
-const HOLD_LIMIT: Duration = Duration::from_secs(10);
-/// A large application needs so long to start on a small machine.
-const HOLD_LIMIT_FOR_WAKING: Duration = Duration::from_secs(120);
-/// A task that starts to listen does not change the table.
-const HOLD_RETRY: Duration = Duration::from_millis(100);
 /// Longer hosts, methods and paths are cut off in the log.
 const LOGGED_BYTES_MAX: usize = 160;
 
@@ -86,10 +79,10 @@ async fn route(
 
     let open_request = client.open_request(facts.client).ok_or(ErrorPage::Busy)?;
     let mut forwarding = Forwarding::new(client, head, body, &host, facts);
-    let mut held_since = None;
+    let mut is_logged_in = false;
 
     // Each attempt has the newest table, which may have other tasks or another route.
-    loop {
+    let mut response = loop {
         let route = match routing.table.decide(facts) {
             Decision::Forward(route) => route,
             Decision::Refuse(refusal) => return Err(ErrorPage::Refused(refusal)),
@@ -105,45 +98,23 @@ async fn route(
             }
         };
 
-        record.service = Some(route.service);
-        if route.can_sleep {
-            client.shared.traffic.keep_awake(route.service);
+        if let Some(auth) = route.route.auth.as_ref().filter(|_| !is_logged_in) {
+            let check = auth::check(client, facts.client, auth, &mut forwarding);
+            if let Some(refusal) = Box::pin(check).await? {
+                break refusal;
+            }
+            is_logged_in = true;
         }
 
-        match forwarding.try_next_task(&routing, route).await? {
-            Tried::Answered(mut response) => {
-                response.body_mut().request = Some(open_request);
-                return Ok(response);
-            }
-            Tried::Failed => {}
-            Tried::NoTaskLeft(page) => {
-                if !hold(client, route, &mut held_since).await {
-                    return Err(page);
-                }
-            }
+        record.service = Some(route.service);
+        if let Some(response) = forwarding.attempt(&routing, route).await? {
+            break response;
         }
         routing = client.shared.routing();
-    }
-}
-
-/// Waits until another attempt is worthwhile. Returns `false` if the request has waited too long.
-async fn hold(client: &Client, route: &SiteRoute, held_since: &mut Option<Instant>) -> bool {
-    if route.can_sleep && held_since.is_none() {
-        client.shared.traffic.wake(route.service);
-    }
-
-    let limit = if route.can_sleep {
-        HOLD_LIMIT_FOR_WAKING
-    } else {
-        HOLD_LIMIT
     };
-    if held_since.get_or_insert_with(Instant::now).elapsed() >= limit {
-        return false;
-    }
 
-    let mut tables = client.shared.routing.subscribe();
-    drop(tokio::time::timeout(HOLD_RETRY, tables.changed()).await);
-    true
+    response.body_mut().request = Some(open_request);
+    Ok(response)
 }
 
 fn challenge_response(key_authorization: String, has_tls_challenge: bool) -> Response<Body> {

@@ -55,6 +55,7 @@ pub(crate) struct Shared {
     pub(crate) scope: Scope,
     pub(crate) routing: watch::Sender<Arc<Routing>>,
     pub(crate) traffic: Recorder,
+    pub(crate) wrong_passwords: Quota<IpAddr>,
     connections: Limit,
     requests: Limit,
 }
@@ -106,6 +107,7 @@ impl Server {
             scope: scope.clone(),
             routing: watch::Sender::default(),
             traffic: Recorder::default(),
+            wrong_passwords: Quota::new(usize::MAX),
             connections: Limit::new(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX),
             requests: Limit::new(REQUESTS_MAX, REQUESTS_PER_CLIENT_MAX),
         };
@@ -294,7 +296,7 @@ async fn connect(
 }
 
 /// With IPv6, one client has a whole network.
-fn network_of(client: IpAddr) -> IpAddr {
+pub(crate) fn network_of(client: IpAddr) -> IpAddr {
     match client {
         IpAddr::V4(_) => client,
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

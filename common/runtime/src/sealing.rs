@@ -4,10 +4,10 @@
 
 use crate::clock;
 use crate::codec::{SealContext, SealKey};
-use common::Name;
 use common::config::{Blob, ConfigContent, ConfigKind, Digest, SECRETS_KEY_BYTES};
 use common::image::registry::{Registry, RegistryCredentials};
 use common::secret::Secret;
+use common::{ConfigId, Name};
 use ring::hmac;
 use std::fmt;
 use zeroize::Zeroizing;
@@ -47,6 +47,20 @@ pub fn new_secrets_key() -> Secret {
     Secret::new(clock::random_bytes::<SECRETS_KEY_BYTES>().to_vec())
 }
 
+/// Returns the digest of `USER:PASSWORD`, with which a proxy checks basic auth.
+pub fn login_digest(salt: ConfigId, login: &[u8]) -> Digest {
+    keyed_digest(
+        &hmac::Key::new(hmac::HMAC_SHA256, &salt.0.to_be_bytes()),
+        login,
+    )
+}
+
+fn keyed_digest(key: &hmac::Key, content: &[u8]) -> Digest {
+    let mut digest = [0; 32];
+    digest.copy_from_slice(hmac::sign(key, content).as_ref());
+    Digest(digest)
+}
+
 impl SecretsKey {
     pub fn new(key: &Secret) -> Result<SecretsKey, SealingError> {
         if key.reveal().len() != SECRETS_KEY_BYTES {
@@ -67,9 +81,7 @@ impl SecretsKey {
     /// Returns a keyed digest, to compare contents. Without the key, it does not help to guess the
     /// content.
     pub fn digest(&self, content: &[u8]) -> Digest {
-        let mut digest = [0; 32];
-        digest.copy_from_slice(hmac::sign(&self.digests, content).as_ref());
-        Digest(digest)
+        keyed_digest(&self.digests, content)
     }
 
     /// Returns the content to store: secrets are encrypted, configs are not.

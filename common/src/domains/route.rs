@@ -1,5 +1,6 @@
 //! A route leads the requests for a name and a path to a port of a service.
 
+use super::auth::Auth;
 use super::name::{BadDomainName, DomainName};
 use crate::name::Name;
 use crate::network::Subnet;
@@ -27,6 +28,7 @@ pub struct Route {
     pub certificate: Option<Name>,
     /// An empty list stands for the default, which depends on the name.
     pub allow: Vec<AllowedClients>,
+    pub auth: Option<Auth>,
     /// A request ends if no byte passes in either direction for so long.
     pub idle_timeout: Duration,
 }
@@ -76,6 +78,8 @@ pub enum BadRoute {
     Path(String),
     #[error("`{0}` names no clients: use local, all, an address or a subnet")]
     Clients(String),
+    #[error("`{0}` is not SERVICE:PORT/PATH, such as authelia:9091/api/authz/forward-auth")]
+    ForwardAuth(String),
 }
 
 impl Route {
@@ -90,6 +94,7 @@ impl Route {
             tls: TlsMode::default(),
             certificate: None,
             allow: Vec::new(),
+            auth: None,
             idle_timeout: IDLE_TIMEOUT_DEFAULT,
         }
     }
@@ -101,7 +106,14 @@ impl Route {
 
     /// Returns the names of the secrets that the route needs.
     pub fn secrets(&self) -> impl Iterator<Item = &Name> {
-        self.certificate.iter()
+        self.certificate.iter().chain(self.logins_secret())
+    }
+
+    pub fn logins_secret(&self) -> Option<&Name> {
+        match self.auth.as_ref()? {
+            Auth::Basic(secret) => Some(secret),
+            Auth::Forward(_) => None,
+        }
     }
 
     /// Once a router forwards a port, anyone can ask for a local name. So it is closed by default.

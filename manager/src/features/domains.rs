@@ -31,6 +31,10 @@ pub(crate) async fn run(cluster: ClusterHandle) {
         let changes = match next_step(&state, now) {
             Step::ClearFailure(name) => vec![DomainChange::ClearFailure { name }],
             Step::Forget(name) => vec![DomainChange::Forget { name }],
+            Step::ForgetLogins(secret) => vec![DomainChange::SetLogins {
+                secret,
+                logins: None,
+            }],
             Step::Import(import) => vec![secrets::import(&state, import, now)],
             Step::Certify(name) if name.is_local() => certify_locally(&cluster, &state, &name),
             Step::Certify(name) => tokio::select! {

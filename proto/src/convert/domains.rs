@@ -1,11 +1,11 @@
 //! Routes, and the settings and certificates of the proxies.
 
-use super::field::{enums, same_messages};
+use super::field::{enums, oneofs, same_messages};
 use crate::v1;
 use common::domains::traffic::{Answers, LoggedRequest, ServiceTraffic, Traffic, TrafficReport};
 use common::domains::{
-    AcmeSettings, CertifiedKey, DomainSettingsUpdate, ProxyConfig, ProxySettings, Route,
-    RouteProtocol, TlsMode,
+    AcmeSettings, Auth, CertifiedKey, DomainSettingsUpdate, Logins, ProxyConfig, ProxySettings,
+    Route, RouteProtocol, TlsMode,
 };
 
 same_messages! {
@@ -15,6 +15,7 @@ same_messages! {
     "domain_settings": DomainSettingsUpdate;
     "certified_key": CertifiedKey;
     "proxy_config": ProxyConfig;
+    "logins": Logins;
     "answers": Answers;
     "traffic": Traffic;
     "service_traffic": ServiceTraffic;
@@ -25,4 +26,11 @@ same_messages! {
 enums! {
     "route.protocol": v1::route::Protocol = RouteProtocol { Http H2c }
     "route.tls": v1::route::Tls = TlsMode { Auto Off }
+}
+
+oneofs! {
+    v1::route::Auth = Auth {
+        [BasicAuth(secret)] = [Basic(secret)] secret;
+        [ForwardAuth(address)] = [Forward(address)] address;
+    }
 }

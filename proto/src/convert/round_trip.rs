@@ -189,6 +189,9 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         endpoint: EndpointMode::DnsRoundRobin,
         domains: vec![common::domains::Route {
             strip_path: true,
+            auth: Some(common::domains::Auth::Forward(
+                "login:9091/check?a=b".parse().expect("an address"),
+            )),
             certificate: Some("site.pem".parse().expect("a name")),
             redirect_from: vec!["www.example.com".parse().expect("a name")],
             protocol: common::domains::RouteProtocol::H2c,

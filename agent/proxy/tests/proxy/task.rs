@@ -117,6 +117,7 @@ impl Task {
             "/crash" => return Err(io::ErrorKind::BrokenPipe.into()),
             "/wait" => drop(self.seen.subscribe().wait_for(|it| it.is_released).await),
             "/echo" => return Ok(Response::new(request.into_body().boxed_unsync())),
+            "/login" => return Ok(check_login(request.headers())),
             "/events" => return Ok(events()),
             "/trailers" => return Ok(with_trailers()),
             "/socket" => return Ok(self.switch_protocols(&mut request)),
@@ -159,6 +160,26 @@ impl Task {
 
 fn full(text: String) -> Body {
     Full::from(text).map_err(|it| match it {}).boxed_unsync()
+}
+
+/// Like Authelia, it names the user with a session, and sends others to its page.
+fn check_login(headers: &HeaderMap) -> Response<Body> {
+    let response = if headers
+        .get(header::COOKIE)
+        .is_some_and(|it| it == "session=ann")
+    {
+        Response::builder()
+            .header("remote-user", "ann")
+            .header("x-other", "private")
+    } else {
+        let text = |name| headers[name].to_str().expect("it is text");
+        let method = text("x-forwarded-method");
+        let uri = text("x-forwarded-uri");
+        Response::builder()
+            .status(StatusCode::FOUND)
+            .header(header::LOCATION, format!("/page?{method}={uri}"))
+    };
+    response.body(full(String::new())).expect("it is valid")
 }
 
 fn events() -> Response<Body> {

@@ -2,7 +2,9 @@
 
 use crate::task::Task;
 use agent_core::proxy::{ProxyTable, Site, SiteRoute, Target, TargetState};
-use common::domains::{AllowedClients, ProxyConfig, Route, RouteProtocol, TlsMode};
+use common::domains::{
+    AllowedClients, Auth, ForwardAuth, ProxyConfig, Route, RouteProtocol, TlsMode,
+};
 use common::{ServiceId, TaskId};
 use proxy::server::Server;
 use runtime::supervisor::Scope;
@@ -102,6 +104,31 @@ impl World {
 
     pub(crate) fn edit_config(&mut self, edit: impl FnOnce(&mut ProxyConfig)) {
         edit(Arc::make_mut(&mut self.table.config));
+        self.edit_site(|_| {});
+    }
+
+    /// The second task stops serving the site, and checks its logins.
+    pub(crate) fn use_forward_auth(&mut self, forward: ForwardAuth) {
+        let route = &mut self
+            .table
+            .sites
+            .get_mut(NAME)
+            .expect("the site exists")
+            .routes[0];
+        let auth_route = SiteRoute {
+            targets: route.targets.split_off(1),
+            ..route.clone()
+        };
+        route.route.auth = Some(Auth::Forward(forward.clone()));
+
+        let site = Site {
+            routes: vec![auth_route.clone()],
+            ..self.table.sites[NAME].clone()
+        };
+        self.table
+            .sites
+            .insert("login.example".parse().expect("a name"), site);
+        self.table.auth_routes.insert(forward, auth_route);
         self.edit_site(|_| {});
     }
 

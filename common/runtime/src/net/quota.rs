@@ -64,6 +64,11 @@ impl<K: Ord> Quota<K> {
 }
 
 impl Permit {
+    /// Whether [`Permit::throttle`] has made the client wait, and that time is not over yet.
+    pub fn is_exhausted(&self) -> bool {
+        *lock(&self.0) > Instant::now() + BURST
+    }
+
     /// Waits if the client is too fast. A `cost` of 100 ms allows ten calls per second.
     pub async fn throttle(&self, cost: Duration) {
         let wait = {

@@ -38,7 +38,7 @@ pub(super) fn secrets_of_domains(service: &YamlNode) -> impl Iterator<Item = &Ya
     let routes = given.flat_map(|it| it.as_list().unwrap_or(std::slice::from_ref(it)));
 
     routes.flat_map(|route| {
-        let keys = [("tls", "secret")].into_iter();
+        let keys = [("tls", "secret"), ("auth", "basic")].into_iter();
         keys.filter_map(|(section, key)| route.get(section)?.get(key))
     })
 }

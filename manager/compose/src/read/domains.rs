@@ -3,7 +3,7 @@
 use super::fields::Fields;
 use common::Name;
 use common::domains::route::parse_port;
-use common::domains::{Route, RouteProtocol, TlsMode};
+use common::domains::{Auth, Route, RouteProtocol, TlsMode};
 
 pub(super) fn routes(service: &Fields<'_>) -> Vec<Route> {
     service.short_or_long("x-domain", route)
@@ -14,6 +14,11 @@ fn route(fields: &Fields<'_>) -> Option<Route> {
     let port = fields.value("port", "a port number", |it| parse_port(it).ok());
 
     let (tls, certificate) = tls(fields);
+
+    // An `auth` without a value must not leave the site open.
+    if fields.has_key("auth") && fields.node("auth").is_none() {
+        fields.error("`auth` is empty");
+    }
 
     Some(Route {
         port: port.unwrap_or(default.port),
@@ -26,6 +31,7 @@ fn route(fields: &Fields<'_>) -> Option<Route> {
         tls,
         certificate,
         allow: fields.parsed_list("allow", str::parse),
+        auth: fields.object("auth").and_then(|it| auth(&it)),
         idle_timeout: fields.duration_or("idle_timeout", default.idle_timeout),
         name: default.name,
     })
@@ -41,4 +47,18 @@ fn tls(fields: &Fields<'_>) -> (TlsMode, Option<Name>) {
 
     let mode = fields.choice("tls", TlsMode::VALUES);
     (mode.unwrap_or_default(), None)
+}
+
+fn auth(fields: &Fields<'_>) -> Option<Auth> {
+    match (fields.is_given("basic"), fields.is_given("forward")) {
+        (true, false) => fields.require("basic")?.parsed("basic").map(Auth::Basic),
+        (false, true) => fields
+            .require("forward")?
+            .parsed("forward")
+            .map(Auth::Forward),
+        (true, true) | (false, false) => {
+            fields.error("`auth` needs either `basic` or `forward`");
+            None
+        }
+    }
 }

@@ -159,6 +159,11 @@ impl<'a> Fields<'a> {
         self.object.key(key).is_some() && self.node(key).is_some()
     }
 
+    /// Returns whether the key is there, even without a value.
+    pub(super) fn has_key(&self, key: &str) -> bool {
+        self.map.contains_key(key)
+    }
+
     /// Reads a flag that is off by default.
     pub(super) fn is_set(&self, key: &'static str) -> bool {
         self.flag(key).unwrap_or(false)

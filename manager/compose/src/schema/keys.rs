@@ -70,7 +70,10 @@ static DOMAIN: Object = object("a domain").with(&[
     ),
     ("strip_path", Flag),
     ("tls", Mapping(&DOMAIN_TLS)),
+    ("auth", Mapping(&DOMAIN_AUTH)),
 ]);
+
+static DOMAIN_AUTH: Object = object("`auth`").with(&[("basic forward", Value)]);
 
 static DOMAIN_TLS: Object = object("`tls`").with(&[("secret", Value)]);
 

@@ -9,7 +9,7 @@ use crate::load::Loaded;
 use crate::model::{self, Service};
 use crate::problem::{Fault, Report};
 use common::Name;
-use common::domains::Route;
+use common::domains::{Auth, Route};
 use common::name::BadName;
 use common::service::{Dependency, DependencyCondition, STACK_IMAGE_LABEL, ServiceSpec};
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ impl ServiceConverter<'_> {
         format!("{}_{key}", self.loaded.project.name).parse()
     }
 
-    /// Returns the routes, with the names that their secrets have in the cluster.
+    /// Returns the routes, with the names that their secrets and services have in the cluster.
     fn domains(&self) -> Vec<Route> {
         // Undefined secrets and invalid names are reported elsewhere.
         let rename_secret = |name: &mut Name| {
@@ -87,6 +87,20 @@ impl ServiceConverter<'_> {
         let mut routes = self.service.domains.clone();
         for route in &mut routes {
             route.certificate.iter_mut().for_each(rename_secret);
+
+            match &mut route.auth {
+                Some(Auth::Basic(secret)) => rename_secret(secret),
+                Some(Auth::Forward(forward)) => {
+                    // Any other name is that of a service in another stack.
+                    let key = forward.service.as_str();
+                    if self.loaded.project.services.contains_key(key)
+                        && let Ok(name) = self.full_name(key)
+                    {
+                        forward.service = name;
+                    }
+                }
+                None => {}
+            }
         }
         routes
     }

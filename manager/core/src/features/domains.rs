@@ -6,9 +6,10 @@ use crate::state::State;
 use crate::state::domains::{
     Certificate, DomainChange, Domains, FailureKind, Issuer, OrderFailure,
 };
+use common::config::ConfigKind;
 use common::domains::DomainName;
 use common::time::{backoff, millis};
-use common::{ConfigId, WallTime};
+use common::{ConfigId, Name, WallTime};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -36,6 +37,7 @@ pub enum Step {
     /// No order is needed any more, such as after a wrong clock was corrected.
     ClearFailure(DomainName),
     Forget(DomainName),
+    ForgetLogins(Name),
     /// Without a time, only a change of the state leads to another step.
     Wait(Option<WallTime>),
 }
@@ -44,6 +46,7 @@ pub enum Step {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Import {
     Certificate { name: DomainName, secret: ConfigId },
+    Logins { name: Name, secret: ConfigId },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +61,15 @@ pub fn next_step(state: &State, now: WallTime) -> Step {
     }
 
     let domains = state.domains();
+    let is_used = |name: &Name| {
+        state
+            .routes()
+            .any(|(_, it)| it.logins_secret() == Some(name))
+    };
+    if let Some(name) = domains.logins.keys().find(|it| !is_used(it)) {
+        return Step::ForgetLogins(name.clone());
+    }
+
     let mut used = state.names_with_tls();
 
     // A board without a battery starts in 1970, and gets the time soon afterwards.
@@ -92,6 +104,23 @@ pub fn next_step(state: &State, now: WallTime) -> Step {
 }
 
 pub fn next_import(state: &State) -> Option<Import> {
+    outdated_logins(state).or_else(|| outdated_certificate(state))
+}
+
+fn outdated_logins(state: &State) -> Option<Import> {
+    state.routes().find_map(|(_, route)| {
+        let name = route.logins_secret()?;
+        let secret = state.config_named(ConfigKind::Secret, name.as_str())?.id;
+
+        let imported = state.domains().logins.get(name).map(|it| it.version);
+        (imported != Some(secret)).then(|| Import::Logins {
+            name: name.clone(),
+            secret,
+        })
+    })
+}
+
+fn outdated_certificate(state: &State) -> Option<Import> {
     let domains = state.domains();
 
     state.names_with_tls().into_iter().find_map(|name| {

@@ -12,7 +12,7 @@ use crate::state::outcome::{Conflict, Event, Outcome};
 use common::cluster::CertificateAuthority;
 use common::config::ConfigKind;
 use common::domains::{
-    AcmeSettings, CertifiedKey, DomainName, ProxyConfig, ProxySettings, Route, TlsMode,
+    AcmeSettings, CertifiedKey, DomainName, Logins, ProxyConfig, ProxySettings, Route, TlsMode,
 };
 use common::secret::Secret;
 use common::service::Service;
@@ -34,6 +34,8 @@ pub struct Domains {
     pub former_certificates: BTreeMap<DomainName, Certificate>,
     pub orders: BTreeMap<DomainName, OpenOrder>,
     pub failures: BTreeMap<DomainName, OrderFailure>,
+    /// The logins for basic auth, by the name of their secret.
+    pub logins: BTreeMap<Name, Logins>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,6 +132,11 @@ pub enum DomainChange {
     },
     Forget {
         name: DomainName,
+    },
+    /// `None` removes them.
+    SetLogins {
+        secret: Name,
+        logins: Option<Logins>,
     },
 }
 
@@ -262,6 +269,7 @@ impl State {
         let mut config = ProxyConfig {
             settings: domains.proxy.clone(),
             account_thumbprint: domains.account.as_ref().map(|it| it.thumbprint.clone()),
+            logins: domains.logins.clone(),
             ..ProxyConfig::default()
         };
         if domains.certificates.is_empty() && domains.orders.is_empty() {
@@ -310,6 +318,12 @@ impl State {
                 failure.ok_or(Conflict::Outdated)?.end_wait();
             }
             DomainChange::ClearFailure { name } => drop(domains.failures.remove(name)),
+            DomainChange::SetLogins { secret, logins } => {
+                domains.logins.remove(secret);
+                domains
+                    .logins
+                    .extend(logins.clone().map(|it| (secret.clone(), it)));
+            }
             DomainChange::Forget { name } => {
                 domains.orders.remove(name);
                 domains.failures.remove(name);

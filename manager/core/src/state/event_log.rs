@@ -569,6 +569,7 @@ fn of_domain(change: &DomainChange) -> Option<Entry> {
         | DomainChange::SetLocalCa(_)
         | DomainChange::OrderOpened { .. }
         | DomainChange::ClearFailure { .. }
+        | DomainChange::SetLogins { .. }
         | DomainChange::Forget { .. } => return None,
     })
 }

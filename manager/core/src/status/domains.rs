@@ -4,7 +4,7 @@ use super::ClusterView;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::obstacles;
 use common::cluster::alert::{Problem, ProblemKind};
-use common::domains::{DomainName, Route, TlsMode};
+use common::domains::{Auth, DomainName, Route, TlsMode};
 use common::formats::units::display_age;
 use common::network::Protocol;
 use common::service::Service;
@@ -41,8 +41,26 @@ pub fn domains(view: ClusterView<'_>) -> Vec<DomainView> {
     views
 }
 
-/// A first order that is under way is no problem.
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
+    let mut problems = problems_of_certificates(view);
+
+    for (_, route) in view.state.routes() {
+        let is_listed = problems.iter().any(|it| it.subject == route.name.as_str());
+        if !is_listed && let Some(reason) = of_auth(view, route) {
+            problems.push(Problem {
+                kind: ProblemKind::Domain,
+                subject: route.name.to_string(),
+                summary: format!("no visitor can log in to {}", route.name),
+                reason: Some(reason),
+                command: "skep domain ls".to_owned(),
+            });
+        }
+    }
+    problems
+}
+
+/// A first order that is under way is no problem.
+fn problems_of_certificates(view: ClusterView<'_>) -> Vec<Problem> {
     let domains = view.state.domains();
     let is_clock_set = view.now.wall >= WallTime::PLAUSIBLE;
     if domains.failures.is_empty() && domains.certificates.is_empty() && is_clock_set {
@@ -114,6 +132,7 @@ fn of_name(
         .pop()
         .map(|it| format!("{it}: stop it, or move the proxy with `skep domain config`"))
         .or_else(|| of_certificate(view, name).filter(|_| has_tls))
+        .or_else(|| of_auth(view, route).filter(|_| !is_redirect))
         .or_else(|| of_tasks(view, service).filter(|_| !is_redirect));
 
     DomainView {
@@ -195,6 +214,28 @@ fn remedy(failure: &OrderFailure) -> &'static str {
         FailureKind::WrongClock => "Check the clocks of the managers",
         FailureKind::BadSecret(_) => {
             "Put the certificate, its chain and its key into one PEM file, and deploy that"
+        }
+    }
+}
+
+fn of_auth(view: ClusterView<'_>, route: &Route) -> Option<String> {
+    match route.auth.as_ref()? {
+        Auth::Basic(secret) => {
+            let problem = view.state.domains().logins.get(secret)?.problem.as_ref()?;
+            Some(format!("the secret {secret} is unusable: {problem}"))
+        }
+        Auth::Forward(forward) => {
+            let mut routes = view.state.routes();
+            let exists = routes.any(|(service, it)| {
+                service.spec.name == forward.service && it.port == forward.port
+            });
+
+            (!exists).then(|| {
+                format!(
+                    "its logins need a service {} with a domain for port {}",
+                    forward.service, forward.port
+                )
+            })
         }
     }
 }

@@ -1,17 +1,22 @@
 //! Reads the secrets of domains. They are the only ones that a manager decrypts.
 
 use super::certificates;
-use common::domains::DomainName;
+use common::domains::auth::parse_logins;
+use common::domains::{DomainName, Logins};
 use common::secret::Secret;
 use common::{ConfigId, WallTime};
 use manager_core::features::domains::{Import, after_failure};
 use manager_core::state::State;
 use manager_core::state::domains::{DomainChange, FailureKind};
-use runtime::sealing::SecretsKey;
+use runtime::sealing::{SecretsKey, login_digest};
 
 pub(super) fn import(state: &State, import: Import, now: WallTime) -> DomainChange {
     match import {
         Import::Certificate { name, secret } => import_certificate(state, name, secret, now),
+        Import::Logins { name, secret } => DomainChange::SetLogins {
+            secret: name,
+            logins: Some(import_logins(state, secret)),
+        },
     }
 }
 
@@ -51,5 +56,22 @@ fn import_certificate(
                 now,
             )
         }
+    }
+}
+
+fn import_logins(state: &State, version: ConfigId) -> Logins {
+    let digests = read(state, version).and_then(|content| {
+        let text = String::from_utf8_lossy(content.reveal());
+        let logins = parse_logins(&text).map_err(|it| it.to_string())?;
+        Ok(logins
+            .iter()
+            .map(|it| login_digest(version, it.as_bytes()))
+            .collect())
+    });
+
+    Logins {
+        version,
+        problem: digests.as_ref().err().cloned(),
+        digests: digests.unwrap_or_default(),
     }
 }

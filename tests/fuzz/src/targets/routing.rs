@@ -42,6 +42,7 @@ static TABLE: LazyLock<ProxyTable> = LazyLock::new(|| {
     ProxyTable {
         config: Arc::new(config),
         sites: sites.into(),
+        ..ProxyTable::default()
     }
 });
 

@@ -132,6 +132,8 @@ fn between(
     // A path cannot protect anything: applications differ in how they decode it.
     let setting = if route.allowed_clients() != other_route.allowed_clients() {
         "allow"
+    } else if route.auth != other_route.auth {
+        "auth"
     } else if route.tls != other_route.tls || route.certificate != other_route.certificate {
         "tls"
     } else {
