@@ -1,6 +1,7 @@
 //! Ends TLS with the certificate of the name that the client asks for.
 
 use crate::routing::Routing;
+use common::domains::name::find_covering;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -35,7 +36,8 @@ impl ResolvesServerCert for Resolver {
         } else {
             &routing.certificates
         };
-        keys.get(hello.server_name()?).cloned()
+        let (_, key) = find_covering(keys, hello.server_name()?)?;
+        Some(Arc::clone(key))
     }
 }
 

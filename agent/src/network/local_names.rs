@@ -42,7 +42,7 @@ fn local_names(map: &NetworkMap, own: NodeId) -> Option<LocalNames> {
     let routes = map.services.values().flat_map(|it| &it.routes);
     let all = routes.flat_map(|it| it.route.names()).map(|it| it.as_str());
     let names: BTreeSet<String> = all
-        .filter(|it| it.ends_with(".local"))
+        .filter(|it| it.ends_with(".local") && !it.starts_with('*'))
         .map(str::to_owned)
         .collect();
     if names.is_empty() {

@@ -1,16 +1,18 @@
 //! The name of a site, such as `blog.example.com`.
 
 use std::borrow::Borrow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 /// No public CA certifies names below these domains, so the cluster's local CA does.
 pub const LOCAL_DOMAINS: [&str; 6] = ["local", "localhost", "internal", "home.arpa", "home", "lan"];
 
+const WILDCARD: &str = "*.";
 const LENGTH_MAX: usize = 253;
 const LABEL_LENGTH_MAX: usize = 63;
 
-/// It is in lower case, and has no dot at its end.
+/// It is in lower case, and has no dot at its end. Its first label may be the wildcard `*`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DomainName(String);
 
@@ -29,7 +31,27 @@ impl DomainName {
     /// `host` is the value of the header `Host`, which may have a port.
     pub fn matches_host(&self, host: &str) -> bool {
         let name = host.split(':').next().unwrap_or_default();
-        name.parse::<DomainName>().is_ok_and(|it| it == *self)
+        name.parse::<DomainName>().is_ok_and(|it| self.covers(&it))
+    }
+
+    /// A wildcard stands for exactly one label.
+    pub fn covers(&self, other: &DomainName) -> bool {
+        self == other || other.wildcard().as_ref() == Some(self)
+    }
+
+    pub fn is_wildcard(&self) -> bool {
+        self.0.starts_with(WILDCARD)
+    }
+
+    /// Returns `*.example.com` for `blog.example.com`.
+    pub fn wildcard(&self) -> Option<DomainName> {
+        let (_, parent) = self.0.split_once('.')?;
+        format!("{WILDCARD}{parent}").parse().ok()
+    }
+
+    /// Returns the name of the TXT record with which DNS-01 proves this one.
+    pub fn challenge_record(&self) -> String {
+        format!("_acme-challenge.{}", self.0.trim_start_matches(WILDCARD))
     }
 
     pub fn is_local(&self) -> bool {
@@ -47,7 +69,7 @@ impl FromStr for DomainName {
     fn from_str(given: &str) -> Result<DomainName, BadDomainName> {
         let name = given.strip_suffix('.').unwrap_or(given);
 
-        match fault(name) {
+        match fault(name.strip_prefix(WILDCARD).unwrap_or(name)) {
             None => Ok(DomainName(name.to_ascii_lowercase())),
             Some(reason) => Err(BadDomainName {
                 given: given.to_owned(),
@@ -55,6 +77,20 @@ impl FromStr for DomainName {
             }),
         }
     }
+}
+
+/// Finds the entry of a name, or else that of its wildcard.
+pub fn find_covering<'a, T>(
+    all: &'a BTreeMap<DomainName, T>,
+    name: &str,
+) -> Option<(&'a DomainName, &'a T)> {
+    // With another spelling, a name with a login must not reach the open wildcard beside it.
+    if name.starts_with(WILDCARD) || name.ends_with('.') {
+        return None;
+    }
+
+    let of_wildcard = || all.get_key_value(&name.parse::<DomainName>().ok()?.wildcard()?);
+    all.get_key_value(name).or_else(of_wildcard)
 }
 
 fn fault(name: &str) -> Option<&'static str> {
@@ -66,7 +102,7 @@ fn fault(name: &str) -> Option<&'static str> {
     };
 
     if name.contains('*') {
-        return Some("list each name instead of a wildcard");
+        return Some("a wildcard is the whole first label, as in *.example.com");
     }
     if !name.is_ascii() {
         return Some("write it in Punycode, which begins with xn--");
@@ -108,7 +144,7 @@ mod tests {
         assert_eq!(name.as_str(), "blog.example.com");
 
         for bad in [
-            "", "wiki", "a..b", "-a.b", "a b.c", "*.a.b", "10.0.0.1", "ü.de",
+            "", "wiki", "a..b", "-a.b", "a b.c", "*.b", "a.*.b.c", "10.0.0.1", "ü.de",
         ] {
             assert!(bad.parse::<DomainName>().is_err(), "{bad}");
         }

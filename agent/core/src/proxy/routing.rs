@@ -1,6 +1,7 @@
 //! Decides what becomes of a request, by its host and its path.
 
 use super::{ProxyTable, Site, SiteRoute};
+use common::domains::name::find_covering;
 use common::domains::{ACME_PATH, DomainName, TlsMode};
 use std::net::IpAddr;
 
@@ -47,7 +48,7 @@ impl ProxyTable {
             return Decision::Refuse(Refusal::UnknownName);
         };
         let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
-        let Some((name, site)) = self.sites.get_key_value(host.as_str()) else {
+        let Some((name, site)) = find_covering(&self.sites, &host) else {
             return Decision::Refuse(Refusal::UnknownName);
         };
 
@@ -66,7 +67,11 @@ impl ProxyTable {
         }
         if needs_https || site.redirect_to.is_some() {
             let is_https = needs_https || request.is_https;
-            return Decision::Redirect(self.origin(destination, is_https, has_port));
+            let host = site
+                .redirect_to
+                .as_ref()
+                .map_or(host.as_str(), DomainName::as_str);
+            return Decision::Redirect(self.origin(host, is_https, has_port));
         }
 
         let mut routes = site.routes.iter();
@@ -99,7 +104,7 @@ impl ProxyTable {
     }
 
     /// A client that has named no port comes through a router, which forwards the usual ones.
-    fn origin(&self, name: &DomainName, is_https: bool, has_port: bool) -> String {
+    fn origin(&self, name: &str, is_https: bool, has_port: bool) -> String {
         let settings = &self.config.settings;
         let (scheme, port) = if is_https {
             ("https", settings.https_port)

@@ -145,3 +145,23 @@ async fn a_cookie_keeps_a_client_with_its_task() {
         "{answer}"
     );
 }
+
+#[tokio::test]
+async fn a_wildcard_stands_for_one_label() {
+    let mut world = World::start().await;
+    world.add_name("*.apps.example");
+
+    for (host, status) in [
+        ("Blog.apps.example", "200"),
+        ("a.blog.apps.example", "404"),
+        ("apps.example", "404"),
+        ("blog.apps.example..", "404"),
+        ("*.apps.example", "404"),
+        ("evil@x.apps.example", "404"),
+    ] {
+        let mut client = world
+            .send(&format!("GET / HTTP/1.0\nHost: {host}\n\n"))
+            .await;
+        assert_has(&client.read_until("\r\n").await, status);
+    }
+}

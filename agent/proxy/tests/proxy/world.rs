@@ -102,6 +102,12 @@ impl World {
         self.server.set_table(Arc::new(self.table.clone()));
     }
 
+    pub(crate) fn add_name(&mut self, name: &str) {
+        let site = self.table.sites[NAME].clone();
+        self.table.sites.insert(name.parse().expect("a name"), site);
+        self.edit_site(|_| {});
+    }
+
     pub(crate) fn edit_config(&mut self, edit: impl FnOnce(&mut ProxyConfig)) {
         edit(Arc::make_mut(&mut self.table.config));
         self.edit_site(|_| {});

@@ -50,6 +50,8 @@ enum SpecError {
     DomainWithoutNetwork,
     #[error("{0} cannot redirect to itself")]
     RedirectLoop(DomainName),
+    #[error("no name can redirect to {0}, because that is a wildcard")]
+    RedirectToWildcard(DomainName),
     #[error("the idle timeout of {0} must be between 1s and 24h")]
     IdleTimeout(DomainName),
     #[error("only a replicated service can be scaled automatically")]
@@ -359,6 +361,9 @@ fn check_domains(spec: &ServiceSpec) -> Checked {
         }
         if route.redirect_from.contains(&route.name) {
             return Err(SpecError::RedirectLoop(route.name.clone()));
+        }
+        if route.name.is_wildcard() && !route.redirect_from.is_empty() {
+            return Err(SpecError::RedirectToWildcard(route.name.clone()));
         }
         if !(1..=24 * 3_600).contains(&route.idle_timeout.as_secs()) {
             return Err(SpecError::IdleTimeout(route.name.clone()));

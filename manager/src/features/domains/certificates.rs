@@ -152,7 +152,8 @@ pub(super) fn read(
 
     let names = first.subject_alternative_name().ok().flatten();
     let mut names = names.iter().flat_map(|it| &it.value.general_names);
-    if !names.any(|it| matches!(it, GeneralName::DNSName(it) if covers(it, name))) {
+    let covers = |it: &str| it.parse::<DomainName>().is_ok_and(|it| it.covers(name));
+    if !names.any(|it| matches!(it, GeneralName::DNSName(it) if covers(it))) {
         return Err(BadCertificate::OtherName(name.clone()));
     }
 
@@ -165,13 +166,6 @@ pub(super) fn read(
         key: CertifiedKey { chain_pem, key_pem },
         issuer,
     })
-}
-
-/// A wildcard stands for exactly one label.
-fn covers(certified: &str, name: &DomainName) -> bool {
-    let certified = certified.to_ascii_lowercase();
-    let parent = name.as_str().split_once('.').map(|(_, parent)| parent);
-    certified == name.as_str() || certified.strip_prefix("*.") == parent
 }
 
 /// The subject is empty, because a name can be too long for it.

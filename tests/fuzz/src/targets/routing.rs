@@ -34,6 +34,8 @@ static TABLE: LazyLock<ProxyTable> = LazyLock::new(|| {
         site("example.com/api", None),
         site("www.example.com", Some("example.com")),
         site("wiki.local", None),
+        site("*.home.arpa", None),
+        site("*.old.example.com", Some("example.com")),
     ];
     let config = ProxyConfig {
         account_thumbprint: Some("key".to_owned()),
