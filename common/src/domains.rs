@@ -1,11 +1,13 @@
 //! Domains: the names under which the proxy on each node serves a service.
 
 pub mod auth;
+mod dns_provider;
 pub mod name;
 pub mod route;
 pub mod traffic;
 
 pub use auth::{Auth, ForwardAuth, Logins};
+pub use dns_provider::DnsProvider;
 pub use name::DomainName;
 pub use route::{AllowedClients, Route, RoutePath, RouteProtocol, TlsMode};
 
@@ -14,7 +16,9 @@ use crate::network::Subnet;
 use crate::secret::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+pub const DNS_DELAY_DEFAULT: Duration = Duration::from_secs(30);
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// A CA requests a token below this path for the challenge HTTP-01.
 pub const ACME_PATH: &str = "/.well-known/acme-challenge/";
@@ -37,6 +41,12 @@ pub struct AcmeSettings {
     pub email: Option<String>,
     /// The root certificate of the CA's own server, if the system does not trust it.
     pub root_pem: Option<String>,
+    /// Where the leader publishes the records of DNS-01.
+    pub dns_provider: Option<DnsProvider>,
+    /// The secret with the provider's token or key.
+    pub dns_secret: Option<Name>,
+    /// How long a record needs to reach all name servers of its zone.
+    pub dns_delay: Duration,
 }
 
 /// What `skep domain config` changes. An empty text removes a setting.
@@ -49,6 +59,9 @@ pub struct DomainSettingsUpdate {
     pub directory_url: Option<String>,
     pub email: Option<String>,
     pub root_pem: Option<String>,
+    pub dns_provider: Option<String>,
+    pub dns_secret: Option<Name>,
+    pub dns_delay: Option<Duration>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +106,9 @@ impl Default for AcmeSettings {
             directory_url: LETS_ENCRYPT.to_owned(),
             email: None,
             root_pem: None,
+            dns_provider: None,
+            dns_secret: None,
+            dns_delay: DNS_DELAY_DEFAULT,
         }
     }
 }

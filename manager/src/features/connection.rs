@@ -1,6 +1,8 @@
-//! Connects to a server outside the cluster: the receiver of alerts, or a CA.
+//! Connects to a server outside the cluster: the receiver of alerts, a CA or a DNS provider.
 
-use http::{Request, Response};
+use bytes::Bytes;
+use http::{HeaderValue, Request, Response, header};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -10,15 +12,22 @@ use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject as _};
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use url::Url;
+use url::{Position, Url};
 
 /// Debian and Alpine have their authorities in the first file, and Fedora in the second.
 const SYSTEM_ROOTS: [&str; 2] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
 ];
+
+const FETCH_LIMIT: Duration = Duration::from_secs(20);
+const FETCHED_BYTES_MAX: usize = 1 << 20;
+
+pub(super) type BoxedError = Box<dyn std::error::Error + Send + Sync>;
 
 /// No message contains the URL, because it may have a password or a token.
 #[derive(Debug, thiserror::Error)]
@@ -116,6 +125,32 @@ where
         result = send => result,
         () = drive_connection => unreachable!("it is pending"),
     }
+}
+
+/// Sends a request that has a whole URL, and reads a small response.
+pub(super) async fn fetch<B>(
+    mut request: Request<B>,
+    roots_pem: &str,
+) -> Result<Response<Bytes>, BoxedError>
+where
+    B: Body<Data: Send, Error: std::error::Error + Send + Sync> + 'static,
+{
+    let url = Url::parse(&request.uri().to_string())?;
+    let host = HeaderValue::from_str(&url[Position::BeforeHost..Position::AfterPort])?;
+    request.headers_mut().entry(header::HOST).or_insert(host);
+    *request.uri_mut() = url[Position::BeforePath..Position::AfterQuery].parse()?;
+
+    timeout(
+        FETCH_LIMIT,
+        Box::pin(exchange(&url, roots_pem, request, read_body)),
+    )
+    .await??
+}
+
+async fn read_body(response: Response<Incoming>) -> Result<Response<Bytes>, BoxedError> {
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, FETCHED_BYTES_MAX).collect().await?;
+    Ok(Response::from_parts(head, body.to_bytes()))
 }
 
 /// Reads the system's authorities each time, so that they use no memory in between.

@@ -3,6 +3,7 @@
 
 mod acme;
 mod certificates;
+mod dns;
 pub(crate) mod logs;
 mod secrets;
 

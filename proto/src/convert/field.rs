@@ -36,7 +36,7 @@ use super::Malformed;
 use crate::v1;
 use common::backup::{Location, SnapshotId};
 use common::config::{Blob, Digest};
-use common::domains::{AllowedClients, DomainName, ForwardAuth, RoutePath};
+use common::domains::{AllowedClients, DnsProvider, DomainName, ForwardAuth, RoutePath};
 use common::image::ImageRef;
 use common::network::{PublicKey, Subnet};
 use common::secret::Secret;
@@ -121,7 +121,7 @@ macro_rules! texts {
 }
 
 texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, SnapshotId, Subnet }
-texts! { AllowedClients, DomainName, ForwardAuth, Ipv4Addr, RoutePath }
+texts! { AllowedClients, DnsProvider, DomainName, ForwardAuth, Ipv4Addr, RoutePath }
 
 impl Field<u64> for Duration {
     fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {

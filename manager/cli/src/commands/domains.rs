@@ -6,12 +6,15 @@ use crate::render::domains;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::Client;
+use common::Name;
 use common::domains::route::parse_port;
 use common::domains::traffic::REPORT_EVERY;
 use common::domains::{DomainName, DomainSettingsUpdate};
+use common::formats::units::parse_duration;
 use common::network::Subnet;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DomainCommand {
@@ -64,6 +67,17 @@ pub(super) struct Config {
     /// Root certificate of the ACME server, if the managers do not trust it already
     #[arg(long, value_name = "FILE")]
     acme_root: Option<PathBuf>,
+    /// DNS provider, for wildcards and for homes without an open port: cloudflare,
+    /// rfc2136://HOST[:PORT], the URL of a webhook, or "" for none
+    #[arg(long, value_name = "PROVIDER")]
+    dns: Option<String>,
+    /// Secret with Cloudflare's API token, a TSIG key as [ALGORITHM:]NAME:KEY, or the webhook's
+    /// header Authorization
+    #[arg(long, value_name = "SECRET")]
+    dns_secret: Option<Name>,
+    /// How long a new record needs to reach all name servers [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    dns_delay: Option<Duration>,
     /// Port of the nodes for HTTP [default: 80]
     #[arg(long, value_name = "PORT", value_parser = parse_port)]
     http_port: Option<u16>,
@@ -148,6 +162,9 @@ async fn configure(client: &Client, config: Config) -> Result<(), CliError> {
         directory_url: config.acme_url,
         email: config.email,
         root_pem: config.acme_root.map(read).transpose()?,
+        dns_provider: config.dns,
+        dns_secret: config.dns_secret,
+        dns_delay: config.dns_delay,
     };
     if update != DomainSettingsUpdate::default() {
         client.configure_domains(&update).await?;

@@ -48,6 +48,9 @@ pub(crate) fn settings(listed: ListDomainsResponse) -> List {
             it.directory_url.as_str().into()
         }),
         ("EMAIL", "Email", &|(_, it)| it.email().into()),
+        ("DNS", "Dns", &|(_, it)| it.dns_provider().into()),
+        ("", "DnsSecret", &|(_, it)| it.dns_secret().into()),
+        ("", "DnsDelayMillis", &|(_, it)| it.dns_delay_millis.into()),
         ("TRUSTED PROXIES", "Trusted", &|(it, _)| {
             it.trusted_proxies.join(",").into()
         }),

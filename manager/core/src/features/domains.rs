@@ -53,6 +53,7 @@ pub enum Import {
 pub enum Challenge {
     Http,
     TlsAlpn,
+    Dns,
 }
 
 pub fn next_step(state: &State, now: WallTime) -> Step {
@@ -152,11 +153,22 @@ fn is_obsolete(state: &State, name: &DomainName, failure: &OrderFailure, now: Wa
     }
 }
 
-/// The challenges take turns, because a provider may block port 80.
+/// DNS-01 comes first, but its provider may not have the name's zone. The other two challenges take
+/// turns, because an internet provider may block port 80.
 pub fn challenge(domains: &Domains, name: &DomainName) -> Challenge {
-    match domains.failures.get(name) {
-        Some(failure) if failure.refusals % 2 == 1 => Challenge::TlsAlpn,
-        Some(_) | None => Challenge::Http,
+    let failure = domains.failures.get(name);
+    let has_dns = domains.acme.dns_provider.is_some();
+    let has_dns_failed = failure.is_some_and(|it| it.kind == FailureKind::DnsProvider);
+    if name.is_wildcard() || (has_dns && !has_dns_failed) {
+        return Challenge::Dns;
+    }
+
+    let refusals = failure.map_or(0, |it| it.refusals);
+    let turn = if has_dns { refusals / 2 } else { refusals };
+    if turn % 2 == 1 {
+        Challenge::TlsAlpn
+    } else {
+        Challenge::Http
     }
 }
 
@@ -201,9 +213,21 @@ pub fn after_failure(
         FailureKind::Unreachable => {
             backoff::doubled(WAIT_AFTER_OUTAGE_MIN, WAIT_AFTER_OUTAGE_MAX, outages)
         }
-        FailureKind::Challenge | FailureKind::UnknownAccount | FailureKind::Refused => usual_wait,
+        FailureKind::Challenge
+        | FailureKind::DnsChallenge
+        | FailureKind::DnsProvider
+        | FailureKind::UnknownAccount
+        | FailureKind::Refused => usual_wait,
         FailureKind::RateLimited => usual_wait.max(WAIT_AFTER_RATE_LIMIT),
         FailureKind::WrongClock | FailureKind::BadSecret(_) => WAIT_MAX,
+    };
+
+    // The user has chosen DNS-01, so its failure matters more than that of the substitute.
+    let reason = match previous {
+        Some(it) if (it.kind, kind) == (FailureKind::DnsProvider, FailureKind::Challenge) => {
+            format!("{}. Without DNS, {reason}", it.reason)
+        }
+        Some(_) | None => reason,
     };
 
     let (refusals, outages) = if kind == FailureKind::Unreachable {

@@ -4,7 +4,12 @@ use super::{Answer, conflict, invalid};
 use crate::state::State;
 use crate::state::change::Change;
 use crate::state::domains::{DomainChange, Issuer};
-use common::domains::{DomainName, DomainSettingsUpdate};
+use common::config::ConfigKind;
+use common::domains::{AcmeSettings, DnsProvider, DomainName, DomainSettingsUpdate};
+use std::time::Duration;
+
+/// Other names wait for their certificates meanwhile.
+const DNS_DELAY_MAX: Duration = Duration::from_secs(30 * 60);
 
 pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> {
     let mut proxy = state.domains().proxy.clone();
@@ -28,6 +33,19 @@ pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> 
         .or(acme.root_pem)
         .filter(|it| !it.is_empty());
 
+    if let Some(provider) = &update.dns_provider {
+        // One provider must not get the token of another.
+        acme.dns_secret = None;
+        acme.dns_provider = match provider.parse::<DnsProvider>() {
+            Ok(provider) => Some(provider),
+            Err(_) if provider.is_empty() => None,
+            Err(error) => return invalid(error.to_string()),
+        };
+    }
+    acme.dns_secret = update.dns_secret.or(acme.dns_secret);
+    acme.dns_delay = update.dns_delay.unwrap_or(acme.dns_delay);
+    check_dns(state, &acme)?;
+
     if !acme.directory_url.starts_with("https://") {
         return invalid("the address of an ACME directory begins with https://");
     }
@@ -40,6 +58,29 @@ pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> 
         return invalid("the root of the CA must be a certificate in PEM format, without a key");
     }
     Ok(Change::Domain(DomainChange::Configure { proxy, acme }))
+}
+
+fn check_dns(state: &State, acme: &AcmeSettings) -> Answer<()> {
+    if acme.dns_delay > DNS_DELAY_MAX {
+        return invalid("the delay for DNS is at most 30m");
+    }
+
+    match (&acme.dns_provider, &acme.dns_secret) {
+        (Some(provider), None) if provider.needs_secret() => invalid(format!(
+            "{provider} needs its token or key: name a secret with --dns-secret"
+        )),
+        (None, Some(_)) => invalid("--dns-secret needs a provider: name it with --dns"),
+        (Some(_), Some(name))
+            if state
+                .config_named(ConfigKind::Secret, name.as_str())
+                .is_none() =>
+        {
+            conflict(format!(
+                "secret {name} does not exist: create it with `skep secret create {name} FILE`"
+            ))
+        }
+        (Some(_), _) | (None, None) => Ok(()),
+    }
 }
 
 pub fn retry(state: &State, name: DomainName) -> Answer<Change> {

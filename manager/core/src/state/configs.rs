@@ -158,6 +158,10 @@ impl State {
             }
         }
 
+        if self.dns_secret() == Some(config.id) {
+            names.push("`skep domain config`".to_owned());
+        }
+
         Conflict::check_unused(format!("{} {}", config.kind(), config.name), names)
     }
 
@@ -199,6 +203,7 @@ impl State {
             self.specs_with_history()
                 .flat_map(|it| self.secrets_of_domains(it)),
         );
+        used.extend(self.dns_secret());
 
         let of_stacks = self.tables.configs.values().filter(|it| it.stack.is_some());
         let (kept, unused): (Vec<_>, Vec<_>) = of_stacks.partition(|it| used.contains(&it.id));

@@ -71,8 +71,17 @@ pub struct OpenOrder {
     pub url: String,
     /// The key of the future certificate.
     pub key_pem: Secret,
-    /// The answer to TLS-ALPN-01. Without it, the order uses HTTP-01.
-    pub tls_challenge: Option<CertifiedKey>,
+    pub proof: Proof,
+}
+
+/// The answer to the order's challenge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Proof {
+    /// The proxies can answer HTTP-01 at any time.
+    Http,
+    TlsAlpn(CertifiedKey),
+    /// The text of the TXT record.
+    Dns(String),
 }
 
 /// The last failure since a name's last certificate.
@@ -93,6 +102,10 @@ pub enum FailureKind {
     Unreachable,
     /// The CA has not reached the cluster under the name.
     Challenge,
+    /// The CA has not found the TXT record.
+    DnsChallenge,
+    /// The TXT record could not be published.
+    DnsProvider,
     RateLimited,
     /// The CA no longer has the account.
     UnknownAccount,
@@ -184,7 +197,9 @@ impl Domains {
             self.orders.clear();
             self.failures.clear();
         } else if *acme != self.acme {
-            // The new settings may be the remedy.
+            // The new settings may be the remedy, and begin with their own challenge.
+            self.failures
+                .retain(|_, it| it.kind != FailureKind::DnsProvider);
             self.failures.values_mut().for_each(OrderFailure::end_wait);
         }
 
@@ -263,6 +278,12 @@ impl State {
         }
     }
 
+    /// Returns the secret with the token or key of the DNS provider.
+    pub fn dns_secret(&self) -> Option<ConfigId> {
+        let name = self.domains().acme.dns_secret.as_ref()?;
+        Some(self.config_named(ConfigKind::Secret, name.as_str())?.id)
+    }
+
     /// The nodes get only the keys of names that are in use.
     pub fn proxy_config(&self) -> ProxyConfig {
         let domains = self.domains();
@@ -283,7 +304,7 @@ impl State {
                     .insert(name.clone(), certificate.key.clone());
             }
             if let Some(order) = domains.orders.get(name)
-                && let Some(challenge) = &order.tls_challenge
+                && let Proof::TlsAlpn(challenge) = &order.proof
             {
                 config.challenges.insert(name.clone(), challenge.clone());
             }

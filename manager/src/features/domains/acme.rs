@@ -4,16 +4,15 @@
 //! the CA. So any leader can continue it, and a name never gets two certificates.
 
 use super::certificates;
+use super::dns::{self, DnsError, Edit};
 use crate::cluster::{ClusterError, ClusterHandle};
-use crate::features::connection::exchange;
+use crate::features::connection::fetch;
 use bytes::Bytes;
 use common::domains::{ACME_PATH, DomainName, TLS_CHALLENGE_HEADER};
 use common::formats::text::one_line;
 use common::secret::Secret;
 use futures_util::future::{BoxFuture, join_all};
-use http::{HeaderValue, Request, Response, header};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
+use http::{Request, header};
 use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType,
     HttpClient, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
@@ -21,28 +20,27 @@ use instant_acme::{
 use manager_core::features::domains::{Challenge, challenge};
 use manager_core::state::change::Change;
 use manager_core::state::domains::{
-    AcmeAccount, Certificate, DomainChange, FailureKind, OpenOrder,
+    AcmeAccount, Certificate, DomainChange, FailureKind, OpenOrder, Proof,
 };
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::timeout;
-use url::{Position, Url};
 
-const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 const ORDER_LIMIT: Duration = Duration::from_secs(180);
 const POLL_LIMIT: Duration = Duration::from_secs(60);
-const ANSWER_BYTES_MAX: usize = 1 << 20;
 const REASON_CHARACTERS_MAX: usize = 300;
 /// A proxy that is not ready by then may not be the one that the router forwards to.
 const PROXIES_LIMIT: Duration = Duration::from_secs(5);
 const PROXY_CHECK_EVERY: Duration = Duration::from_millis(100);
 
-type BoxedError = Box<dyn std::error::Error + Send + Sync>;
-
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OrderError {
     #[error("the CA has not reached the site: {0}")]
     Challenge(String),
+    #[error("the CA has not found the DNS record: {0}")]
+    DnsChallenge(String),
+    #[error(transparent)]
+    Dns(#[from] DnsError),
     #[error("the CA has answered: {}", detail(.0))]
     Problem(Problem),
     /// The order has ended, so it must not be continued, whatever the cause was.
@@ -57,7 +55,6 @@ pub(super) enum OrderError {
 }
 
 /// Makes the requests of `instant_acme`.
-#[derive(Clone)]
 struct Https {
     roots_pem: String,
 }
@@ -66,6 +63,8 @@ impl OrderError {
     pub(super) fn kind(&self) -> FailureKind {
         match self {
             OrderError::Challenge(_) => FailureKind::Challenge,
+            OrderError::DnsChallenge(_) => FailureKind::DnsChallenge,
+            OrderError::Dns(_) => FailureKind::DnsProvider,
             OrderError::Invalid(_) | OrderError::Unusable(_) => FailureKind::Refused,
             OrderError::Unreachable(_) | OrderError::Cluster(_) => FailureKind::Unreachable,
             OrderError::Problem(problem) => {
@@ -107,10 +106,18 @@ pub(super) async fn order(
     cluster: &ClusterHandle,
     name: &DomainName,
 ) -> Result<Certificate, OrderError> {
+    let settings = cluster.state().domains().acme.clone();
+    if name.is_wildcard() && settings.dns_provider.is_none() {
+        return Err(DnsError::NoProvider.into());
+    }
+
     let late = || OrderError::Unreachable("it has not finished the order in time".to_owned());
-    timeout(ORDER_LIMIT, Box::pin(continue_order(cluster, name)))
-        .await
-        .map_err(|_| late())?
+    timeout(
+        ORDER_LIMIT + settings.dns_delay,
+        Box::pin(continue_order(cluster, name)),
+    )
+    .await
+    .map_err(|_| late())?
 }
 
 async fn continue_order(
@@ -127,9 +134,8 @@ async fn continue_order(
     let polling = RetryPolicy::new().timeout(POLL_LIMIT);
 
     if order.state().status == OrderStatus::Pending {
-        let has_tls_challenge = open.tls_challenge.is_some();
-        wait_for_proxies(cluster, name, account.key_thumbprint(), has_tls_challenge).await;
-        Box::pin(start_validation(&mut order, has_tls_challenge)).await?;
+        Box::pin(publish_proof(cluster, &account, name, &open.proof)).await?;
+        Box::pin(start_validation(&mut order, &open.proof)).await?;
 
         match order.poll_ready(&polling).await {
             // The error of the challenge says more than that of the order.
@@ -137,6 +143,12 @@ async fn continue_order(
             Err(error) => return Err(error.into()),
         }
         order.refresh().await?;
+    }
+
+    if let Proof::Dns(text) = &open.proof
+        && let Err(error) = Box::pin(dns::edit(&cluster.state(), Edit::Remove, name, text)).await
+    {
+        tracing::warn!(%name, %error, "cannot remove the TXT record of a challenge");
     }
 
     match order.state().status {
@@ -147,7 +159,7 @@ async fn continue_order(
         }
         OrderStatus::Processing | OrderStatus::Valid => {}
         OrderStatus::Pending | OrderStatus::Invalid => {
-            return Err(Box::pin(failure_of(&mut order)).await);
+            return Err(Box::pin(failure_of(&mut order, &open.proof)).await);
         }
     }
 
@@ -199,19 +211,13 @@ async fn open_order(
     let identifiers = [Identifier::Dns(name.to_string())];
     let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
 
-    let mut tls_challenge = None;
-    if challenge(cluster.state().domains(), name) == Challenge::TlsAlpn
-        && let Some(mut authorization) = order.authorizations().next().await.transpose()?
-        && let Some(offered) = authorization.challenge(ChallengeType::TlsAlpn01)
-    {
-        let answer = offered.key_authorization();
-        tls_challenge = Some(certificates::make_challenge(name, answer.digest().as_ref()));
-    }
+    let chosen = challenge(cluster.state().domains(), name);
+    let proof = make_proof(&mut order, name, chosen).await?;
 
     let open = OpenOrder {
         url: order.url().to_owned(),
         key_pem: certificates::make_key(),
-        tls_challenge,
+        proof,
     };
     let change = DomainChange::OrderOpened {
         name: name.clone(),
@@ -219,6 +225,50 @@ async fn open_order(
     };
     cluster.commit(vec![Change::Domain(change)]).await?;
     Ok((order, open))
+}
+
+/// An authorization that is valid already may offer no challenge, and needs none.
+async fn make_proof(
+    order: &mut Order,
+    name: &DomainName,
+    chosen: Challenge,
+) -> Result<Proof, OrderError> {
+    let kind = match chosen {
+        Challenge::Http => return Ok(Proof::Http),
+        Challenge::TlsAlpn => ChallengeType::TlsAlpn01,
+        Challenge::Dns => ChallengeType::Dns01,
+    };
+
+    let mut authorizations = order.authorizations();
+    let mut authorization = authorizations.next().await.transpose()?;
+    let Some(offered) = authorization.as_mut().and_then(|it| it.challenge(kind)) else {
+        return Ok(Proof::Http);
+    };
+
+    let answer = offered.key_authorization();
+    Ok(if chosen == Challenge::Dns {
+        Proof::Dns(answer.dns_value())
+    } else {
+        Proof::TlsAlpn(certificates::make_challenge(name, answer.digest().as_ref()))
+    })
+}
+
+/// Returns when the CA can find the proof.
+async fn publish_proof(
+    cluster: &ClusterHandle,
+    account: &Account,
+    name: &DomainName,
+    proof: &Proof,
+) -> Result<(), OrderError> {
+    if let Proof::Dns(text) = proof {
+        let state = cluster.state();
+        dns::edit(&state, Edit::Add, name, text).await?;
+        tokio::time::sleep(state.domains().acme.dns_delay).await;
+    } else {
+        let has_tls_challenge = matches!(proof, Proof::TlsAlpn(_));
+        wait_for_proxies(cluster, name, account.key_thumbprint(), has_tls_challenge).await;
+    }
+    Ok(())
 }
 
 /// The CA tries only once, and may reach any node.
@@ -249,22 +299,19 @@ async fn is_proxy_ready(
     thumbprint: &str,
     has_tls_challenge: bool,
 ) -> Option<bool> {
-    let url = Url::parse(&format!("http://{address}")).ok()?;
-    let request = Request::get(format!("{ACME_PATH}check")).header(header::HOST, name.as_str());
+    let request = Request::get(format!("http://{address}{ACME_PATH}check"))
+        .header(header::HOST, name.as_str());
 
-    let response = exchange(&url, "", request.body(String::new()).ok()?, read_body)
-        .await
-        .ok()?
-        .ok()?;
+    let response = fetch(request.body(String::new()).ok()?, "").await.ok()?;
     let has_account = response.body().ends_with(thumbprint.as_bytes());
     Some(has_account && response.headers().contains_key(TLS_CHALLENGE_HEADER) == has_tls_challenge)
 }
 
-async fn start_validation(order: &mut Order, has_tls_challenge: bool) -> Result<(), OrderError> {
-    let kind = if has_tls_challenge {
-        ChallengeType::TlsAlpn01
-    } else {
-        ChallengeType::Http01
+async fn start_validation(order: &mut Order, proof: &Proof) -> Result<(), OrderError> {
+    let kind = match proof {
+        Proof::Http => ChallengeType::Http01,
+        Proof::TlsAlpn(_) => ChallengeType::TlsAlpn01,
+        Proof::Dns(_) => ChallengeType::Dns01,
     };
 
     let mut authorizations = order.authorizations();
@@ -283,14 +330,18 @@ async fn start_validation(order: &mut Order, has_tls_challenge: bool) -> Result<
     Ok(())
 }
 
-async fn failure_of(order: &mut Order) -> OrderError {
+async fn failure_of(order: &mut Order, proof: &Proof) -> OrderError {
     let mut authorizations = order.authorizations();
 
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         if let Ok(state) = authorization.refresh().await
             && let Some(problem) = state.challenges.iter().find_map(|it| it.error.as_ref())
         {
-            return OrderError::Challenge(detail(problem).to_owned());
+            let detail = detail(problem).to_owned();
+            return match proof {
+                Proof::Http | Proof::TlsAlpn(_) => OrderError::Challenge(detail),
+                Proof::Dns(_) => OrderError::DnsChallenge(detail),
+            };
         }
     }
 
@@ -298,37 +349,20 @@ async fn failure_of(order: &mut Order) -> OrderError {
     OrderError::Invalid(problem.map_or("it names no reason", detail).to_owned())
 }
 
-async fn read_body(response: Response<Incoming>) -> Result<Response<Bytes>, BoxedError> {
-    let (head, body) = response.into_parts();
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
-    Ok(Response::from_parts(head, body.to_bytes()))
-}
-
-impl Https {
-    async fn send(
-        self,
-        mut request: Request<BodyWrapper<Bytes>>,
-    ) -> Result<BytesResponse, BoxedError> {
-        let url = Url::parse(&request.uri().to_string())?;
-        let host = HeaderValue::from_str(&url[Position::BeforeHost..Position::AfterPort])?;
-        request.headers_mut().insert(header::HOST, host);
-        *request.uri_mut() = url[Position::BeforePath..Position::AfterQuery].parse()?;
-
-        let exchange = Box::pin(exchange(&url, &self.roots_pem, request, read_body));
-        let (parts, body) = timeout(REQUEST_LIMIT, exchange).await???.into_parts();
-        Ok(BytesResponse {
-            parts,
-            body: Box::new(body),
-        })
-    }
-}
-
 impl HttpClient for Https {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> BoxFuture<'static, Result<BytesResponse, instant_acme::Error>> {
-        let sending = self.clone().send(request);
-        Box::pin(async { sending.await.map_err(instant_acme::Error::Other) })
+        let roots_pem = self.roots_pem.clone();
+
+        Box::pin(async move {
+            let response = fetch(request, &roots_pem).await;
+            let (parts, body) = response.map_err(instant_acme::Error::Other)?.into_parts();
+            Ok(BytesResponse {
+                parts,
+                body: Box::new(body),
+            })
+        })
     }
 }
