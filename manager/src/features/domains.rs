@@ -10,20 +10,26 @@ mod secrets;
 use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
 use common::domains::{DomainName, DomainSettingsUpdate};
-use manager_core::features::domains::{Step, after_failure, after_success, next_import, next_step};
+use manager_core::features::domains::{
+    Step, acme_certificates, after_failure, after_success, next_import, next_step,
+};
 use manager_core::requests::domains as requests;
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use manager_core::state::domains::DomainChange;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The wall clock can jump, so the certificates are checked at least this often.
 const SLEEP_MAX: Duration = Duration::from_secs(600);
+/// Let's Encrypt asks for this interval.
+const ASK_FOR_RENEWALS_EVERY: Duration = Duration::from_secs(6 * 3_600);
 const COMMIT_RETRY: Duration = Duration::from_secs(2);
 
 /// Runs while this manager leads.
 pub(crate) async fn run(cluster: ClusterHandle) {
     let mut states = cluster.states();
+    let mut ask_for_renewals_at = Instant::now();
 
     loop {
         let now = cluster.now().wall;
@@ -42,6 +48,22 @@ pub(crate) async fn run(cluster: ClusterHandle) {
                 changes = Box::pin(order(&cluster, &name)) => changes,
                 _ = states.wait_for(|it| interrupts(&state, it)) => continue,
             },
+            Step::Wait(_)
+                if ask_for_renewals_at <= Instant::now()
+                    && acme_certificates(&state).next().is_some() =>
+            {
+                let suggestions = tokio::select! {
+                    suggestions = Box::pin(acme::renewal_suggestions(&cluster)) => suggestions,
+                    _ = states.wait_for(|it| interrupts(&state, it)) => continue,
+                };
+                ask_for_renewals_at = Instant::now() + ASK_FOR_RENEWALS_EVERY;
+
+                // Without an answer, certificates are renewed by their age.
+                match suggestions {
+                    Ok(changes) if !changes.is_empty() => changes,
+                    Ok(_) | Err(_) => continue,
+                }
+            }
             Step::Wait(until) => {
                 drop(state);
                 let time = until.map(|it| Duration::from_millis(it.0.saturating_sub(now.0)));

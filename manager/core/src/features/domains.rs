@@ -10,6 +10,7 @@ use common::config::ConfigKind;
 use common::domains::DomainName;
 use common::time::{backoff, millis};
 use common::{ConfigId, Name, WallTime};
+use std::ops::Range;
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -170,6 +171,32 @@ pub fn challenge(domains: &Domains, name: &DomainName) -> Challenge {
     } else {
         Challenge::Http
     }
+}
+
+/// Returns the certificates in use that the current CA has issued.
+pub fn acme_certificates(state: &State) -> impl Iterator<Item = (&DomainName, &Certificate)> {
+    state.names_with_tls().into_iter().filter_map(|name| {
+        let certificate = state.domains().certificates.get(name)?;
+        let is_by_acme = matches!(certificate.issuer, Issuer::Acme { .. });
+        (is_by_acme && certificate.issuer == state.issuer_for(name)).then_some((name, certificate))
+    })
+}
+
+/// Chooses a time in the window that the CA suggests, so that its clients do not come at once. The
+/// same window gives the same time, and so causes no write.
+pub fn after_suggestion(
+    name: &DomainName,
+    certificate: &Certificate,
+    window: Range<WallTime>,
+) -> Option<DomainChange> {
+    let length = window.end.0.saturating_sub(window.start.0);
+    let offset = certificate.begins.0.checked_rem(length)?;
+
+    let at = WallTime(window.start.0 + offset);
+    (certificate.suggested_renewal != Some(at)).then(|| DomainChange::SuggestRenewal {
+        name: name.clone(),
+        at,
+    })
 }
 
 pub fn after_success(

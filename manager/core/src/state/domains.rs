@@ -50,6 +50,8 @@ pub struct Certificate {
     pub issuer: Issuer,
     pub begins: WallTime,
     pub expires: WallTime,
+    /// When the CA wants it to be renewed, by ACME renewal information (ARI).
+    pub suggested_renewal: Option<WallTime>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,6 +138,10 @@ pub enum DomainChange {
         name: DomainName,
         certificate: Certificate,
     },
+    SuggestRenewal {
+        name: DomainName,
+        at: WallTime,
+    },
     /// Ends the wait after a failure.
     Retry {
         name: DomainName,
@@ -154,10 +160,15 @@ pub enum DomainChange {
 }
 
 impl Certificate {
-    /// The last third of its life is left for outages and holidays.
+    /// The last third of its life is left for outages and holidays, or a sixth if the CA says so.
     pub fn renew_at(&self) -> WallTime {
         let lifetime = self.expires.0.saturating_sub(self.begins.0);
-        WallTime(self.begins.0 + lifetime / 3 * 2)
+        let after_sixths = |sixths: u64| WallTime(self.begins.0 + lifetime / 6 * sixths);
+
+        match self.suggested_renewal {
+            Some(suggested) => suggested.min(after_sixths(5)),
+            None => after_sixths(4),
+        }
     }
 }
 
@@ -333,6 +344,10 @@ impl State {
                 domains.orders.remove(name);
                 domains.failures.remove(name);
                 domains.put_certificate(name, certificate.clone());
+            }
+            DomainChange::SuggestRenewal { name, at } => {
+                let certificate = domains.certificates.get_mut(name);
+                certificate.ok_or(Conflict::Outdated)?.suggested_renewal = Some(*at);
             }
             DomainChange::Retry { name } => {
                 let failure = domains.failures.get_mut(name);

@@ -570,6 +570,7 @@ fn of_domain(change: &DomainChange) -> Option<Entry> {
         | DomainChange::OrderOpened { .. }
         | DomainChange::ClearFailure { .. }
         | DomainChange::SetLogins { .. }
+        | DomainChange::SuggestRenewal { .. }
         | DomainChange::Forget { .. } => return None,
     })
 }

@@ -8,7 +8,7 @@ use common::network::Port;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::{IdGen, Stamp, Version, WallTime};
 use manager_core::features::domains::{
-    Challenge, Step, after_failure, after_success, challenge, next_step,
+    Challenge, Step, after_failure, after_success, after_suggestion, challenge, next_step,
 };
 use manager_core::requests;
 use manager_core::state::State;
@@ -98,6 +98,7 @@ impl World {
             },
             issuer: self.state.issuer_for(&name()),
             begins,
+            suggested_renewal: None,
             expires: WallTime(begins.0 + 90 * DAY),
         };
         self.record(after_success(
@@ -252,4 +253,21 @@ fn a_try_with_another_ca_costs_no_certificate() {
 
     use_ca(&mut world, LETS_ENCRYPT);
     assert_eq!(world.wait_for_order(), 60 * DAY);
+}
+
+#[test]
+fn the_ca_can_move_a_renewal_but_not_to_the_very_end() {
+    for (window, expected) in [(10..12, 10..12), (70..72, 70..72), (89..91, 75..76)] {
+        let mut world = World::with_blog();
+        world.issue(START);
+        let suggest = |world: &World| {
+            let certificate = &world.state.domains().certificates[&name()];
+            let [start, end] = [window.start, window.end].map(|it| WallTime(START.0 + it * DAY));
+            after_suggestion(&name(), certificate, start..end)
+        };
+
+        world.record(suggest(&world).into_iter().collect());
+        assert_eq!(suggest(&world), None, "the same window needs no write");
+        assert!(expected.contains(&(world.wait_for_order() / DAY)));
+    }
 }

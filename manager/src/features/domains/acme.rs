@@ -8,20 +8,24 @@ use super::dns::{self, DnsError, Edit};
 use crate::cluster::{ClusterError, ClusterHandle};
 use crate::features::connection::fetch;
 use bytes::Bytes;
+use common::WallTime;
 use common::domains::{ACME_PATH, DomainName, TLS_CHALLENGE_HEADER};
 use common::formats::text::one_line;
 use common::secret::Secret;
 use futures_util::future::{BoxFuture, join_all};
 use http::{Request, header};
 use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType,
-    HttpClient, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, CertificateIdentifier,
+    ChallengeStatus, ChallengeType, HttpClient, Identifier, NewAccount, NewOrder, Order,
+    OrderStatus, Problem, RetryPolicy,
 };
-use manager_core::features::domains::{Challenge, challenge};
+use manager_core::features::domains::{Challenge, acme_certificates, after_suggestion, challenge};
 use manager_core::state::change::Change;
 use manager_core::state::domains::{
     AcmeAccount, Certificate, DomainChange, FailureKind, OpenOrder, Proof,
 };
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -169,6 +173,37 @@ async fn continue_order(
     certificate.map_err(|_| OrderError::Unusable("has sent a certificate for another name or key"))
 }
 
+/// Asks the CA when to renew each certificate. That is early if it is about to revoke one.
+pub(super) async fn renewal_suggestions(
+    cluster: &ClusterHandle,
+) -> Result<Vec<DomainChange>, OrderError> {
+    let account = Box::pin(account(cluster)).await?;
+    let state = cluster.state();
+    let certificates: Vec<_> = acme_certificates(&state).collect();
+    let mut changes = Vec::new();
+
+    for (name, certificate) in certificates {
+        let Some(identifier) = identifier(certificate) else {
+            continue;
+        };
+        let window = match account.renewal_info(&identifier).await {
+            Ok((info, _)) => info.suggested_window,
+            Err(instant_acme::Error::Api(_) | instant_acme::Error::Unsupported(_)) => continue,
+            Err(error) => return Err(error.into()),
+        };
+
+        let [start, end] = [window.start, window.end]
+            .map(|it| WallTime(u64::try_from(it.unix_timestamp()).unwrap_or(0) * 1_000));
+        changes.extend(after_suggestion(name, certificate, start..end));
+    }
+    Ok(changes)
+}
+
+fn identifier(certificate: &Certificate) -> Option<CertificateIdentifier<'static>> {
+    let first = CertificateDer::from_pem_slice(certificate.key.chain_pem.as_bytes()).ok()?;
+    Some(CertificateIdentifier::try_from(&first).ok()?.into_owned())
+}
+
 /// Creates the cluster's account if it has none, which agrees to the CA's terms.
 async fn account(cluster: &ClusterHandle) -> Result<Account, OrderError> {
     let state = cluster.state();
@@ -209,9 +244,23 @@ async fn open_order(
     name: &DomainName,
 ) -> Result<(Order, OpenOrder), OrderError> {
     let identifiers = [Identifier::Dns(name.to_string())];
-    let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
+    let state = cluster.state();
+    let previous = acme_certificates(&state).find(|(it, _)| *it == name);
 
-    let chosen = challenge(cluster.state().domains(), name);
+    // An order that names the old certificate is exempt from rate limits, if the CA accepts it.
+    let mut renewal = None;
+    if let Some(previous) = previous.and_then(|(_, it)| identifier(it)) {
+        renewal = account
+            .new_order(&NewOrder::new(&identifiers).replaces(previous))
+            .await
+            .ok();
+    }
+    let mut order = match renewal {
+        Some(order) => order,
+        None => account.new_order(&NewOrder::new(&identifiers)).await?,
+    };
+
+    let chosen = challenge(state.domains(), name);
     let proof = make_proof(&mut order, name, chosen).await?;
 
     let open = OpenOrder {

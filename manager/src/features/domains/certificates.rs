@@ -163,6 +163,7 @@ pub(super) fn read(
     Ok(Certificate {
         begins: time(first.validity().not_before),
         expires: time(first.validity().not_after),
+        suggested_renewal: None,
         key: CertifiedKey { chain_pem, key_pem },
         issuer,
     })
