@@ -145,9 +145,8 @@ impl FloatingAddresses {
             .iter()
             .filter(|it| it.floating == participant.floating);
         mapped
-            .flat_map(|it| &it.candidates)
-            .filter(|node| !observations.unresponsive.contains(node))
-            .filter_map(|node| Some(map.peers.get(node)?.number))
+            .flat_map(|it| it.electable(|node| !observations.unresponsive.contains(&node)))
+            .filter_map(|node| Some(map.peers.get(&node)?.number))
             .collect()
     }
 }

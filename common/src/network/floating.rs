@@ -17,11 +17,29 @@ pub struct FloatingAddress {
 pub struct MappedAddress {
     pub floating: FloatingAddress,
     pub candidates: Vec<NodeId>,
+    /// Drained nodes and those without a proxy, which are better than no holder.
+    pub substitutes: Vec<NodeId>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedAddresses {
     pub all: Vec<MappedAddress>,
+}
+
+impl MappedAddress {
+    /// Returns the nodes that may hold the address now.
+    pub fn electable(&self, responds: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let responding = |nodes: &[NodeId]| -> Vec<NodeId> {
+            nodes.iter().copied().filter(|it| responds(*it)).collect()
+        };
+
+        let candidates = responding(&self.candidates);
+        if candidates.is_empty() {
+            responding(&self.substitutes)
+        } else {
+            candidates
+        }
+    }
 }
 
 impl FloatingAddress {

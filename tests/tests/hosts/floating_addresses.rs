@@ -122,9 +122,8 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
     lab.heal_all();
     wait_for_holder("one of the two yields", &|_| true);
 
-    // Only the manager may hold it for a moment.
-    lab.wait_for("the node is back", WAIT_LIMIT, || ready(manager) == 3);
-    for availability in ["drain", "active"] {
+    let set_workers = |availability: &str| {
+        lab.wait_for("the nodes are back", WAIT_LIMIT, || ready(manager) == 3);
         for worker in ["rasp2", "rasp3"] {
             skep(
                 &lab,
@@ -132,8 +131,17 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
             )
             .ok();
         }
-        wait_for_holder("the manager holds it", &|it| it == 1);
-    }
+    };
+    set_workers("drain");
+    wait_for_holder("the manager holds it", &|it| it == 1);
+
+    lab.cut_silently(1);
+    lab.wait_for("a drained node is better than none", WAIT_LIMIT, || {
+        holders(&lab, &address).len() == 2
+    });
+    lab.heal_all();
+    wait_for_holder("the drained node yields", &|it| it == 1);
+    set_workers("active");
     tests::cluster::wait_running(&lab, manager, "web", 3);
 
     lab.power_off(1);

@@ -6,49 +6,43 @@ use common::network::Protocol;
 use common::network::floating::{FloatingAddress, MappedAddress, MappedAddresses};
 use common::node::{Availability, Node};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 impl State {
     pub fn floating_addresses(&self) -> impl Iterator<Item = FloatingAddress> {
         self.tables.floating_addresses.values().copied()
     }
 
-    /// Returns the nodes in the address's network that serve all domains and are not drained. If
-    /// there is none, the other nodes in that network are better than no holder.
-    ///
     /// Whether a node is down makes no difference here: the nodes know that earlier.
-    pub fn candidates_for(&self, address: Ipv4Addr) -> Vec<&Node> {
-        let is_in_network = |node: &&Node| {
-            let mut subnets = node.description.subnets.iter();
-            subnets.any(|it| it.contains(address.into()))
+    pub fn mapped_address(&self, floating: FloatingAddress) -> MappedAddress {
+        // A node also has routes to VPNs, in which it has no address.
+        let is_in_network = |node: &&Arc<Node>| {
+            let own = &node.description.addresses;
+            node.description.subnets.iter().any(|subnet| {
+                subnet.contains(floating.address.into())
+                    && own.iter().any(|it| subnet.contains(*it))
+            })
         };
-        let in_network: Vec<&Node> = self.nodes().map(|it| &**it).filter(is_in_network).collect();
 
         let proxy_ports = self.domains().proxy.ports().map(|it| (Protocol::Tcp, it));
-        let mut preferred = in_network.clone();
-        preferred.retain(|node| {
+        let is_preferred = |node: &&Arc<Node>| {
             let foreign_ports = &node.description.foreign_ports;
             node.spec.availability != Availability::Drain
                 && !proxy_ports.iter().any(|it| foreign_ports.contains(it))
-        });
+        };
 
-        if preferred.is_empty() {
-            in_network
-        } else {
-            preferred
+        let (candidates, substitutes): (Vec<_>, Vec<_>) =
+            self.nodes().filter(is_in_network).partition(is_preferred);
+        MappedAddress {
+            floating,
+            candidates: candidates.iter().map(|it| it.id).collect(),
+            substitutes: substitutes.iter().map(|it| it.id).collect(),
         }
     }
 
     pub(crate) fn mapped_addresses(&self) -> MappedAddresses {
-        let mapped = self.floating_addresses().map(|floating| {
-            let candidates = self.candidates_for(floating.address).into_iter();
-            MappedAddress {
-                floating,
-                candidates: candidates.map(|it| it.id).collect(),
-            }
-        });
-        MappedAddresses {
-            all: mapped.collect(),
-        }
+        let all = self.floating_addresses().map(|it| self.mapped_address(it));
+        MappedAddresses { all: all.collect() }
     }
 
     // --- Mutations: only `apply` calls these methods

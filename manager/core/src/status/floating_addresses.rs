@@ -35,7 +35,9 @@ pub(super) fn problems(state: &State) -> Vec<Problem> {
 }
 
 fn view(state: &State, floating: FloatingAddress) -> AddressView {
-    let candidates = state.candidates_for(floating.address);
+    let candidates = state
+        .mapped_address(floating)
+        .electable(|it| state.is_up(it));
     let holders: Vec<Name> = state
         .nodes()
         .filter(|it| state.is_up(it.id))
@@ -48,9 +50,7 @@ fn view(state: &State, floating: FloatingAddress) -> AddressView {
         .collect();
 
     let problem = match holders.len() {
-        0 if !candidates.iter().any(|it| state.is_up(it.id)) => {
-            Some("no node in its network is up")
-        }
+        0 if candidates.is_empty() => Some("no node in its network is up"),
         0 => Some("no node that is up holds it; another device may be using it"),
         1 => None,
         _ => Some("several nodes hold it, because the network passes no ARP between them"),
@@ -58,7 +58,10 @@ fn view(state: &State, floating: FloatingAddress) -> AddressView {
     AddressView {
         floating,
         holders,
-        candidates: candidates.iter().map(|it| it.name.clone()).collect(),
+        candidates: candidates
+            .iter()
+            .filter_map(|it| Some(state.node(*it)?.name.clone()))
+            .collect(),
         problem,
     }
 }
