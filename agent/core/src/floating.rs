@@ -19,6 +19,9 @@ const CLAIMS_MISSED_AFTER: Duration = Duration::from_secs(5);
 /// The answer to the claim of a rival waits a moment, so that forged ones cause no flood.
 const ANSWER_RIVAL_AFTER: Duration = Duration::from_millis(50);
 
+/// After its start, a node waits for a claim first. Wi-Fi can be too slow to answer its probes.
+const LISTEN_FOR: Duration = Duration::from_millis(2_200);
+
 const PROBES: u32 = 3;
 const PROBE_EVERY: Duration = Duration::from_millis(50);
 const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -33,6 +36,7 @@ pub struct Election {
     /// The candidates that respond, in ascending order.
     candidates: Vec<u16>,
     role: Role,
+    listens_until: BootTime,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +88,7 @@ impl Election {
             own,
             candidates: Vec::new(),
             role,
+            listens_until: now + LISTEN_FOR,
         }
     }
 
@@ -199,7 +204,7 @@ impl Election {
             .min(RANK_MAX);
         Role::Probing {
             sent: 0,
-            next_at: time + DELAY_PER_RANK * rank as u32,
+            next_at: time.max(self.listens_until) + DELAY_PER_RANK * rank as u32,
         }
     }
 }

@@ -12,7 +12,7 @@ use overlay::KernelError;
 use overlay::floating::{Addresses, ArpSocket, Uplink};
 use std::collections::BTreeSet;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,12 +92,27 @@ impl FloatingAddresses {
                 Ok(()) = self.observations.changed() => {}
                 (index, heard) = next_heard(&participants) => {
                     let participant = &mut participants[index];
-                    let action = participant.election.receive(heard, host::boot_time());
+                    let action = participant.election.receive(self.checked(heard), host::boot_time());
                     participant.act(action, &self.kernel).await;
                 }
                 () = sleep_until(wake_at) => {}
             }
         }
+    }
+
+    /// A machine outside the cluster must not make the holder yield.
+    fn checked(&self, heard: Heard) -> Heard {
+        match heard {
+            Heard::Claim(number) | Heard::Release(number) if self.address_of(number).is_some() => {
+                heard
+            }
+            Heard::Claim(_) | Heard::Release(_) | Heard::InUse => Heard::InUse,
+        }
+    }
+
+    fn address_of(&self, number: u16) -> Option<IpAddr> {
+        let map = self.map.borrow();
+        Some(map.peers.values().find(|it| it.number == number)?.address)
     }
 
     fn has_same_addresses(&self, participants: &[Participant]) -> bool {
@@ -238,7 +253,8 @@ impl Participant {
             }
             (Action::Claim, Some((uplink, socket))) => {
                 let mac = kernel.hold(self.floating, uplink).await?;
-                socket.send(&arp::claim(address, mac, self.number))?;
+                // The queue of a busy device can be full, which is no reason to give the address up.
+                drop(socket.send(&arp::claim(address, mac, self.number)));
             }
             (Action::Release, Some((uplink, socket))) => {
                 // Removing a device takes a while, in which the next holder can take over.

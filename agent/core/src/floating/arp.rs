@@ -52,7 +52,7 @@ pub fn read(frame: &[u8], address: Ipv4Addr) -> Option<Heard> {
     let node = u16::from_be_bytes(*node);
     let is_about_address = *target == address.octets();
     match *kind {
-        CLAIM if is_about_address => Some(Heard::Claim(node)),
+        CLAIM if is_about_address && sender == target => Some(Heard::Claim(node)),
         RELEASE if is_about_address => Some(Heard::Release(node)),
         _ => (*sender == address.octets()).then_some(Heard::InUse),
     }

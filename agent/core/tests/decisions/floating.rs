@@ -23,14 +23,14 @@ struct Lan {
     nodes: Vec<Node>,
     now: BootTime,
     has_other_device: bool,
+    loses_answers: bool,
 }
 
 impl Lan {
     fn new() -> Lan {
-        let now = BootTime(0);
         let node = |number| Node {
             number,
-            election: Election::new(number, false, now),
+            election: Election::new(number, false, BootTime(0)),
             has_address: false,
             is_plugged_in: true,
             has_agent: true,
@@ -38,8 +38,10 @@ impl Lan {
         };
         Lan {
             nodes: (0..NODES).map(node).collect(),
-            now,
+            // The nodes have listened for a holder.
+            now: BootTime(0) + Duration::from_secs(3),
             has_other_device: false,
+            loses_answers: false,
         }
     }
 
@@ -94,7 +96,8 @@ impl Lan {
     fn broadcast(&mut self, sender: usize, heard: Option<Heard>) {
         let Some(heard) = heard else {
             // Kernels answer a probe.
-            if self.has_other_device || !self.holders().is_empty() {
+            let is_in_use = self.has_other_device || !self.holders().is_empty();
+            if is_in_use && !self.loses_answers {
                 self.nodes[sender].election.receive(Heard::InUse, self.now);
             }
             return;
@@ -171,4 +174,16 @@ fn after_any_faults_there_is_one_holder_within_a_second() {
             );
         }
     }
+}
+
+#[test]
+fn a_restarted_agent_hears_the_holder_before_it_probes() {
+    let mut lan = Lan::new();
+    lan.nodes[0].has_agent = false;
+    assert_eq!(lan.run(1_000), [1]);
+
+    lan.loses_answers = true;
+    lan.nodes[0].has_agent = true;
+    lan.nodes[0].election = Election::new(0, false, lan.now);
+    assert_eq!(lan.run(10_000), [1]);
 }
