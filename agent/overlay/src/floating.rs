@@ -47,15 +47,10 @@ impl Uplink {
     pub fn find(address: Ipv4Addr) -> Option<Uplink> {
         let all = interfaces();
 
-        let is_in_network = |it: &InterfaceAddress| {
-            let mask = it.netmask?.as_sockaddr_in()?.ip();
-            Some(ipv4_of(it)? & mask == address & mask)
-        };
         let usable = all.iter().filter(|it| {
             it.flags
                 .contains(InterfaceFlags::IFF_RUNNING | InterfaceFlags::IFF_BROADCAST)
-                && !is_virtual_interface(&it.interface_name)
-                && is_in_network(it) == Some(true)
+                && is_in_network(it, address)
         });
 
         let uplink = |found: &InterfaceAddress| {
@@ -191,39 +186,62 @@ impl Addresses {
         uplink: &Uplink,
     ) -> Result<Option<u32>, KernelError> {
         let name = name(floating.address);
-        if let Ok(index) = if_nametoindex(name.as_str()) {
-            return Ok(Some(index));
-        }
-        // The previous attempt has failed.
-        if self.is_held(floating.address) {
-            return Ok(None);
+        if if_nametoindex(name.as_str()).is_err() {
+            // The previous attempt has failed.
+            if self.is_held(floating.address) {
+                return Ok(None);
+            }
+
+            let device = Macvlan {
+                name: name.clone(),
+                parent: uplink.index(),
+                mac: floating.own_mac(),
+            };
+            if let Err(error) = socket.create_macvlan(&device).await {
+                tracing::warn!(%error, "cannot create a macvlan, so the address has this node's MAC");
+                return Ok(None);
+            }
         }
 
-        let device = Macvlan {
-            name: name.clone(),
-            parent: uplink.index(),
-            mac: floating.own_mac(),
-        };
-        if let Err(error) = socket.create_macvlan(&device).await {
-            tracing::warn!(%error, "cannot create a macvlan, so the address has this node's MAC");
-            return Ok(None);
-        }
-
-        let parent = &uplink.name;
-        let settings = [
-            // Each of the two devices must speak only for its own address.
-            (format!("net/ipv4/conf/{parent}/arp_ignore"), "1"),
-            (format!("net/ipv4/conf/{parent}/arp_announce"), "2"),
-            (format!("net/ipv4/conf/{name}/arp_ignore"), "1"),
+        // udev applies the machine's defaults to a new device, maybe after this. So it is repeated.
+        let mut settings = strict_arp(floating.address);
+        settings.extend([
+            (format!("net/ipv4/conf/{name}/arp_ignore"), "1".to_owned()),
             // Replies leave through the parent.
-            (format!("net/ipv4/conf/{name}/rp_filter"), "2"),
-            (format!("net/ipv6/conf/{name}/disable_ipv6"), "1"),
-        ];
-        let settings = BTreeMap::from(settings.map(|(key, value)| (key, value.to_owned())));
+            (format!("net/ipv4/conf/{name}/rp_filter"), "2".to_owned()),
+            (format!("net/ipv6/conf/{name}/disable_ipv6"), "1".to_owned()),
+        ]);
         Sysctls::open(&self.original_settings)?.set(&settings)?;
 
         Ok(if_nametoindex(name.as_str()).ok())
     }
+}
+
+/// Returns the settings with which each device in the network speaks only for its own addresses.
+fn strict_arp(address: Ipv4Addr) -> BTreeMap<String, String> {
+    let mut settings = BTreeMap::new();
+
+    for device in interfaces().iter().filter(|it| is_in_network(it, address)) {
+        let folder = format!("net/ipv4/conf/{}", device.interface_name);
+        settings.insert(format!("{folder}/arp_announce"), "2".to_owned());
+
+        // All other values are stricter.
+        let key = format!("{folder}/arp_ignore");
+        if Sysctls::read(&key).is_some_and(|it| it == "0") {
+            settings.insert(key, "1".to_owned());
+        }
+    }
+    settings
+}
+
+fn is_in_network(interface: &InterfaceAddress, address: Ipv4Addr) -> bool {
+    let mask = interface
+        .netmask
+        .and_then(|it| Some(it.as_sockaddr_in()?.ip()));
+    let has_network = mask
+        .zip(ipv4_of(interface))
+        .is_some_and(|(mask, own)| own & mask == address & mask);
+    has_network && !is_virtual_interface(&interface.interface_name)
 }
 
 fn name(address: Ipv4Addr) -> String {

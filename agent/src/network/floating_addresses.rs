@@ -136,8 +136,10 @@ impl FloatingAddresses {
                 let known = previous
                     .extract_if(.., |it| it.floating == mapped.floating)
                     .next();
-                let new = || Participant::new(mapped.floating, own.number, &self.kernel);
-                participants.push(known.unwrap_or_else(new));
+                participants.push(match known {
+                    Some(known) => known,
+                    None => Participant::new(mapped.floating, own.number, &self.kernel).await,
+                });
             }
         }
 
@@ -177,8 +179,13 @@ async fn next_heard(participants: &[Participant]) -> (usize, Heard) {
 }
 
 impl Participant {
-    fn new(floating: FloatingAddress, number: u16, kernel: &Addresses) -> Participant {
+    async fn new(floating: FloatingAddress, number: u16, kernel: &Addresses) -> Participant {
         let is_held = kernel.is_held(floating.address);
+        if !is_held {
+            // The device of an expired address may be on another uplink. A claim reports errors.
+            drop(kernel.remove(floating.address).await);
+        }
+
         let election = Election::new(number, is_held, host::boot_time());
         Participant {
             floating,
