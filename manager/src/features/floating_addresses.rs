@@ -7,7 +7,7 @@ use common::network::ports;
 use manager_core::requests::{RequestError, floating_addresses};
 use manager_core::state::change::Change;
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -21,12 +21,18 @@ const COMPLETE: &str = "0x2";
 pub(crate) async fn add(cluster: &ClusterHandle, floating: FloatingAddress) -> OperationResult {
     let change = floating_addresses::add(&cluster.state(), floating)?;
 
-    // A device with a firewall answers only ARP. An entry with the address's own MAC is left over
-    // from an earlier time as a floating address.
+    // A device with a firewall answers only ARP. An entry with the address's own MAC, or with that
+    // of a node, is left over from an earlier time as a floating address.
     let address = floating.address;
-    let own_mac = display_mac(floating.own_mac());
+    let state = cluster.state();
+    let mut own_macs: Vec<String> = state
+        .nodes()
+        .filter_map(|it| arp_entry(it.address.ip()))
+        .collect();
+    own_macs.push(display_mac(floating.own_mac()));
+
     let answers = answers(address).await;
-    if answers || arp_entry(address).is_some_and(|it| it != own_mac) {
+    if answers || arp_entry(address.into()).is_some_and(|it| !own_macs.contains(&it)) {
         let text = format!(
             "another device uses {address}: choose a free address outside the range of your DHCP \
              server"
@@ -56,7 +62,7 @@ pub(crate) fn display_mac(mac: [u8; 6]) -> String {
 }
 
 /// Returns the MAC address that the kernel knows for the address.
-fn arp_entry(address: Ipv4Addr) -> Option<String> {
+fn arp_entry(address: IpAddr) -> Option<String> {
     let table = std::fs::read_to_string(ARP_TABLE).ok()?;
 
     table.lines().find_map(

@@ -12,6 +12,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const HOLDER_LIMIT: Duration = Duration::from_secs(10);
+/// If the network passes no ARP, a second node takes the address a moment after the first one.
+const STABLE_FOR: Duration = Duration::from_secs(1);
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
@@ -63,6 +65,7 @@ pub(super) async fn run(client: &Client, command: AddressCommand) -> Result<(), 
 
 async fn wait_for_holder(client: &Client, address: &str) -> Result<(), CliError> {
     let deadline = Instant::now() + HOLDER_LIMIT;
+    let mut ready_since = None;
 
     loop {
         let listed = client.addresses().await?;
@@ -71,9 +74,12 @@ async fn wait_for_holder(client: &Client, address: &str) -> Result<(), CliError>
         };
 
         if view.problem.is_empty() {
-            return out::line(&format!("{} holds {address}", view.holders.join(", ")));
-        }
-        if Instant::now() >= deadline {
+            if ready_since.get_or_insert_with(Instant::now).elapsed() >= STABLE_FOR {
+                return out::line(&format!("{} holds {address}", view.holders.join(", ")));
+            }
+        } else if Instant::now() < deadline {
+            ready_since = None;
+        } else {
             return Err(CliError::Failed(format!(
                 "{address} was added, but {}",
                 view.problem

@@ -53,7 +53,10 @@ fn view(state: &State, floating: FloatingAddress) -> AddressView {
         0 if candidates.is_empty() => Some("no node in its network is up"),
         0 => Some("no node that is up holds it; another device may be using it"),
         1 => None,
-        _ => Some("several nodes hold it, because the network passes no ARP between them"),
+        _ => Some(
+            "several nodes hold it, because the network passes no ARP between them; in virtual \
+             machines, add it again with --node-mac; most clouds do not allow it at all",
+        ),
     };
     AddressView {
         floating,
