@@ -69,6 +69,11 @@ fn answer(names: &LocalNames, query: &[u8], is_plain_client: bool) -> Option<Vec
         return None;
     }
 
+    // Another machine probes for a name of its own. With an answer, it would give that up.
+    if query.header_counts().nscount() > 0 {
+        return None;
+    }
+
     // Each name is answered once, so that no answer is much larger than its query.
     let mut answered = BTreeSet::new();
     let questions = query.question().map_while(Result::ok).filter(|question| {

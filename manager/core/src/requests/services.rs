@@ -5,6 +5,7 @@ use super::{Answer, autoscaling, configs, conflict, invalid, name_exists, networ
 use crate::state::change::Change;
 use crate::state::{State, lookup, obstacles};
 use common::container::ContainerNetwork;
+use common::domains::Route;
 use common::network::{Attachment, INGRESS, PortMode};
 use common::node::{Node, UnsupportedLimit};
 use common::service::{Mode, PreviousVersion, Service, ServiceSpec};
@@ -78,6 +79,16 @@ fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         let ignores_limit = |it: &Node| it.description.engine.unsupported_limits.contains(&limit);
         if is_set && let Some(nodes) = state.node_names(ignores_limit) {
             warnings.push(format!("on {nodes}: {limit}"));
+        }
+    }
+
+    for name in spec.domains.iter().flat_map(Route::names) {
+        let host = name.as_str().strip_suffix(".local");
+        if let Some(node) = state.node_names(|it| Some(it.name.as_str()) == host) {
+            warnings.push(format!(
+                "{name} is also the name of the machine {node}, so `ssh {name}` may reach another \
+                 node: choose another name"
+            ));
         }
     }
 
