@@ -107,6 +107,7 @@ pub(crate) fn start(
         own: owner.node,
         map: networks.map.subscribe(),
         observations: peers.observations(),
+        is_leaving: networks.is_leaving.subscribe(),
         held: networks.floating_addresses.clone(),
         kernel: floating_addresses::kernel(run_dir),
     };

@@ -26,6 +26,10 @@ impl AgentHandle {
     /// Tells the leader that this node disconnects, and waits until the leader has received it.
     /// Returns at once if no manager is connected.
     pub async fn disconnect(&self, reason: DisconnectReason, limit: Duration) {
+        if reason != DisconnectReason::Restart {
+            self.networks.release_floating_addresses().await;
+        }
+
         let send = send_and_wait(&self.disconnects, |sent| Disconnect { reason, sent });
         if tokio::time::timeout(limit, send).await.is_err() {
             tracing::warn!("the leader did not confirm the disconnect in time");

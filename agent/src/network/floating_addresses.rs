@@ -26,6 +26,7 @@ pub(super) struct FloatingAddresses {
     pub(super) own: NodeId,
     pub(super) map: watch::Receiver<NetworkMap>,
     pub(super) observations: watch::Receiver<Arc<PeerObservations>>,
+    pub(super) is_leaving: watch::Receiver<bool>,
     pub(super) held: watch::Sender<BTreeSet<Ipv4Addr>>,
     pub(super) kernel: Addresses,
 }
@@ -90,6 +91,7 @@ impl FloatingAddresses {
                 biased;
                 Ok(()) = self.map.changed() => {}
                 Ok(()) = self.observations.changed() => {}
+                Ok(()) = self.is_leaving.changed() => {}
                 (index, heard) = next_heard(&participants) => {
                     let participant = &mut participants[index];
                     let action = participant.election.receive(self.checked(heard), host::boot_time());
@@ -150,7 +152,7 @@ impl FloatingAddresses {
     }
 
     fn candidates(&self, participant: &Participant) -> Vec<u16> {
-        if participant.link.is_none() {
+        if participant.link.is_none() || *self.is_leaving.borrow() {
             return Vec::new();
         }
         let map = self.map.borrow();

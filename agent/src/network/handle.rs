@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 const REQUESTS_MAX: usize = 64;
 /// Other nodes have one second to confirm. After this limit the task is stopped in any case.
 const LOAD_BALANCING_LIMIT: Duration = Duration::from_millis(1_200);
+const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 const DIAGNOSE_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -64,6 +65,8 @@ pub(crate) struct Networks {
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
     /// The floating addresses that this node holds.
     pub(crate) floating_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
+    /// The node leaves the cluster or shuts down, so it gives its floating addresses away.
+    pub(super) is_leaving: watch::Sender<bool>,
     /// The last report of the proxy.
     pub(crate) traffic: watch::Sender<TrafficReport>,
 }
@@ -103,6 +106,7 @@ impl Networks {
             is_creating: watch::Sender::default(),
             foreign_ports: watch::Sender::default(),
             floating_addresses: watch::Sender::default(),
+            is_leaving: watch::Sender::default(),
             traffic: watch::Sender::default(),
         };
         (networks, received_requests)
@@ -160,6 +164,14 @@ impl Networks {
         if tokio::time::timeout(limit, is_withdrawn).await.is_err() {
             tracing::debug!(%task, "stopping a task that may still get new connections");
         }
+    }
+
+    /// The other nodes would wait for this one for some seconds, as in a restart of its agent.
+    pub(crate) async fn release_floating_addresses(&self) {
+        self.is_leaving.send_replace(true);
+
+        let mut held = self.floating_addresses.subscribe();
+        drop(tokio::time::timeout(RELEASE_LIMIT, held.wait_for(BTreeSet::is_empty)).await);
     }
 
     fn has_domain(&self, task: TaskId) -> bool {
