@@ -28,9 +28,11 @@ impl FrontDoor {
     pub(crate) fn wait_converged(&self, lab: &Lab) {
         let address = &self.address;
         let holds = |it: &&Host| {
-            !it.run(&["ip", "addr", "show", "to", address])
-                .ok()
-                .is_empty()
+            // A previous holder has it on its loopback device.
+            let devices = it
+                .run(&["ip", "-br", "addr", "show", "to", address])
+                .lines();
+            devices.iter().any(|it| !it.starts_with("lo "))
         };
         let request =
             format!("curl -sSfk -m 3 --resolve site.local:443:{address} https://site.local");

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// The kernel removes an address that the agent has not renewed for so long.
 pub const LIFETIME: Duration = Duration::from_secs(30);
+/// After a release, the connections of the previous holder have so long to end.
+pub const HAND_OVER_TIME: Duration = Duration::from_secs(60);
 const CLAIM_EVERY: Duration = Duration::from_secs(2);
 const CLAIMS_MISSED_AFTER: Duration = Duration::from_secs(5);
 /// The answer to the claim of a rival waits a moment, so that forged ones cause no flood.
@@ -70,7 +72,7 @@ pub enum Action {
     Probe,
     /// Adds or renews the address, and announces it to the network.
     Claim,
-    /// Removes the address, and asks the next candidate to take it.
+    /// Asks the next candidate to take the address, and removes it from the network.
     Release,
     /// Removes the address, because another node has it too.
     Yield,

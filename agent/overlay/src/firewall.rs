@@ -2,6 +2,7 @@
 
 mod attributes;
 mod fields;
+pub(crate) mod hand_over;
 mod rule_builder;
 mod rules;
 mod set_names;

@@ -3,11 +3,15 @@
 //! On Ethernet, an address gets a macvlan device, so that its MAC address moves too: many home
 //! routers forward ports to a MAC address. Wi-Fi carries only one, so there it is a second address
 //! of the node's own device. The device or the address has a name such as `ipskepc0a80132`.
+//!
+//! A node that gives an address away keeps it on its loopback device for a while, where no ARP
+//! finds it. The new holder passes the packets of the older connections on, so that they can end.
 
 use crate::error::{Context as _, KernelError};
+use crate::firewall::hand_over;
 use crate::sysctls::Sysctls;
-use agent_core::floating::LIFETIME;
 use agent_core::floating::arp::{ETHER_TYPE, FRAME_BYTES, Mac};
+use agent_core::floating::{HAND_OVER_TIME, LIFETIME};
 use common::network::floating::FloatingAddress;
 use common::network::{FLOATING_PREFIX, is_virtual_interface};
 use netlink::route::{Address, Device, ExpiringAddress, Macvlan, RouteSocket};
@@ -21,6 +25,10 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use tokio::net::UdpSocket;
+
+const LOOPBACK_INDEX: u32 = 1;
+/// The label of an address that was given away ends with this.
+const RELEASED_SUFFIX: char = 'r';
 
 /// The device of this machine in the network of a floating address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,27 +149,44 @@ impl Addresses {
         Ok(own_device.map_or(uplink.mac, |_| floating.own_mac()))
     }
 
-    pub async fn remove(&self, address: Ipv4Addr) -> Result<(), KernelError> {
-        let socket = RouteSocket::open().context("open a netlink socket")?;
+    /// Removes the address from the network. Its connections go on, if the next holder passes their
+    /// packets on.
+    pub async fn release(&self, address: Ipv4Addr) -> Result<(), KernelError> {
+        Sysctls::open(&self.original_settings)?.set(&strict_arp(address))?;
 
-        if self.is_held(address) {
-            let all: Vec<Address> = socket.list().await.context("list addresses")?;
-            for found in all
-                .iter()
-                .filter(|it| it.address == address && it.prefix_bits == 32)
-            {
-                socket
-                    .remove(found)
-                    .await
-                    .context("remove a floating address")?;
-            }
-        }
-
-        let device = Device {
-            name: name(address),
-            ..Device::default()
+        let hidden = ExpiringAddress {
+            address: Address {
+                device: LOOPBACK_INDEX,
+                address,
+                prefix_bits: 32,
+            },
+            label: format!("{}{RELEASED_SUFFIX}", name(address)),
+            lifetime_seconds: HAND_OVER_TIME.as_secs() as u32,
         };
-        socket.remove(&device).await.context("remove a device")
+        let socket = RouteSocket::open().context("open a netlink socket")?;
+        socket
+            .put_expiring(&hidden)
+            .await
+            .context("keep a floating address for its connections")?;
+
+        remove_except(address, Some(LOOPBACK_INDEX)).await
+    }
+
+    pub async fn remove(&self, address: Ipv4Addr) -> Result<(), KernelError> {
+        remove_except(address, None).await
+    }
+
+    /// Passes the packets of connections that began on the previous holder on to it.
+    pub async fn start_hand_over(
+        &self,
+        address: Ipv4Addr,
+        previous_holder: Ipv4Addr,
+    ) -> Result<(), KernelError> {
+        hand_over::start(address, previous_holder).await
+    }
+
+    pub async fn stop_hand_over(&self, address: Ipv4Addr) -> Result<(), KernelError> {
+        hand_over::stop(address).await
     }
 
     /// Removes all other addresses. Without any, it restores the kernel's settings too.
@@ -217,6 +242,35 @@ impl Addresses {
     }
 }
 
+async fn remove_except(address: Ipv4Addr, kept_device: Option<u32>) -> Result<(), KernelError> {
+    let socket = RouteSocket::open().context("open a netlink socket")?;
+
+    // Another program may have put the same address on this machine.
+    if interfaces()
+        .iter()
+        .any(|it| address_of(&it.interface_name) == Some(address))
+    {
+        let mut all: Vec<Address> = socket.list().await.context("list addresses")?;
+        all.retain(|it| {
+            it.address == address && it.prefix_bits == 32 && Some(it.device) != kept_device
+        });
+
+        for found in &all {
+            socket
+                .remove(found)
+                .await
+                .context("remove a floating address")?;
+        }
+    }
+
+    let device = Device {
+        name: name(address),
+        ..Device::default()
+    };
+    socket.remove(&device).await.context("remove a device")?;
+    hand_over::stop(address).await
+}
+
 /// Returns the settings with which each device in the network speaks only for its own addresses.
 fn strict_arp(address: Ipv4Addr) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
@@ -244,12 +298,13 @@ fn is_in_network(interface: &InterfaceAddress, address: Ipv4Addr) -> bool {
     has_network && !is_virtual_interface(&interface.interface_name)
 }
 
-fn name(address: Ipv4Addr) -> String {
+pub(crate) fn name(address: Ipv4Addr) -> String {
     format!("{FLOATING_PREFIX}{:08x}", address.to_bits())
 }
 
 fn address_of(name: &str) -> Option<Ipv4Addr> {
     let digits = name
+        .trim_end_matches(RELEASED_SUFFIX)
         .strip_prefix(FLOATING_PREFIX)
         .filter(|it| it.len() == 8)?;
     u32::from_str_radix(digits, 16)

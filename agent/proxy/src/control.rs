@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +21,8 @@ pub enum Instruction {
     /// The answer is the [`Identity`].
     Identify,
     Table(Arc<ProxyTable>),
+    /// The node has given this floating address away. Its connections end after their requests.
+    Release(IpAddr),
     /// A new proxy asks for the listening sockets. The old one then stops.
     HandOver,
     /// The proxy accepts no more connections, and ends when those that it has are closed.

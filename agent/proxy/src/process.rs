@@ -194,6 +194,7 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
                     server.accept(listeners.http.try_clone()?, listeners.https.try_clone()?)?;
                 }
             }
+            Instruction::Release(address) => server.release(address),
             Instruction::HandOver => match listeners.send(caller.stream()) {
                 Ok(()) => return Ok(()),
                 Err(error) => tracing::warn!(%error, "cannot hand the ports over to a new proxy"),

@@ -38,7 +38,7 @@ pub(crate) async fn answer(
     let mut response = answered.unwrap_or_else(ErrorPage::response);
     record.finish(&client, &response);
 
-    let is_last = is_malformed || *client.is_stopping.borrow();
+    let is_last = is_malformed || client.must_reconnect();
     if is_http_1 && is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(header::CONNECTION, close);

@@ -12,6 +12,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use runtime::net::http::Stream;
 use runtime::net::quota::{Permit, Quota};
 use runtime::supervisor::{OnFailure, Scope};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
@@ -21,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 
 const CONNECTIONS_MAX: usize = 4_096;
@@ -54,6 +55,8 @@ pub struct Server {
 pub(crate) struct Shared {
     pub(crate) scope: Scope,
     pub(crate) routing: watch::Sender<Arc<Routing>>,
+    /// When the node has last given each floating address away.
+    released_at: watch::Sender<BTreeMap<IpAddr, Instant>>,
     pub(crate) traffic: Recorder,
     pub(crate) wrong_passwords: Quota<IpAddr>,
     connections: Limit,
@@ -82,7 +85,8 @@ pub(crate) struct Client {
     pub(crate) peer: IpAddr,
     pub(crate) own: IpAddr,
     pub(crate) has_tls: bool,
-    pub(crate) is_stopping: watch::Receiver<bool>,
+    accepted_at: Instant,
+    is_stopping: watch::Receiver<bool>,
     permits: Vec<Permit>,
     open_requests: AtomicUsize,
     was_used: AtomicBool,
@@ -106,6 +110,7 @@ impl Server {
         let shared = Shared {
             scope: scope.clone(),
             routing: watch::Sender::default(),
+            released_at: watch::Sender::default(),
             traffic: Recorder::default(),
             wrong_passwords: Quota::new(usize::MAX),
             connections: Limit::new(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX),
@@ -157,6 +162,13 @@ impl Server {
         Ok(())
     }
 
+    /// Makes the current clients of the address connect again, which leads them to its new holder.
+    pub fn release(&self, address: IpAddr) {
+        self.shared.released_at.send_modify(|it| {
+            it.insert(address, Instant::now());
+        });
+    }
+
     /// Accepts no more connections, and waits until the others have ended.
     pub async fn drain(&self) {
         self.accepting.token().cancel();
@@ -194,6 +206,27 @@ impl Client {
             client: Arc::clone(self),
             _permits: permits,
         })
+    }
+
+    /// Whether the client's next request belongs to another proxy.
+    pub(crate) fn must_reconnect(&self) -> bool {
+        *self.is_stopping.borrow() || self.is_released(&self.shared.released_at.borrow())
+    }
+
+    async fn wait_until_must_reconnect(&self) {
+        let mut is_stopping = self.is_stopping.clone();
+        let mut released_at = self.shared.released_at.subscribe();
+
+        tokio::select! {
+            _ = is_stopping.wait_for(|it| *it) => {}
+            _ = released_at.wait_for(|it| self.is_released(it)) => {}
+        }
+    }
+
+    fn is_released(&self, released_at: &BTreeMap<IpAddr, Instant>) -> bool {
+        released_at
+            .get(&self.own)
+            .is_some_and(|it| *it >= self.accepted_at)
     }
 
     /// Pings alone must not keep a connection open.
@@ -238,6 +271,7 @@ async fn accept(
             peer: peer.ip().to_canonical(),
             own: own.ip().to_canonical(),
             has_tls: tls.is_some(),
+            accepted_at: Instant::now(),
             is_stopping: is_stopping.clone(),
             permits: vec![permit],
             open_requests: AtomicUsize::new(0),
@@ -328,10 +362,9 @@ async fn serve_http2(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
 
-    let mut is_stopping = client.is_stopping.clone();
     tokio::select! {
         served = &mut connection => return served.map_err(io::Error::other),
-        _ = is_stopping.wait_for(|it| *it) => {}
+        () = client.wait_until_must_reconnect() => {}
         () = client.wait_until_unused() => {}
     }
 

@@ -2,7 +2,8 @@
 
 use crate::engine::host;
 use crate::waiting::{send_if_new, sleep_until};
-use agent_core::floating::{Action, Election, Heard, arp};
+use agent_core::floating::{Action, Election, HAND_OVER_TIME, Heard, arp};
+use agent_core::network::plan::ipv4;
 use agent_core::peers::PeerObservations;
 use common::NodeId;
 use common::network::floating::FloatingAddress;
@@ -21,6 +22,8 @@ use tokio::time::Instant;
 
 /// A cable may be pulled or plugged in, and a node may get another address.
 const CHECK_UPLINKS_EVERY: Duration = Duration::from_secs(2);
+/// After its release, a node answers for the address until the next one does, or for so long.
+const NEXT_HOLDER_LIMIT: Duration = Duration::from_millis(300);
 
 pub(super) struct FloatingAddresses {
     pub(super) own: NodeId,
@@ -38,6 +41,16 @@ struct Participant {
     election: Election,
     /// `None` means that the node has no link to the address's network.
     link: Option<(Uplink, ArpSocket)>,
+    hand_over: Option<HandOver>,
+}
+
+/// The previous holder has released the address, and finishes its connections.
+#[derive(Debug, Clone, Copy)]
+struct HandOver {
+    from: Ipv4Addr,
+    ends_at: Instant,
+    /// Whether this node passes their packets on.
+    is_started: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -74,6 +87,13 @@ impl FloatingAddresses {
             }
 
             for participant in &mut participants {
+                // Its connections would hang, instead of being reset.
+                if let Some(hand_over) = &mut participant.hand_over
+                    && self.is_unresponsive(hand_over.from)
+                {
+                    hand_over.ends_at = Instant::now();
+                }
+
                 let now = host::boot_time();
                 participant
                     .election
@@ -93,13 +113,24 @@ impl FloatingAddresses {
                 Ok(()) = self.observations.changed() => {}
                 Ok(()) = self.is_leaving.changed() => {}
                 (index, heard) = next_heard(&participants) => {
-                    let participant = &mut participants[index];
-                    let action = participant.election.receive(self.checked(heard), host::boot_time());
-                    participant.act(action, &self.kernel).await;
+                    self.receive(&mut participants[index], heard).await;
                 }
                 () = sleep_until(wake_at) => {}
             }
         }
+    }
+
+    async fn receive(&self, participant: &mut Participant, heard: Heard) {
+        if let Heard::Release(number) = heard
+            && number != participant.number
+        {
+            participant.expect_hand_over(self.address_of(number));
+        }
+
+        let action = participant
+            .election
+            .receive(self.checked(heard), host::boot_time());
+        participant.act(action, &self.kernel).await;
     }
 
     /// A machine outside the cluster must not make the holder yield.
@@ -115,6 +146,13 @@ impl FloatingAddresses {
     fn address_of(&self, number: u16) -> Option<IpAddr> {
         let map = self.map.borrow();
         Some(map.peers.values().find(|it| it.number == number)?.address)
+    }
+
+    fn is_unresponsive(&self, address: Ipv4Addr) -> bool {
+        let map = self.map.borrow();
+        let unresponsive = &self.observations.borrow().unresponsive;
+        let mut peers = unresponsive.iter().filter_map(|it| map.peers.get(it));
+        peers.any(|it| it.address == address)
     }
 
     fn has_same_addresses(&self, participants: &[Participant]) -> bool {
@@ -187,6 +225,7 @@ impl Participant {
             // The device of an expired address may be on another uplink. A claim reports errors.
             drop(kernel.remove(floating.address).await);
         }
+        drop(kernel.stop_hand_over(floating.address).await);
 
         let election = Election::new(number, is_held, host::boot_time());
         Participant {
@@ -194,6 +233,7 @@ impl Participant {
             number,
             election,
             link: None,
+            hand_over: None,
         }
     }
 
@@ -246,10 +286,58 @@ impl Participant {
         };
         let address = self.floating.address;
 
+        // Without it, the older connections only break.
+        if let Err(error) = self.update_hand_over(action, kernel).await {
+            tracing::warn!(%address, %error, "cannot keep the connections of the previous holder");
+        }
+
         if let Err(error) = self.try_to_act(action, kernel).await {
             tracing::warn!(%address, %error, ?action, "a step for a floating address has failed");
             self.election.give_up(host::boot_time());
             drop(kernel.remove(address).await);
+        }
+    }
+
+    fn expect_hand_over(&mut self, from: Option<IpAddr>) {
+        if let Some(from) = from.and_then(ipv4)
+            && !self.election.is_holding()
+        {
+            self.hand_over = Some(HandOver {
+                from,
+                ends_at: Instant::now() + HAND_OVER_TIME,
+                is_started: false,
+            });
+        }
+    }
+
+    /// The hand-over starts before the first claim, and ends with a later one.
+    async fn update_hand_over(
+        &mut self,
+        action: Action,
+        kernel: &Addresses,
+    ) -> Result<(), KernelError> {
+        let address = self.floating.address;
+        let Some(hand_over) = &mut self.hand_over else {
+            return Ok(());
+        };
+
+        match action {
+            Action::Probe => Ok(()),
+            Action::Claim if hand_over.ends_at > Instant::now() => {
+                if std::mem::replace(&mut hand_over.is_started, true) {
+                    return Ok(());
+                }
+                kernel.start_hand_over(address, hand_over.from).await
+            }
+            Action::Claim => {
+                self.hand_over = None;
+                kernel.stop_hand_over(address).await
+            }
+            // The rule is removed together with the address.
+            Action::Release | Action::Yield => {
+                self.hand_over = None;
+                Ok(())
+            }
         }
     }
 
@@ -262,13 +350,15 @@ impl Participant {
             }
             (Action::Claim, Some((uplink, socket))) => {
                 let mac = kernel.hold(self.floating, uplink).await?;
-                // The queue of a busy device can be full, which is no reason to give the address up.
+                // The full queue of a busy device is no reason to give the address up.
                 drop(socket.send(&arp::claim(address, mac, self.number)));
             }
             (Action::Release, Some((uplink, socket))) => {
-                // Removing a device takes a while, in which the next holder can take over.
                 socket.send(&arp::release(address, uplink.mac, self.number))?;
-                kernel.remove(address).await?;
+
+                let is_taken = async { while !matches!(self.listen().await, Heard::Claim(_)) {} };
+                drop(tokio::time::timeout(NEXT_HOLDER_LIMIT, is_taken).await);
+                kernel.release(address).await?;
             }
             (Action::Yield, _) | (_, None) => kernel.remove(address).await?,
         }

@@ -11,6 +11,7 @@ use proxy::control::{self, Identity, Instruction, Link, Report, Started};
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeSet;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -55,6 +56,8 @@ struct Supervisor {
     run_dir: PathBuf,
     wanted: watch::Receiver<Wanted>,
     foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
+    floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
+    previously_held: BTreeSet<Ipv4Addr>,
     networks: Networks,
     usage: Usage,
     /// An error is logged only if it differs from this one.
@@ -77,6 +80,8 @@ impl ProxyProcess {
             run_dir: run_dir.to_owned(),
             wanted: wanted.subscribe(),
             foreign_ports: foreign_sender,
+            floating_addresses: networks.floating_addresses.subscribe(),
+            previously_held: BTreeSet::new(),
             networks: networks.clone(),
             usage: usage.clone(),
             last_error: String::new(),
@@ -209,6 +214,10 @@ impl Supervisor {
         loop {
             let mut report: Report = tokio::select! {
                 Ok(()) = self.wanted.changed() => return Ok(()),
+                Ok(()) = self.floating_addresses.changed() => {
+                    self.announce_released_addresses(link).await?;
+                    continue;
+                }
                 report = link.receive() => report?,
             };
 
@@ -218,5 +227,15 @@ impl Supervisor {
                 self.networks.traffic.send_replace(report.traffic);
             }
         }
+    }
+
+    async fn announce_released_addresses(&mut self, link: &mut Link) -> io::Result<()> {
+        let held = self.floating_addresses.borrow_and_update().clone();
+
+        for released in &self.previously_held - &held {
+            link.send(&Instruction::Release(released.into())).await?;
+        }
+        self.previously_held = held;
+        Ok(())
     }
 }

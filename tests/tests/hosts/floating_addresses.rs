@@ -23,11 +23,13 @@ fn beside(host: &Host, last: u8) -> String {
 
 fn holders(lab: &Lab, address: &str) -> Vec<usize> {
     let holds = |it: &&Host| {
+        // A previous holder has it on its loopback device.
         it.is_on()
-            && !it
-                .run(&["ip", "-o", "addr", "show", "to", address])
-                .ok()
-                .is_empty()
+            && it
+                .run(&["ip", "-br", "addr", "show", "to", address])
+                .lines()
+                .iter()
+                .any(|it| !it.starts_with("lo "))
     };
     lab.hosts().filter(holds).map(Host::index).collect()
 }
@@ -85,11 +87,28 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
     };
     let first = wait_for_holder("it answers", &|_| true);
 
-    skep(
-        &lab,
-        &format!("node update -d --availability drain rasp{first}"),
-    )
-    .ok();
+    // The proxy repeats no POST, and the client none at all.
+    std::thread::scope(|scope| {
+        for address in [&address, &plain] {
+            let slow_post = format!(
+                "curl -sSfk -m 30 -X POST -H 'sleep: 4000' --resolve wiki.local:443:{address} \
+                 https://wiki.local"
+            );
+            scope.spawn(move || client.shell(&slow_post).ok());
+
+            lab.wait_for("the request is on its way", WAIT_LIMIT, || {
+                !client
+                    .shell(&format!("ss -Htn state established dst {address}:443"))
+                    .ok()
+                    .is_empty()
+            });
+        }
+        skep(
+            &lab,
+            &format!("node update -d --availability drain rasp{first}"),
+        )
+        .ok();
+    });
     let second = wait_for_holder("it leaves the drained node", &|it| it != first);
     skep(
         &lab,
@@ -154,7 +173,8 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
             "skep address rm {address}; skep address rm {plain}"
         ))
         .ok();
-    let is_clean = "! ip addr | grep -E 'skep[0-9a-f]{8}' && grep -q 0 /proc/sys/net/ipv4/conf/eth0/arp_ignore";
+    let is_clean = "! { ip addr; nft list tables; } | grep ipskep && \
+                    grep -q 0 /proc/sys/net/ipv4/conf/eth0/arp_ignore";
     lab.wait_for("nothing is left", WAIT_LIMIT, || {
         lab.hosts().all(|it| it.shell(is_clean).is_ok())
     });

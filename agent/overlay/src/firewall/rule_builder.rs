@@ -13,6 +13,7 @@ use nix::libc::{
     NFT_PAYLOAD_NETWORK_HEADER, NFT_REG_VERDICT, NFT_REG32_00, NFT_REJECT_ICMP_UNREACH,
     NFT_REJECT_TCP_RST,
 };
+use std::net::Ipv4Addr;
 
 /// The register of values that are compared or looked up.
 const FIRST: i32 = NFT_REG32_00;
@@ -350,6 +351,14 @@ impl RuleBuilder {
     /// Replaces the source address by this node's.
     pub(super) fn masquerade(self) -> RuleBuilder {
         self.with("masq", &[])
+    }
+
+    /// Sends an unchanged copy of the packet to a machine in the same network.
+    pub(super) fn duplicate_to(self, gateway: Ipv4Addr) -> RuleBuilder {
+        const NFTA_DUP_SREG_ADDR: u16 = 1;
+
+        self.set_register(FIRST, &gateway.octets())
+            .with("dup", &[(NFTA_DUP_SREG_ADDR, FIRST)])
     }
 
     /// The kernel does not store the connection.

@@ -39,7 +39,7 @@ const INGRESS_NODE_MASK: u32 = 0xffff_0000;
 
 // Each priority is 10 below that of the table in iptables, so skep's chains come before Docker's.
 const PRIORITY_RAW: i32 = -310;
-const PRIORITY_MANGLE: i32 = -160;
+pub(super) const PRIORITY_MANGLE: i32 = -160;
 const PRIORITY_DNAT: i32 = -110;
 const PRIORITY_FILTER: i32 = -10;
 const PRIORITY_SNAT: i32 = 90;
@@ -50,7 +50,7 @@ const BRIDGES: &[u8] = BRIDGE_PREFIX.as_bytes();
 const TUNNELS: &[u8] = Tunnel::Plain.device().as_bytes();
 
 const ICMP: u8 = 1;
-const TCP: u8 = 6;
+pub(super) const TCP: u8 = 6;
 const UDP: u8 = 17;
 /// Clients send their DNS queries to this port.
 const STANDARD_DNS_PORT: u16 = 53;
@@ -97,7 +97,7 @@ const SOURCE_NODE: Field = Field::Payload {
     offset: 10,
     length: 2,
 };
-const DESTINATION: Field = Field::Payload {
+pub(super) const DESTINATION: Field = Field::Payload {
     header: NFT_PAYLOAD_NETWORK_HEADER,
     offset: 16,
     length: 4,
@@ -121,19 +121,19 @@ const PACKET_MARK: Field = Field::Meta(NFT_META_MARK);
 const CONNECTION_MARK: Field = Field::Connection(NFT_CT_MARK);
 const INPUT: Field = Field::Meta(NFT_META_IIFNAME);
 const OUTPUT: Field = Field::Meta(NFT_META_OIFNAME);
-const PROTOCOL: Field = Field::Meta(NFT_META_L4PROTO);
+pub(super) const PROTOCOL: Field = Field::Meta(NFT_META_L4PROTO);
 const DESTINATION_PORT: Field = Field::Payload {
     header: NFT_PAYLOAD_TRANSPORT_HEADER,
     offset: 2,
     length: 2,
 };
-const TCP_FLAGS: Field = Field::Payload {
+pub(super) const TCP_FLAGS: Field = Field::Payload {
     header: NFT_PAYLOAD_TRANSPORT_HEADER,
     offset: 13,
     length: 1,
 };
 const STATUS: Field = Field::Connection(NFT_CT_STATUS);
-const STATE: Field = Field::Connection(NFT_CT_STATE);
+pub(super) const STATE: Field = Field::Connection(NFT_CT_STATE);
 const DIRECTION: Field = Field::Connection(NFT_CT_DIRECTION);
 const PORT: [Field; 2] = [PROTOCOL, DESTINATION_PORT];
 
