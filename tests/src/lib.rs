@@ -7,6 +7,7 @@ pub mod calls;
 pub mod cluster;
 pub mod counters;
 pub mod disk;
+pub mod domains;
 pub mod hosts;
 pub mod images;
 pub mod inprocess;

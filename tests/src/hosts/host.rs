@@ -195,6 +195,12 @@ impl Host {
         self.with_machine(|machine| machine.start(name, command));
     }
 
+    /// Starts one command in `/root`, which a shell splits into words.
+    pub fn start_script(&self, name: &'static str, command: &str) {
+        let words = ["sh", "-c", &format!("cd /root; exec {command}")];
+        self.start_program(name, &words.map(str::to_owned));
+    }
+
     pub fn kill_program(&self, name: &str) {
         self.signal(name, Signal::SIGKILL);
     }

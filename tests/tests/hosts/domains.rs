@@ -1,8 +1,9 @@
 //! Each node serves each domain, with certificates from the local CA and from pebble.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use tests::cluster::{WAIT_LIMIT, boot, form, leader, ready, rows, running, skep, text};
-use tests::hosts::{Daemon, Host, Lab, Output, Signal, binary};
+use tests::cluster::{WAIT_LIMIT, boot, form, leader, ready, running, skep, text};
+use tests::domains::{Pebble, curl, domain_status};
+use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 
 const WIKI: &str = r#"
 services:
@@ -15,26 +16,6 @@ services:
       placement: {constraints: [node.role == worker]}
       update_config: {monitor: 1ms}
 "#;
-
-const PEBBLE: &str = r#"{"pebble": {
-    "listenAddress": "0.0.0.0:14000", "managementListenAddress": "0.0.0.0:15000",
-    "certificate": "/root/pebble.pem", "privateKey": "/root/pebble.key",
-    "httpPort": 80, "tlsPort": 443
-}}"#;
-
-/// Asks the node for the site, and trusts only the CA in `/root/ca.pem`.
-fn curl(client: &Host, node: &Host, url: &str, options: &str) -> Output {
-    let address = node.address();
-    client.shell(&format!(
-        "curl -sSf -m 30 --cacert ca.pem --connect-to ::{address}: {options} {url}"
-    ))
-}
-
-fn domain_status(host: &Host, name: &str) -> String {
-    let domains = rows(host, &["domain", "ls"]);
-    let found = domains.iter().find(|it| text(it, "URL").ends_with(name));
-    found.map_or(String::new(), |it| text(it, "Status").to_owned())
-}
 
 fn proxies(host: &Host) -> String {
     host.shell("pgrep -u 65534 -f 'serve-domain[s]'").stdout
@@ -174,21 +155,6 @@ fn a_local_name_is_served_by_all_nodes_without_a_failed_request() {
     });
 }
 
-/// Starts the CA, which finds names in `/etc/hosts`, and makes `/root/ca.pem` its root.
-fn start_pebble(lab: &Lab, host: &Host) {
-    host.write_file("/root/pebble.json", PEBBLE.as_bytes());
-
-    let command = "env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=0 \
-                   pebble -config /root/pebble.json";
-    let command: Vec<String> = command.split(' ').map(str::to_owned).collect();
-    host.start_program("pebble", &command);
-
-    lab.wait_for("pebble answers", WAIT_LIMIT, || {
-        host.shell("curl -skf https://localhost:15000/roots/0 >ca.pem")
-            .is_ok()
-    });
-}
-
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_public_name_gets_one_certificate_for_all_nodes() {
@@ -196,11 +162,7 @@ fn a_public_name_gets_one_certificate_for_all_nodes() {
     form(&lab, 3);
     let manager = lab.host(1);
     let ca = lab.host(4);
-    let issued = || {
-        ca.program_log("pebble")
-            .matches("Issued certificate")
-            .count()
-    };
+    let pebble = Pebble::install(ca, manager);
     let wait_for_status = |name: &str, part: &str| {
         lab.wait_for(part, 3 * WAIT_LIMIT, || {
             domain_status(manager, name).contains(part)
@@ -214,13 +176,6 @@ fn a_public_name_gets_one_certificate_for_all_nodes() {
         .ok();
     };
 
-    let make_certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
-        -keyout pebble.key -out pebble.pem -subj /CN=rasp4 -addext subjectAltName=DNS:rasp4 \
-        -addext basicConstraints=CA:FALSE 2>/dev/null; cat pebble.pem";
-    manager.write_file(
-        "/root/pebble.pem",
-        ca.shell(make_certificate).ok().as_bytes(),
-    );
     skep(
         &lab,
         "domain config --acme-url https://rasp4:14000/dir --acme-root /root/pebble.pem",
@@ -235,7 +190,7 @@ fn a_public_name_gets_one_certificate_for_all_nodes() {
         "service create -q --name blog --mode global --domain blog.example.com box:1 http 80";
     skep(&lab, create).ok();
     wait_for_status("blog.example.com", "the CA is unreachable");
-    start_pebble(&lab, ca);
+    pebble.start(&lab, None, "");
     wait_for_status("blog.example.com", "ready");
     for node in lab.hosts() {
         lab.wait_for("the node serves it", WAIT_LIMIT, || {
@@ -247,14 +202,14 @@ fn a_public_name_gets_one_certificate_for_all_nodes() {
     skep(&lab, "service rm blog").ok();
     skep(&lab, create).ok();
     wait_for_status("blog.example.com", "ready");
-    assert_eq!(issued(), 1);
+    assert_eq!(pebble.issued(), 1);
 
     // The provider blocks port 80.
     let block = |port| format!("iptables -A OUTPUT -p tcp --dport {port} -j REJECT");
     ca.shell(&block(80)).ok();
     skep(&lab, "service update -q --domain-add shop.example.com blog").ok();
     wait_for_status("shop.example.com", "ready");
-    assert_eq!(issued(), 2);
+    assert_eq!(pebble.issued(), 2);
 
     ca.shell(&block(443)).ok();
     skep(&lab, "service update -q --domain-add late.example.com blog").ok();
@@ -266,13 +221,12 @@ fn a_public_name_gets_one_certificate_for_all_nodes() {
     );
 
     // The leader dies while the CA waits for the answer to its challenge.
-    let orders = || ca.program_log("pebble").matches("Added order").count();
-    let orders_before = orders();
+    let orders_before = pebble.orders();
     ca.shell("iptables -F OUTPUT").ok();
     ca.shell(&format!("kill -STOP {}", proxies(ca))).ok();
     skep(&lab, "domain retry late.example.com").ok();
     lab.wait_for("the order is placed", WAIT_LIMIT, || {
-        orders() > orders_before
+        pebble.orders() > orders_before
     });
     lab.wait_for("it is stored", WAIT_LIMIT, || {
         ca.shell("ss -Htn state established '( sport = :80 )' | grep -q .")
@@ -285,5 +239,5 @@ fn a_public_name_gets_one_certificate_for_all_nodes() {
     lab.wait_for("the next leader finishes the order", 2 * WAIT_LIMIT, || {
         curl(ca, ca, "https://late.example.com", "").is_ok()
     });
-    assert_eq!((orders(), issued()), (orders_before + 1, 3));
+    assert_eq!((pebble.orders(), pebble.issued()), (orders_before + 1, 3));
 }
