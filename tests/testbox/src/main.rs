@@ -29,7 +29,8 @@ Commands that wait exit with 0 on SIGTERM, except sleep.
   exit CODE [MS]         exit with CODE, after MS
   http PORT [--page PATH | WORD…]
                          answer every request with HOSTNAME/TASK/COUNT, after the content of a file;
-                         ignore all other words; the header `sleep: MS` delays the answer
+                         ignore all other words; the header `sleep: MS` delays the answer, and
+                         the variable STATUS sets its status
   late-http PORT MS      the same, but listen only after MS, and ignore SIGTERM
   print TEXT [MS]        print TEXT once, or TEXT and a number every MS
   lines COUNT            print the numbers from 1 to COUNT, then wait
@@ -258,9 +259,10 @@ fn answer(mut stream: TcpStream, body: &impl Fn() -> String) -> io::Result<()> {
         }
     }
     let body = body();
+    let status = std::env::var("STATUS").unwrap_or_else(|_| "200 OK".to_owned());
     write!(
         stream,
-        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        "HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
         body.len()
     )
 }

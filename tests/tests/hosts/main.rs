@@ -58,6 +58,7 @@ mod stacks;
 mod templates;
 mod torture_disks;
 mod torture_kills;
+mod traffic;
 mod updates;
 mod volumes;
 mod why;

@@ -1,0 +1,118 @@
+//! What skep makes of the requests that the proxies see.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form_started, rows, skep, text};
+use tests::domains::{curl, domain_status};
+use tests::hosts::{Daemon, Lab};
+
+const SITES: &str = r#"
+services:
+  web:
+    image: box:1
+    command: [http, "80"]
+    x-domain: web.local
+    deploy: {update_config: {monitor: 60s, failure_action: rollback}, rollback_config: {monitor: 1ms}}
+  lazy:
+    image: box:1
+    command: [late-http, "80", "1000"]
+    stop_grace_period: 1s
+    x-domain: lazy.local
+    x-scale: {min: 0, max: 1, down_delay: 5s}
+"#;
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn requests_are_shown_wake_a_service_and_judge_an_update() {
+    let lab = boot("traffic", 2);
+    for host in lab.hosts() {
+        host.start_daemon_with(Daemon::Full, &["--metrics-addr", "127.0.0.1:7379"]);
+    }
+    form_started(&lab, 1, Daemon::Full);
+
+    let manager = lab.host(1);
+    manager.write_file("/root/compose.yml", SITES.as_bytes());
+    manager.shell("skep stack deploy -d sites").ok();
+    lab.wait_for("the site answers", WAIT_LIMIT, || {
+        manager.shell("skep domain ca >ca.pem").is_ok()
+            && curl(manager, lab.host(2), "https://web.local", "").is_ok()
+    });
+
+    requests_are_shown(&lab);
+    a_request_wakes_a_service(&lab);
+    errors_roll_an_update_back(&lab);
+}
+
+fn requests_are_shown(lab: &Lab) {
+    let manager = lab.host(1);
+    curl(
+        manager,
+        lab.host(2),
+        "'https://web.local/page?token=[1-30]'",
+        "",
+    )
+    .ok();
+
+    lab.wait_for("they are in the log", WAIT_LIMIT, || {
+        let logged = rows(manager, &["domain", "logs", "web.local"]);
+        let columns = |it| ["Path", "Node", "Task"].map(|key| text(it, key));
+        let expected = ["/page", "rasp2", "sites_web.1"];
+        logged.iter().filter(|it| columns(it) == expected).count() == 30
+    });
+    assert_eq!(skep(lab, "domain logs lazy.local").ok(), "");
+
+    let metrics = lab.host(2).shell("curl -sf 127.0.0.1:7379/metrics").ok();
+    for name in [
+        "skep_proxy_requests_total",
+        "skep_proxy_latency_seconds_count",
+    ] {
+        let series = format!("{name}{{service=\"sites_web\"}} ");
+        let value = metrics
+            .lines()
+            .find_map(|it| it.strip_prefix(&series)?.parse::<u32>().ok());
+        assert!(value >= Some(31), "{metrics}");
+    }
+}
+
+fn a_request_wakes_a_service(lab: &Lab) {
+    let manager = lab.host(1);
+
+    lab.wait_for("it sleeps", WAIT_LIMIT, || {
+        skep(lab, "service ls").ok().contains("asleep")
+            && lab
+                .hosts()
+                .all(|it| containers(it, "sites_lazy").is_empty())
+    });
+    assert_eq!(domain_status(manager, "lazy.local"), "ready");
+
+    // The request outlasts the delay, and the proxy cannot repeat it.
+    curl(
+        manager,
+        lab.host(2),
+        "https://lazy.local",
+        "-X POST -H 'sleep: 13000'",
+    )
+    .ok();
+}
+
+fn errors_roll_an_update_back(lab: &Lab) {
+    let manager = lab.host(1);
+    let is_done = AtomicBool::new(false);
+
+    let output = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                curl(manager, lab.host(2), "'https://web.local/[1-5]'", "");
+            }
+        });
+
+        let output = skep(lab, "service update -q --env-add STATUS=500 sites_web");
+        is_done.store(true, Ordering::Relaxed);
+        output
+    });
+
+    let refusal = output.refused();
+    assert!(refusal.contains("requests with 5xx"), "{refusal}");
+    lab.wait_for("the old version answers", WAIT_LIMIT, || {
+        curl(manager, manager, "https://web.local", "").is_ok()
+    });
+}
