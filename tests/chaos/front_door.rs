@@ -1,4 +1,4 @@
-//! A site with a domain, behind a floating address.
+//! Two sites with domains, behind a floating address. One sleeps while it has no requests.
 
 use crate::checks::eventually;
 use anyhow::ensure;
@@ -21,10 +21,14 @@ impl FrontDoor {
         skep(lab, &format!("address add {address}")).ok();
         let flags = "--name site --replicas 2 --network back --domain site.local";
         skep(lab, &format!("service create -q {flags} box:1 http 80")).ok();
+
+        let flags = "--name lazy --network back --domain lazy.local --scale-min 0 --scale-max 1 \
+                     --scale-down-delay 5s";
+        skep(lab, &format!("service create -q {flags} box:1 http 80")).ok();
         FrontDoor { address }
     }
 
-    /// Exactly one node holds the address, and every host reaches the site there.
+    /// Exactly one node holds the address, and every host reaches the sites there.
     pub(crate) fn wait_converged(&self, lab: &Lab) {
         let address = &self.address;
         let holds = |it: &&Host| {
@@ -34,8 +38,9 @@ impl FrontDoor {
                 .lines();
             devices.iter().any(|it| !it.starts_with("lo "))
         };
-        let request =
-            format!("curl -sSfk -m 3 --resolve site.local:443:{address} https://site.local");
+        let request = format!(
+            "curl -sSfk -m 10 --fail-early --connect-to ::{address}: https://site.local https://lazy.local"
+        );
 
         eventually(|| {
             let holders: Vec<&str> = lab.hosts().filter(holds).map(Host::name).collect();
