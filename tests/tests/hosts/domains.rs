@@ -241,3 +241,75 @@ fn a_public_name_gets_one_certificate_for_all_nodes() {
     });
     assert_eq!((pebble.orders(), pebble.issued()), (orders_before + 1, 3));
 }
+
+const PRIVATE: &str = r#"
+services:
+  web:
+    image: box:1
+    command: [http, "80"]
+    x-domain:
+      - {name: own.example.com, tls: {secret: certificate}, auth: {basic: users}}
+      - {name: inner.local, auth: {forward: "login:80/check"}}
+  login:
+    image: box:1
+    command: [http, "80"]
+    environment: [STATUS]
+    x-domain: login.local
+    deploy: {update_config: {monitor: 1ms}}
+secrets:
+  certificate: {file: both.pem}
+  users: {file: users}
+"#;
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn secrets_give_a_site_its_certificate_and_its_logins() {
+    let lab = boot("logins", 2);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    manager.write_file("/root/compose.yml", PRIVATE.as_bytes());
+
+    let deploy = |name: &str, days: u32, users: &str, status: u16| {
+        let script = format!(
+            "openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out ca.pem -days {days} \
+             -subj /CN=own -addext subjectAltName=DNS:{name} 2>/dev/null
+             cat key.pem ca.pem >both.pem; echo '{users}' >users
+             STATUS={status} skep stack deploy -q private"
+        );
+        manager.shell(&script).ok();
+    };
+    let wait_for_answer = |url: &str, options: &str, status: &str| {
+        let options = format!("{options} -o /dev/null -w %{{http_code}}");
+        lab.wait_for(&format!("{url} answers {status}"), WAIT_LIMIT, || {
+            curl(manager, lab.host(2), url, &options).stdout == status
+        });
+    };
+    let wait_for_problem = |part: &str| {
+        lab.wait_for(part, WAIT_LIMIT, || {
+            skep(&lab, "status").stdout.contains(part)
+        });
+    };
+    let own = "https://own.example.com";
+
+    deploy("other.example.com", 90, "ann:first", 401);
+    wait_for_problem("its certificate is not for own.example.com");
+    wait_for_answer("https://inner.local", "-k", "401");
+
+    let tasks = running(manager, "private_web");
+    deploy("*.example.com", 90, "ann:first", 204);
+    wait_for_answer(own, "-u ann:first", "200");
+    wait_for_answer(own, "", "401");
+    wait_for_answer("https://inner.local", "-k", "200");
+    let refusal = skep(&lab, "secret rm private_users").refused();
+    assert!(refusal.contains("private_web"), "{refusal}");
+
+    deploy("own.example.com", 5, "ann:second", 204);
+    wait_for_answer(own, "-u ann:second", "200");
+    wait_for_answer(own, "-u ann:first", "401");
+    wait_for_problem("expires in 4 days");
+
+    deploy("own.example.com", 90, "ann:$2y$05$hash", 204);
+    wait_for_answer(own, "-u ann:second", "503");
+    wait_for_problem("no visitor can log in to own.example.com");
+    assert_eq!(running(manager, "private_web")[0]["ID"], tasks[0]["ID"]);
+}
