@@ -306,7 +306,7 @@ fn secrets_give_a_site_its_certificate_and_its_logins() {
     deploy("own.example.com", 5, "ann:second", 204);
     wait_for_answer(own, "-u ann:second", "200");
     wait_for_answer(own, "-u ann:first", "401");
-    wait_for_problem("expires in 4 days");
+    wait_for_problem("expires in 5 days");
 
     deploy("own.example.com", 90, "ann:$2y$05$hash", 204);
     wait_for_answer(own, "-u ann:second", "503");

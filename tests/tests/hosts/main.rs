@@ -8,6 +8,7 @@ mod autoscaling;
 mod backups;
 mod benchmarks;
 mod build;
+mod certificates;
 mod clocks;
 mod dashboard;
 mod deployments;
