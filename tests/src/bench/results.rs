@@ -37,6 +37,7 @@ pub enum Unit {
     Mebibytes,
     GigabitsPerSecond,
     PerSecond,
+    PerCpuSecond,
     Percent,
     Count,
 }
@@ -53,7 +54,7 @@ impl Unit {
             Unit::GigabitsPerSecond => " Gbit/s",
             Unit::PerSecond => "/s",
             Unit::Percent => " %",
-            Unit::Count => "",
+            Unit::Count | Unit::PerCpuSecond => "",
         };
         let decimals = match value.abs() {
             _ if value.fract() == 0.0 => 0,
@@ -78,7 +79,7 @@ impl Row {
     fn is_best(&self, cell: &Cell) -> bool {
         let is_comparison = self.cells.iter().any(|it| it.column == "skep");
         let is_better = |other: &Cell| {
-            if self.unit == Unit::GigabitsPerSecond {
+            if matches!(self.unit, Unit::GigabitsPerSecond | Unit::PerCpuSecond) {
                 other.median() > cell.median()
             } else {
                 other.median() < cell.median()

@@ -1,0 +1,365 @@
+//! Measures the proxy beside nginx, Caddy and Traefik, and the floating address beside keepalived.
+//! Also how long a certificate takes, and the first answer of a sleeping service.
+//!
+//! `deploy/dev/bench front_door` runs it. It needs these programs in the PATH: nginx, caddy,
+//! traefik, keepalived, h2load and pebble.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use tests::bench::{Results, Unit, rounds};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, skep};
+use tests::domains::{Pebble, curl};
+use tests::hosts::{Daemon, Host, Lab};
+use tests::images::Image;
+
+const LOAD: &str = "--clients 32 --duration 5";
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// The application answers with 1 KiB.
+const APPLICATION: &str = "daemon off; master_process off; user root; pid /pid; events {}
+http { access_log off; keepalive_requests 1000000; server { listen 80; return 200 BODY; } }";
+
+const NGINX: &str = "daemon off; pid /root/nginx.pid; events {}
+http {
+    access_log off; keepalive_requests 1000000;
+    upstream task { server TASK:80; keepalive 64; keepalive_requests 1000000; }
+    server {
+        listen 8443 ssl http2; ssl_protocols TLSv1.3;
+        ssl_certificate /root/site.pem; ssl_certificate_key /root/site.key;
+        location / {
+            proxy_pass http://task; proxy_http_version 1.1; proxy_set_header Connection '';
+            proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr;
+            proxy_set_header X-Forwarded-Proto $scheme;
+        }
+    }
+}";
+const CADDY: &str = "{
+    admin off
+    auto_https off
+}
+https://site.local:8443 {
+    tls /root/site.pem /root/site.key
+    reverse_proxy TASK:80
+}";
+const TRAEFIK: &str = "
+tls: {certificates: [{certFile: /root/site.pem, keyFile: /root/site.key}]}
+http:
+  routers: {site: {rule: Host(`site.local`), service: task, tls: {}}}
+  services: {task: {loadBalancer: {servers: [{url: 'http://TASK:80'}]}}}";
+
+/// The name, the file and its content, and the command.
+const OTHER_PROXIES: [[&str; 4]; 3] = [
+    [
+        "nginx",
+        "nginx.conf",
+        NGINX,
+        "nginx -e stderr -c /root/nginx.conf",
+    ],
+    ["Caddy", "Caddyfile", CADDY, "env HOME=/root caddy run"],
+    [
+        "Traefik",
+        "routes.yaml",
+        TRAEFIK,
+        "traefik --entrypoints.site.address=:8443 --providers.file.filename=/root/routes.yaml \
+         --global.checknewversion=false",
+    ],
+];
+
+const KEEPALIVED: &str = "vrrp_instance site {
+    state BACKUP
+    nopreempt
+    interface eth0
+    virtual_router_id 1
+    virtual_ipaddress {
+        ADDRESS
+    }
+}";
+
+/// Connects repeatedly for eight seconds, and prints the longest time without a success.
+const LONGEST_GAP: &str = "import socket, sys, time
+start = last = time.monotonic()
+gap = 0
+while time.monotonic() < start + 8:
+    try:
+        socket.create_connection((sys.argv[1], 443), 0.02).close()
+        gap, last = max(gap, time.monotonic() - last), time.monotonic()
+    except OSError:
+        pass
+    time.sleep(0.005)
+print(max(gap, time.monotonic() - last))";
+
+struct Bench<'a> {
+    lab: &'a Lab,
+    /// It has the task, and is the first holder of the addresses.
+    node: &'a Host,
+    /// It is no member of the cluster.
+    client: &'a Host,
+}
+
+fn main() {
+    let mut proxies = Results::new("one node, 32 requests at once");
+    let mut addresses = Results::new("keepalived with its defaults");
+    let mut waits = Results::new("pebble");
+
+    for _ in 0..rounds() {
+        let lab = boot("door-bench", 4);
+        form_with(&lab, 1, Daemon::Full);
+        lab.host(4).skep(&["leave"]).ok();
+        skep(&lab, "node rm --force --yes rasp4").ok();
+        skep(&lab, "node update --availability drain rasp1").ok();
+
+        let bench = Bench {
+            lab: &lab,
+            node: lab.host(2),
+            client: lab.host(4),
+        };
+        bench.proxies(&mut proxies);
+        bench.certificate(&mut waits);
+        bench.waking(&mut waits);
+        bench.addresses(&mut addresses);
+    }
+
+    for results in [proxies, addresses, waits] {
+        eprintln!("\n{}", results.table());
+    }
+}
+
+/// The image has this machine's nginx, with its libraries.
+fn application(host: &Host) -> Image {
+    let program = host.shell("command -v nginx").ok();
+    let libraries = host
+        .shell(&format!("ldd {program} | grep -o '/[^ ]*'"))
+        .lines();
+
+    let mut image = Image::new("application:1")
+        .file(
+            "/nginx.conf",
+            APPLICATION.replace("BODY", &"x".repeat(1_024)),
+        )
+        .file("/etc/passwd", "root:x:0:0::/:\n")
+        .file("/etc/group", "root:x:0:\n")
+        .file("/var/lib/nginx/empty", "")
+        .entrypoint(&[&program, "-e", "stderr", "-c", "/nginx.conf"]);
+    for path in libraries.iter().chain([&program]) {
+        image = image.file(path, std::fs::read(path).expect("the file exists"));
+    }
+    image
+}
+
+impl Bench<'_> {
+    fn wait_for_answer(&self, url: &str, options: &str) {
+        self.lab.wait_for(url, WAIT_LIMIT, || {
+            curl(self.client, self.node, url, options).is_ok()
+        });
+    }
+
+    fn proxies(&self, results: &mut Results) {
+        self.node.load_image(&application(self.node).archive());
+        let flags = "--name site --constraint node.hostname==rasp2 --domain site.local";
+        skep(
+            self.lab,
+            &format!("service create -q {flags} application:1"),
+        )
+        .ok();
+
+        let authority = skep(self.lab, "domain ca").ok();
+        self.client.write_file("/root/ca.pem", authority.as_bytes());
+        self.measure_proxy(results, "skep", "-f serve-domain[s]", 443);
+
+        let container = containers(self.node, "site").remove(0);
+        let addresses = "{{range .NetworkSettings.Networks}}{{println .IPAddress}}{{end}}";
+        let task = self
+            .node
+            .docker(&["inspect", "-f", addresses, &container])
+            .lines()
+            .remove(0);
+        let make_certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+            -keyout site.key -out site.pem -subj /CN=site -addext subjectAltName=DNS:site.local";
+        self.node.shell(make_certificate).ok();
+
+        for [name, file, config, command] in OTHER_PROXIES {
+            self.node.write_file(
+                &format!("/root/{file}"),
+                config.replace("TASK", &task).as_bytes(),
+            );
+            self.node.start_script(name, command);
+
+            // The task is nginx too, but in a namespace of its own.
+            let processes = format!("--ns $$ --nslist net -x {}", name.to_lowercase());
+            self.measure_proxy(results, name, &processes, 8_443);
+            self.node.shell(&format!("kill $(pgrep {processes})")).ok();
+            self.lab.wait_for("it has ended", WAIT_LIMIT, || {
+                self.node.shell("ss -Hltn sport 8443").ok().is_empty()
+            });
+        }
+    }
+
+    /// `processes` are the arguments of pgrep.
+    fn measure_proxy(&self, results: &mut Results, name: &str, processes: &str, port: u16) {
+        let sum = |file: &str, value: &str| -> f64 {
+            let script = format!(
+                "set -f; for it in $(pgrep {processes}); do cat /proc/$it/{file}; done | \
+                 awk '{value} END {{ print sum }}'"
+            );
+            self.node
+                .shell(&script)
+                .ok()
+                .parse()
+                .expect("it is a number")
+        };
+        let mebibytes =
+            |field: &str| sum("status", &format!("/^{field}:/ {{ sum += $2 }}")) / 1024.0;
+        let cpu_seconds = || sum("stat", "{ sum += $14 + $15 }") / TICKS_PER_SECOND;
+
+        let url = format!("https://site.local:{port}/");
+        self.wait_for_answer(&url, "--insecure");
+        sleep(Duration::from_secs(3));
+        results.add(name, "idle, resident", Unit::Mebibytes, mebibytes("VmRSS"));
+        results.add(
+            name,
+            "idle, anonymous",
+            Unit::Mebibytes,
+            mebibytes("RssAnon"),
+        );
+
+        for (protocol, flag) in [("HTTP/1.1", "--h1"), ("HTTP/2", "")] {
+            let before = cpu_seconds();
+            let address = self.node.address();
+            let report = self.client.shell(&format!(
+                "h2load {LOAD} {flag} --connect-to {address}:{port} {url} | awk '/^status codes/ {{ print $3 }}'"
+            ));
+            let answers: f64 = report.ok().parse().expect("it is a number");
+
+            let row = format!("TLS requests per CPU-second, {protocol}");
+            results.add(
+                name,
+                &row,
+                Unit::PerCpuSecond,
+                answers / (cpu_seconds() - before),
+            );
+        }
+        results.add(
+            name,
+            "after the load, anonymous",
+            Unit::Mebibytes,
+            mebibytes("RssAnon"),
+        );
+    }
+
+    fn certificate(&self, results: &mut Results) {
+        Pebble::install(self.client, self.lab.host(1)).start(self.lab, None, "");
+        let address = self.node.address();
+        self.client
+            .shell(&format!("echo {address} blog.example.com >>/etc/hosts"))
+            .ok();
+        skep(
+            self.lab,
+            "domain config --acme-url https://rasp4:14000/dir --acme-root /root/pebble.pem",
+        )
+        .ok();
+
+        let started_at = Instant::now();
+        skep(
+            self.lab,
+            "service create -d --name blog --domain blog.example.com box:1 http 80",
+        )
+        .ok();
+        self.wait_for_answer("https://blog.example.com", "");
+
+        let seconds = started_at.elapsed().as_secs_f64();
+        results.add(
+            "skep",
+            "deployment → answer with a valid certificate",
+            Unit::Seconds,
+            seconds,
+        );
+    }
+
+    /// The program needs a second until it listens.
+    fn waking(&self, results: &mut Results) {
+        let program = "box:1 late-http 80 1000";
+        let flags = "--name lazy --constraint node.hostname==rasp2 --domain lazy.local --stop-grace-period 0s \
+                     --scale-min 0 --scale-max 1 --scale-down-delay 5s";
+        skep(self.lab, &format!("service create -q {flags} {program}")).ok();
+        self.lab.wait_for("it sleeps", WAIT_LIMIT, || {
+            containers(self.node, "lazy").is_empty()
+        });
+        sleep(Duration::from_secs(2));
+
+        let timed = "--insecure -o /dev/null -w %{time_total}";
+        let seconds = curl(self.client, self.node, "https://lazy.local", timed).ok();
+        let seconds = seconds.parse().expect("it is a number");
+        results.add(
+            "skep",
+            "sleeping service → first answer",
+            Unit::Seconds,
+            seconds,
+        );
+
+        let started_at = Instant::now();
+        let run = format!(
+            "docker run -d -p 8080:80 {program}
+             for _ in $(seq 1000); do curl -sf 127.0.0.1:8080 && break; sleep 0.01; done"
+        );
+        self.node.shell(&run).ok();
+        let seconds = started_at.elapsed().as_secs_f64();
+        results.add(
+            "skep",
+            "`docker run` → first answer",
+            Unit::Seconds,
+            seconds,
+        );
+    }
+
+    fn addresses(&self, results: &mut Results) {
+        let (network, _) = self.node.address().rsplit_once('.').expect("it is IPv4");
+        let addresses = [
+            ("skep", format!("{network}.50")),
+            ("keepalived", format!("{network}.51")),
+        ];
+        skep(self.lab, &format!("address add {}", addresses[0].1)).ok();
+
+        let start_keepalived = |host: &Host| {
+            let config = KEEPALIVED.replace("ADDRESS", &addresses[1].1);
+            host.write_file("/root/keepalived.conf", config.as_bytes());
+            host.start_script("keepalived", "keepalived -nlP -f /root/keepalived.conf");
+            sleep(Duration::from_secs(6));
+        };
+        let mut measure = |row: &str, fault: &dyn Fn()| {
+            let gaps = std::thread::scope(|scope| {
+                let probes = addresses.each_ref().map(|(_, address)| {
+                    scope.spawn(|| {
+                        self.client
+                            .run(&["python3", "-c", LONGEST_GAP, address])
+                            .ok()
+                    })
+                });
+                sleep(Duration::from_secs(2));
+                fault();
+                probes.map(|it| it.join().expect("the probe has run"))
+            });
+
+            for ((name, _), gap) in addresses.iter().zip(gaps) {
+                results.add(
+                    name,
+                    row,
+                    Unit::Seconds,
+                    gap.parse().expect("it is a number"),
+                );
+            }
+        };
+
+        start_keepalived(self.node);
+        start_keepalived(self.lab.host(3));
+        measure("holder is drained or stopped → answers again", &|| {
+            skep(self.lab, "node update -d --yes --availability drain rasp2").ok();
+            self.node.shell("kill $(cat /run/keepalived.pid)").ok();
+        });
+
+        skep(self.lab, "node update --availability active rasp2").ok();
+        start_keepalived(self.node);
+        measure("holder loses power → answers again", &|| {
+            self.lab.power_off(3)
+        });
+    }
+}
