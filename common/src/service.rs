@@ -143,6 +143,15 @@ impl ServiceSpec {
         self.task.written_shared_storage().any(has_one_writer)
     }
 
+    /// Call this on the spec that a rollback restores, so that no failed update opens a site.
+    pub fn keep_protection(&mut self, current: &ServiceSpec) {
+        for route in &mut self.domains {
+            if let Some(current) = current.domains.iter().find(|it| it.name == route.name) {
+                route.inherit_protection(current);
+            }
+        }
+    }
+
     /// Whether autoscaling can lead to several replicas.
     pub fn scales_out(&self) -> bool {
         self.autoscale.as_ref().is_some_and(|it| it.max > 1)

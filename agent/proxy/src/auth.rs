@@ -39,8 +39,6 @@ pub(crate) async fn check(
     auth: &Auth,
     request: &mut Forwarding<'_>,
 ) -> Result<Option<Response<Body>>, ErrorPage> {
-    headers::remove_if(&mut request.headers, is_identity);
-
     match auth {
         Auth::Basic(secret) => {
             check_password(client, visitor, secret, &mut request.headers).await?;
@@ -52,7 +50,11 @@ pub(crate) async fn check(
                 return Ok(Some(answer));
             }
 
-            for (name, value) in answer.headers().iter().filter(|(it, _)| is_identity(it)) {
+            for (name, value) in answer
+                .headers()
+                .iter()
+                .filter(|(it, _)| is_identity(it.as_str()))
+            {
                 request.headers.append(name, value.clone());
             }
             Ok(None)
@@ -60,9 +62,16 @@ pub(crate) async fn check(
     }
 }
 
-/// Many frameworks read an underscore as a hyphen.
-fn is_identity(name: &HeaderName) -> bool {
-    let name = name.as_str().replace('_', "-");
+/// Removes the headers with which a client could pass for another user, or have the login service
+/// judge another URL. Many frameworks read an underscore as a hyphen.
+pub(crate) fn remove_forged(headers: &mut HeaderMap) {
+    headers::remove_if(headers, |name| {
+        let name = name.as_str().replace('_', "-");
+        name.starts_with("x-original-") || is_identity(&name)
+    });
+}
+
+fn is_identity(name: &str) -> bool {
     IDENTITY_PREFIXES.iter().any(|it| name.starts_with(it))
 }
 

@@ -98,6 +98,9 @@ async fn route(
             }
         };
 
+        if route.has_logins && !is_logged_in {
+            auth::remove_forged(&mut forwarding.headers);
+        }
         if let Some(auth) = route.route.auth.as_ref().filter(|_| !is_logged_in) {
             let check = auth::check(client, facts.client, auth, &mut forwarding);
             if let Some(refusal) = Box::pin(check).await? {

@@ -116,6 +116,20 @@ impl Route {
         }
     }
 
+    /// Takes the login and the list of clients of another route, where this one is open to all.
+    pub fn inherit_protection(&mut self, other: &Route) {
+        if self.auth.is_none() {
+            self.auth.clone_from(&other.auth);
+        }
+        if self.is_open_to_all() && !other.allow.is_empty() {
+            self.allow.clone_from(&other.allow);
+        }
+    }
+
+    pub fn is_open_to_all(&self) -> bool {
+        self.allowed_clients().contains(&AllowedClients::All)
+    }
+
     /// Once a router forwards a port, anyone can ask for a local name. So it is closed by default.
     pub fn allowed_clients(&self) -> Vec<AllowedClients> {
         let mut allowed = self.allow.clone();

@@ -7,7 +7,8 @@ use common::domains::{Auth, Logins};
 use common::{ConfigId, Name};
 use runtime::sealing::login_digest;
 
-const FORGED: &str = "Remote-User: root\nRemote_Groups: root\nX-Auth-Request-Email: root\n";
+const FORGED: &str =
+    "Remote-User: root\nRemote_Groups: root\nX-Auth-Request-Email: root\nX-Original-URL: /root\n";
 
 fn authorization(login: &str) -> String {
     format!("Authorization: Basic {}\n", BASE64_STANDARD.encode(login))

@@ -68,6 +68,7 @@ impl World {
                 service: SERVICE,
                 is_sticky: false,
                 can_sleep: false,
+                has_logins: true,
                 targets,
             }],
         };

@@ -82,6 +82,8 @@ impl PublishUpdateFlags {
             add_port(&mut spec.ports, port);
         }
 
+        // No flag can set a login, so a new name must not lead around one.
+        let protected = spec.domains.iter().find(|it| it.auth.is_some()).cloned();
         let is_same = |one: &Route, other: &Route| one.name == other.name && one.path == other.path;
         spec.domains
             .retain(|route| !self.domains_removed.iter().any(|it| is_same(route, it)));
@@ -89,7 +91,13 @@ impl PublishUpdateFlags {
             // The route keeps its other settings, such as who may use it.
             match spec.domains.iter_mut().find(|it| is_same(it, added)) {
                 Some(route) => route.port = added.port,
-                None => spec.domains.push(added.clone()),
+                None => {
+                    let mut added = added.clone();
+                    if let Some(protected) = &protected {
+                        added.inherit_protection(protected);
+                    }
+                    spec.domains.push(added);
+                }
             }
         }
 

@@ -32,12 +32,15 @@ pub(crate) fn check(tree: &YamlNode, report: &Report) {
     }
 }
 
+/// `x-domain` is one route, or a list of them.
+pub(super) fn routes(service: &YamlNode) -> impl Iterator<Item = &YamlNode> {
+    let given = service.get("x-domain").into_iter();
+    given.flat_map(|it| it.as_list().unwrap_or(std::slice::from_ref(it)))
+}
+
 /// Returns the values in `x-domain` that name secrets.
 pub(super) fn secrets_of_domains(service: &YamlNode) -> impl Iterator<Item = &YamlNode> {
-    let given = service.get("x-domain").into_iter();
-    let routes = given.flat_map(|it| it.as_list().unwrap_or(std::slice::from_ref(it)));
-
-    routes.flat_map(|route| {
+    routes(service).flat_map(|route| {
         let keys = [("tls", "secret"), ("auth", "basic")].into_iter();
         keys.filter_map(|(section, key)| route.get(section)?.get(key))
     })

@@ -3,7 +3,7 @@
 //! Removes the other services from the tree, and then the networks, volumes, configs and secrets
 //! that no remaining service uses.
 
-use super::references::secrets_of_domains;
+use super::references::{routes, secrets_of_domains};
 use crate::problem::{Fault, Report, quote};
 use crate::source::Position;
 use crate::yaml::node::{Map, YamlNode, parse_bool};
@@ -88,7 +88,9 @@ fn selected_services(
         }
 
         if selected.insert(name) {
-            let all = dependencies(&entry.node).chain(links(&entry.node));
+            let all = dependencies(&entry.node)
+                .chain(links(&entry.node))
+                .chain(login_services(&entry.node));
             let needed = all.filter(|dependency| {
                 let service = services.get(dependency.name);
                 dependency.is_required || service.is_some_and(|it| enabled(&it.node))
@@ -143,6 +145,18 @@ fn links(service: &YamlNode) -> impl Iterator<Item = ServiceDependency<'_>> {
             name,
             at: link.at,
             is_required: true,
+        })
+    })
+}
+
+/// The services of forward auth. Those of other stacks are not in the files.
+fn login_services(service: &YamlNode) -> impl Iterator<Item = ServiceDependency<'_>> {
+    routes(service).filter_map(|route| {
+        let forward = route.get("auth")?.get("forward")?;
+        Some(ServiceDependency {
+            name: forward.as_text()?.split(':').next()?,
+            at: forward.at,
+            is_required: false,
         })
     })
 }

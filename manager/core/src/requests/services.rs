@@ -159,7 +159,8 @@ pub fn update_service(
         ));
     }
 
-    let warnings = warnings(state, &spec);
+    let mut warnings = warnings(state, &spec);
+    warnings.extend(lost_logins(&service.spec, &spec));
     let spec = networks::resolve_networks(state, Some(&service.spec), spec)?;
     let change = Change::SetServiceSpec {
         service: id,
@@ -167,6 +168,29 @@ pub fn update_service(
         spec: Box::new(spec),
     };
     Ok((vec![change], warnings))
+}
+
+/// An override in a second Compose file replaces the whole `x-domain`, which is easy to miss.
+fn lost_logins(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let had_login = |port| {
+        let mut routes = old.domains.iter();
+        routes.any(|it| it.port == port && it.auth.is_some())
+    };
+    let was_open = |name| {
+        old.domains
+            .iter()
+            .any(|it| it.name == name && it.auth.is_none())
+    };
+
+    let open = new.domains.iter().filter(|it| it.auth.is_none());
+    open.filter(|it| had_login(it.port) && !was_open(it.name.clone()))
+        .map(|it| {
+            format!(
+                "{} reaches the service without the login that it had",
+                it.name
+            )
+        })
+        .collect()
 }
 
 /// Rolls back to the version `to`, or else to the last one that has worked.

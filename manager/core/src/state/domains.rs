@@ -12,7 +12,8 @@ use crate::state::outcome::{Conflict, Event, Outcome};
 use common::cluster::CertificateAuthority;
 use common::config::ConfigKind;
 use common::domains::{
-    AcmeSettings, CertifiedKey, DomainName, Logins, ProxyConfig, ProxySettings, Route, TlsMode,
+    AcmeSettings, Auth, CertifiedKey, DomainName, ForwardAuth, Logins, ProxyConfig, ProxySettings,
+    Route, TlsMode,
 };
 use common::secret::Secret;
 use common::service::Service;
@@ -287,6 +288,21 @@ impl State {
             },
             None => self.domains().ca_for(name),
         }
+    }
+
+    /// Says what is missing if the route has forward auth, but no service can answer for it.
+    pub fn missing_login_service(&self, route: &Route) -> Option<String> {
+        let Some(Auth::Forward(ForwardAuth { service, port, .. })) = &route.auth else {
+            return None;
+        };
+
+        let exists = self
+            .routes()
+            .any(|(it, route)| it.spec.name == *service && route.port == *port);
+        let name = &route.name;
+        (!exists).then(|| {
+            format!("the logins of {name} need a service {service} with a domain for port {port}")
+        })
     }
 
     /// Returns the secret with the token or key of the DNS provider.

@@ -229,19 +229,7 @@ fn of_auth(view: ClusterView<'_>, route: &Route) -> Option<String> {
             let problem = view.state.domains().logins.get(secret)?.problem.as_ref()?;
             Some(format!("the secret {secret} is unusable: {problem}"))
         }
-        Auth::Forward(forward) => {
-            let mut routes = view.state.routes();
-            let exists = routes.any(|(service, it)| {
-                service.spec.name == forward.service && it.port == forward.port
-            });
-
-            (!exists).then(|| {
-                format!(
-                    "its logins need a service {} with a domain for port {}",
-                    forward.service, forward.port
-                )
-            })
-        }
+        Auth::Forward(_) => view.state.missing_login_service(route),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use common::container::ContainerSpec;
 use common::domains::{
-    AllowedClients, CertifiedKey, DomainName, DomainSettingsUpdate, LETS_ENCRYPT, Route,
+    AllowedClients, Auth, CertifiedKey, DomainName, DomainSettingsUpdate, LETS_ENCRYPT, Route,
 };
 use common::network::Port;
 use common::service::{Mode, ServiceSpec, TaskSpec};
@@ -270,4 +270,44 @@ fn the_ca_can_move_a_renewal_but_not_to_the_very_end() {
         assert_eq!(suggest(&world), None, "the same window needs no write");
         assert!(expected.contains(&(world.wait_for_order() / DAY)));
     }
+}
+
+#[test]
+fn a_login_survives_a_rollback_and_is_removed_only_with_a_warning() {
+    let mut world = World::with_blog();
+    let blog = |world: &World| {
+        world
+            .state
+            .service_named("blog")
+            .cloned()
+            .expect("it exists")
+    };
+    let update = |world: &mut World, route: Route| {
+        let service = blog(world);
+        let updated = requests::update_service(
+            &world.state,
+            service.id,
+            service.version,
+            spec("blog", vec![route]),
+        );
+        let (changes, warnings) = updated.expect("the spec is valid");
+        world.apply(changes).expect("they fit");
+        warnings
+    };
+
+    let protected = Route {
+        auth: Some(Auth::Forward("login:80/check".parse().expect("an address"))),
+        allow: vec![AllowedClients::Local],
+        ..route("blog.example")
+    };
+    update(&mut world, protected.clone());
+    let rollback = requests::roll_back(&world.state, "blog", Some(1)).expect("it has a history");
+    world.apply(vec![rollback.change]).expect("it fits");
+    assert_eq!(blog(&world).spec.domains, [protected]);
+
+    let warnings = update(&mut world, route("other.example"));
+    assert_eq!(
+        warnings,
+        ["other.example reaches the service without the login that it had"]
+    );
 }

@@ -84,6 +84,16 @@ impl StackPlan {
             plan.record_relative_paths(&mut after, &deployed, node)?;
         }
 
+        for (service, route) in after
+            .routes()
+            .filter(|(it, _)| deployed.contains(&it.spec.name))
+        {
+            plan.warn(
+                &service.spec.name,
+                after.missing_login_service(route).into_iter().collect(),
+            );
+        }
+
         let warnings = services_on_old_networks(state, &plan.networks, &deployed);
         plan.warnings.extend(warnings);
         Ok(plan)
@@ -98,7 +108,11 @@ impl StackPlan {
     ) -> Answer<StackPlan> {
         let mut plan = StackPlan::default();
         for service in &version.services {
-            plan.add_service(state, stack, service.clone(), ids)?;
+            let mut spec = service.clone();
+            if let Some(current) = state.service_named(spec.name.as_str()) {
+                spec.keep_protection(&current.spec);
+            }
+            plan.add_service(state, stack, spec, ids)?;
         }
 
         let restored = version.services.iter().map(|it| it.name.clone()).collect();

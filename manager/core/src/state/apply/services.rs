@@ -117,7 +117,9 @@ impl State {
             return Err(Conflict::SpecNotStored { number: to });
         };
 
-        let spec = self.prepare_spec(&previous.spec)?;
+        let mut spec = ServiceSpec::clone(&previous.spec);
+        spec.keep_protection(&service.spec);
+        let spec = self.prepare_spec(&spec)?;
         let spec = ServiceSpec {
             mode: service.spec.mode,
             ..spec
