@@ -210,8 +210,7 @@ impl Domains {
             self.failures.clear();
         } else if *acme != self.acme {
             // The new settings may be the remedy, and begin with their own challenge.
-            self.failures
-                .retain(|_, it| it.kind != FailureKind::DnsProvider);
+            self.failures.retain(|_, it| !it.kind.is_of_dns());
             self.failures.values_mut().for_each(OrderFailure::end_wait);
         }
 
@@ -248,6 +247,12 @@ impl Domains {
             self.orders.clear();
         }
         self.failures.insert(name.clone(), failure.clone());
+    }
+}
+
+impl FailureKind {
+    pub fn is_of_dns(self) -> bool {
+        matches!(self, FailureKind::DnsChallenge | FailureKind::DnsProvider)
     }
 }
 

@@ -311,3 +311,24 @@ fn a_login_survives_a_rollback_and_is_removed_only_with_a_warning() {
         ["other.example reaches the service without the login that it had"]
     );
 }
+
+#[test]
+fn a_name_outside_the_zones_of_the_dns_provider_gets_the_other_challenges() {
+    let mut world = World::with_blog();
+    let update = DomainSettingsUpdate {
+        dns_provider: Some("https://hook.example".to_owned()),
+        ..DomainSettingsUpdate::default()
+    };
+    let change = requests::domains::configure(&world.state, update).expect("it is valid");
+    world.apply(vec![change]).expect("it fits");
+
+    for (expected, failure) in [
+        (Challenge::Dns, FailureKind::DnsChallenge),
+        (Challenge::Http, FailureKind::Challenge),
+        (Challenge::Dns, FailureKind::DnsProvider),
+        (Challenge::TlsAlpn, FailureKind::Challenge),
+    ] {
+        assert_eq!(challenge(world.state.domains(), &name()), expected);
+        world.fail(failure);
+    }
+}
