@@ -42,6 +42,10 @@ pub(crate) async fn run(cluster: ClusterHandle) {
                 secret,
                 logins: None,
             }],
+            Step::Restore(name, certificate) => vec![DomainChange::Issued {
+                name,
+                certificate: *certificate,
+            }],
             Step::Import(import) => vec![secrets::import(&state, import, now)],
             Step::Certify(name) if name.is_local() => certify_locally(&cluster, &state, &name),
             Step::Certify(name) => tokio::select! {

@@ -35,6 +35,8 @@ const WAIT_MAX: Duration = HOUR.saturating_mul(48);
 pub enum Step {
     Certify(DomainName),
     Import(Import),
+    /// The name has had a certificate from a secret for a while, and returns to this one.
+    Restore(DomainName, Box<Certificate>),
     /// No order is needed any more, such as after a wrong clock was corrected.
     ClearFailure(DomainName),
     Forget(DomainName),
@@ -93,6 +95,17 @@ pub fn next_step(state: &State, now: WallTime) -> Step {
     }
 
     used.retain(|it| !state.issuer_for(it).is_secret());
+    for name in &used {
+        if domains
+            .certificates
+            .get(*name)
+            .is_some_and(|it| it.issuer.is_secret())
+            && let Some(former) = domains.former_certificates.get(*name)
+            && former.expires > now
+        {
+            return Step::Restore((*name).clone(), Box::new(former.clone()));
+        }
+    }
 
     // Local names come first, because they wait for no other server.
     let due_times = used.iter().map(|name| {
@@ -294,10 +307,9 @@ fn renew_at(domains: &Domains, name: &DomainName, now: WallTime) -> Option<WallT
 
 /// Whether nothing would be lost if the name came back later.
 fn is_worthless(domains: &Domains, name: &DomainName, now: WallTime) -> bool {
-    let is_valid = domains
-        .certificates
-        .get(name)
-        .is_some_and(|it| it.expires > now && !it.issuer.is_secret());
+    let stored = [&domains.certificates, &domains.former_certificates];
+    let mut stored = stored.into_iter().filter_map(|it| it.get(name));
+    let is_valid = stored.any(|it| it.expires > now && !it.issuer.is_secret());
     let has_failed_recently = domains
         .failures
         .get(name)

@@ -218,7 +218,11 @@ impl Domains {
         self.acme.clone_from(acme);
 
         for (name, former) in std::mem::take(&mut self.former_certificates) {
-            if former.issuer == self.ca_for(&name) {
+            let has_own = self
+                .certificates
+                .get(&name)
+                .is_some_and(|it| it.issuer.is_secret());
+            if former.issuer == self.ca_for(&name) && !has_own {
                 self.put_certificate(&name, former);
             } else {
                 self.former_certificates.insert(name, former);

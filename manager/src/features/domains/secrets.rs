@@ -41,7 +41,14 @@ fn import_certificate(
 ) -> DomainChange {
     let issuer = state.issuer_for(&name);
     let imported = read(state, secret).and_then(|pem| {
-        certificates::import(&name, &pem, issuer.clone()).map_err(|it| it.to_string())
+        let certificate =
+            certificates::import(&name, &pem, issuer.clone()).map_err(|it| it.to_string())?;
+
+        // It must not replace one that works.
+        if certificate.expires <= now {
+            return Err("its certificate has expired".to_owned());
+        }
+        Ok(certificate)
     });
 
     match imported {
