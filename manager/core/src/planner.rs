@@ -8,7 +8,7 @@
 
 pub(crate) mod anonymous_volumes;
 mod at_most_one;
-mod autoscaler;
+pub(crate) mod autoscaler;
 pub(crate) mod crash_loop;
 mod dependencies;
 pub mod draft;
@@ -130,6 +130,15 @@ impl Planner {
                 self.unused_due = true;
                 self.mark_changed(state, service);
                 self.autoscaler.mark_due(service);
+                for dependency in state
+                    .service(service)
+                    .iter()
+                    .flat_map(|it| &it.spec.depends_on)
+                {
+                    if let Some(it) = state.service_named(dependency.service.as_str()) {
+                        self.autoscaler.mark_due(it.id);
+                    }
+                }
                 // The new spec may give a volume an owner or a home.
                 self.homes_changed |= state.service(service).is_some_and(|it| has_volumes(it));
             }

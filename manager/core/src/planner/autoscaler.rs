@@ -7,16 +7,17 @@
 //! any request, and the first one wakes it.
 
 use super::draft::Draft;
-use super::scheduler;
+use super::{anonymous_volumes, scheduler};
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::Change;
 use common::formats::units::display_duration;
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
-use common::service::{Mode, Service, TaskSpec};
+use common::service::{Dependency, Mode, Service, TaskSpec};
 use common::task::TaskState;
 use common::{ServiceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Scales up above 110 % of the target, and down if the other replicas stay below 90 %.
@@ -115,7 +116,10 @@ fn decide(
     if from == 0 {
         return reason_to_wake(draft, service, is_updating).map(|it| scale_to(1, it.to_owned()));
     }
-    if from == 1 && policy.min == 0 && !is_updating && is_idle(draft, service, policy) {
+    // After a paused update, only the running task still has the version that works.
+    let is_settled = !is_updating && !update.is_some_and(|it| it.state.is_paused());
+    let may_sleep = from == 1 && policy.min == 0 && is_settled;
+    if may_sleep && is_idle(draft, service, policy) && sleep_obstacle(draft, service).is_none() {
         let reason = format!("no request for {}", display_duration(policy.down_delay));
         return Some(scale_to(0, reason));
     }
@@ -160,9 +164,34 @@ fn reason_to_wake(draft: &Draft<'_>, service: &Service, is_updating: bool) -> Op
     } else if is_updating {
         // A visitor must not be the first to find out that the new version fails.
         Some("it is updated")
+    } else if dependent(draft, service).is_some() {
+        Some("another service depends on it")
     } else {
         None
     }
+}
+
+/// Says why the service must keep a task, although its minimum is 0.
+pub(crate) fn sleep_obstacle(draft: &Draft<'_>, service: &Service) -> Option<String> {
+    if let Some(path) = anonymous_volumes::kept(draft.reported, service, &service.spec.task).first()
+    {
+        return Some(format!(
+            "its data in {path} would be lost: mount a named volume there"
+        ));
+    }
+
+    let name = &dependent(draft, service)?.spec.name;
+    Some(format!(
+        "{name} depends on it, and only requests to a domain wake it: remove `min: 0`"
+    ))
+}
+
+fn dependent<'a>(draft: &Draft<'a>, service: &Service) -> Option<&'a Arc<Service>> {
+    let needs_it = |it: &Dependency| it.service == service.spec.name;
+    draft
+        .state
+        .active_services()
+        .find(|it| it.spec.depends_on.iter().any(needs_it))
 }
 
 /// A task that fails to start keeps the service awake, so that its problem stays visible.

@@ -1,6 +1,7 @@
 //! Whether each domain works, and if not, why.
 
 use super::ClusterView;
+use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::obstacles;
 use common::cluster::alert::{Problem, ProblemKind};
@@ -53,6 +54,19 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                 summary: format!("no visitor can log in to {}", route.name),
                 reason: Some(reason),
                 command: "skep domain ls".to_owned(),
+            });
+        }
+    }
+
+    for service in view.state.active_services().filter(|it| it.can_sleep()) {
+        if let Some(reason) = view.with_draft(|draft| sleep_obstacle(draft, service)) {
+            let name = &service.spec.name;
+            problems.push(Problem {
+                kind: ProblemKind::Domain,
+                subject: name.to_string(),
+                summary: format!("service {name} cannot sleep"),
+                reason: Some(reason),
+                command: format!("skep service inspect {name}"),
             });
         }
     }

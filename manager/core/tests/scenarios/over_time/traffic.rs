@@ -1,11 +1,12 @@
 //! What the leader makes of the reports of the proxies.
 
 use super::{Cluster, spec};
+use common::container::{Access, Mount, MountSource};
 use common::domains::traffic::{Answers, ServiceTraffic, TrafficReport};
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
 use common::service::update::{FailureAction, UpdateState};
-use common::service::{Mode, ServiceSpec};
+use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec};
 use common::task::Task;
 use common::{NodeId, Stamp};
 use manager_core::requests;
@@ -118,6 +119,47 @@ fn an_update_wakes_a_service() {
     cluster.edit_site(|it| Arc::make_mut(&mut it.task).force += 1);
     assert_eq!(cluster.replicas_after(10, 0), 1);
     assert_eq!(cluster.replicas_after(300, 0), 0);
+}
+
+#[test]
+fn a_service_never_sleeps_with_data_that_it_would_lose() {
+    let mut cluster = sleeping_site();
+    cluster.edit_site(|it| {
+        Arc::make_mut(&mut it.task).container.mounts.push(Mount {
+            target: "/data".to_owned(),
+            access: Access::ReadWrite,
+            source: MountSource::Volume(Default::default()),
+        });
+    });
+    assert_eq!(cluster.replicas_after(900, 0), 1);
+}
+
+#[test]
+fn a_service_wakes_for_one_that_depends_on_it() {
+    let mut cluster = sleeping_site();
+    assert_eq!(cluster.replicas_after(301, 0), 0);
+
+    let dependent = ServiceSpec {
+        name: "worker".parse().expect("a name"),
+        depends_on: vec![Dependency {
+            service: cluster.service().spec.name.clone(),
+            condition: DependencyCondition::Started,
+            required: true,
+        }],
+        ..spec(Mode::Replicated { replicas: 1 })
+    };
+    let created = requests::create_service(&cluster.state, dependent, &mut cluster.ids);
+    cluster.commit(created.expect("the spec is valid").changes);
+    assert_eq!(cluster.replicas_after(900, 0), 2);
+}
+
+#[test]
+fn a_service_wakes_when_its_autoscaling_is_removed() {
+    let mut cluster = sleeping_site();
+    assert_eq!(cluster.replicas_after(301, 0), 0);
+
+    cluster.edit_site(|it| it.autoscale = None);
+    assert_eq!(cluster.replicas_after(10, 0), 1);
 }
 
 #[test]
