@@ -179,7 +179,7 @@ impl<'a> Forwarding<'a> {
         };
 
         let mut exchange = Exchange::begin(backend, &self.client.shared.scope);
-        match self.send(&mut exchange, &route.route).await? {
+        match self.send(&mut exchange, route).await? {
             Some(response) => self.pass_on(response, exchange, route).map(Tried::Answered),
             None => {
                 self.failed.push(backend.key.task);
@@ -205,7 +205,7 @@ impl<'a> Forwarding<'a> {
     async fn send(
         &mut self,
         exchange: &mut Exchange,
-        route: &Route,
+        route: &SiteRoute,
     ) -> Result<Option<Response<Incoming>>, ErrorPage> {
         let backend = Arc::clone(&exchange.backend);
         let chosen_as = backend.state();
@@ -228,7 +228,7 @@ impl<'a> Forwarding<'a> {
 
         let sent = tokio::select! {
             biased;
-            sent = exchange.send(self.request(route)?) => Some(sent),
+            sent = exchange.send(self.request(&route.route)?) => Some(sent),
             () = backend.wait_for(gives_up) => None,
         };
         match sent {
@@ -240,7 +240,14 @@ impl<'a> Forwarding<'a> {
                     }
                     return Ok(None);
                 }
-                if is_timeout(&error.into_error()) {
+
+                // An upload that its client breaks off is no fault of the task.
+                let error = error.into_error();
+                if !error.is_user() {
+                    let traffic = &self.client.shared.traffic;
+                    traffic.record_broken_answer(route.service, backend.key.task);
+                }
+                if is_timeout(&error) {
                     return Err(ErrorPage::NoAnswer);
                 }
             }

@@ -1,8 +1,8 @@
 //! Counts and logs the requests until the next report to the agent.
 
 use crate::control::Report;
-use common::ServiceId;
 use common::domains::traffic::{Answers, LoggedRequest, REPORT_EVERY};
+use common::{ServiceId, TaskId};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -40,6 +40,17 @@ impl Recorder {
                 report.requests.pop_front();
             }
             report.requests.push_back(request);
+        });
+    }
+
+    /// The task has got a request and not answered it, even if another one does afterwards.
+    pub(crate) fn record_broken_answer(&self, service: ServiceId, task: TaskId) {
+        self.edit(REPORT_EVERY, |report| {
+            let counted = report.traffic.services.entry(service).or_default();
+            *counted.tasks.entry(task).or_default() += Answers {
+                requests: 1,
+                errors: 1,
+            };
         });
     }
 

@@ -48,3 +48,13 @@ async fn a_request_wakes_its_service_and_keeps_it_awake() {
         assert!(report.traffic.services.contains_key(&SERVICE));
     }
 }
+
+#[tokio::test]
+async fn a_broken_answer_counts_against_its_task() {
+    let world = World::start().await;
+    assert_has(&world.request("POST /crash", "").await, "502");
+
+    let report = soon(world.server.next_report()).await;
+    let tasks = report.traffic.services[&SERVICE].tasks.values();
+    assert_eq!(tasks.map(|it| it.errors).collect::<Vec<_>>(), [1]);
+}

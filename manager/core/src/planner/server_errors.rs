@@ -12,6 +12,8 @@ use common::{TaskId, Timestamp};
 const ERRORS_MIN: u64 = 5;
 /// A smaller increase of the share of errors does not fail an update.
 const INCREASE_MIN: f64 = 0.02;
+/// A quiet site has few old answers, and a new leader has none. They are taken to be mostly good.
+const ASSUMED_SHARE_MAX: f64 = 0.5;
 /// The standard deviations for a confidence of 99 %.
 const DEVIATIONS: f64 = 2.58;
 /// Older answers are halved beyond this number, so that recent ones count more.
@@ -73,12 +75,16 @@ impl Comparison {
 
         let mut old = self.baseline;
         old += self.old;
-        if self.new.errors < ERRORS_MIN || old.requests == 0 {
+        if self.new.errors < ERRORS_MIN {
             return None;
         }
 
         let (new_share_min, _) = error_share(self.new);
         let (_, old_share_max) = error_share(old);
+        let old_share_max = match old.errors {
+            0 => old_share_max.min(ASSUMED_SHARE_MAX),
+            _ => old_share_max,
+        };
         let old_share_now = self.old.errors as f64 / self.old.requests.max(1) as f64;
 
         let is_worse = new_share_min > old_share_max.max(old_share_now) + INCREASE_MIN;
@@ -88,6 +94,10 @@ impl Comparison {
 
 /// Returns the range in which the true share of errors lies: the Wilson score interval.
 fn error_share(answers: Answers) -> (f64, f64) {
+    if answers.requests == 0 {
+        return (0.0, 1.0);
+    }
+
     let requests = answers.requests as f64;
     let errors = answers.errors.min(answers.requests) as f64;
     let square = DEVIATIONS * DEVIATIONS;

@@ -198,3 +198,13 @@ fn an_update_fails_only_if_its_tasks_answer_clearly_more_errors() {
         );
     }
 }
+
+#[test]
+fn an_update_with_nothing_but_errors_fails_without_earlier_requests() {
+    let mut cluster = site(1, None);
+    cluster.edit_site(|it| Arc::make_mut(&mut it.task).force += 1);
+    cluster.visit(10, 5, |_, _| 500);
+
+    let update = cluster.service().update.clone().expect("it was updated");
+    assert_eq!(update.state, UpdateState::Paused);
+}
