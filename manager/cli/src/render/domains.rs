@@ -35,6 +35,17 @@ pub(crate) fn list(domains: &[DomainView]) -> List {
     List::new(domains, columns)
 }
 
+pub(crate) fn summary(domain: &DomainView) -> String {
+    match domain.problem.as_str() {
+        "" => format!("{} is ready", domain.url),
+        problem => format!(
+            "{}: {} (see `skep domain ls`)",
+            domain.url,
+            one_line(problem)
+        ),
+    }
+}
+
 pub(crate) fn settings(listed: ListDomainsResponse) -> List {
     let settings = (
         listed.proxy.unwrap_or_default(),

@@ -10,6 +10,7 @@ use crate::commands::context;
 use crate::commands::login::RegistryAuthFlag;
 use crate::commands::waiting::WaitFlags;
 use crate::error::CliError;
+use crate::render::domains;
 use crate::render::stacks::{self, PlanContext};
 use crate::terminal::out;
 use crate::terminal::progress::Verbosity;
@@ -200,7 +201,30 @@ async fn follow(
     if waiting.detach {
         return Ok(());
     }
-    watch::follow(client, stack, &accepted.deployment, waiting).await
+    watch::follow(client, stack, &accepted.deployment, waiting).await?;
+
+    if waiting.verbosity() == Verbosity::Progress {
+        print_domains(client, &accepted.plan).await?;
+    }
+    Ok(())
+}
+
+/// A stack converges without its certificates, so its sites may not work yet.
+async fn print_domains(client: &Client, plan: &StackPlan) -> Result<(), CliError> {
+    let Ok(listed) = client.domains().await else {
+        return Ok(());
+    };
+
+    for domain in listed.domains {
+        if plan
+            .services
+            .iter()
+            .any(|it| it.name.as_str() == domain.service)
+        {
+            out::line(&domains::summary(&domain))?;
+        }
+    }
+    Ok(())
 }
 
 fn print_plan(plan: &StackPlan, format: Format) -> Result<(), CliError> {
