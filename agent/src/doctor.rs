@@ -193,6 +193,13 @@ fn add_map(cluster: &mut Cluster, map: &NetworkMap) {
         .peers
         .extend(map.peers.values().map(|it| it.address));
 
+    // Behind a tunnel on the same machine, the ports may be closed on purpose.
+    let settings = &map.proxy.settings;
+    let has_domain = map.services.values().any(|it| !it.routes.is_empty());
+    if has_domain && settings.trusted_proxies.is_empty() {
+        cluster.proxy_ports = settings.ports().into();
+    }
+
     for segment in map.segments.values() {
         cluster.networks.push(Network {
             name: segment.name.clone(),

@@ -115,6 +115,8 @@ pub struct Cluster {
     /// The addresses of the other nodes.
     pub peers: BTreeSet<IpAddr>,
     pub networks: Vec<Network>,
+    /// The ports of the proxy, if visitors come to them directly.
+    pub proxy_ports: Vec<u16>,
     /// Why the agent cannot configure the networks in the kernel.
     pub network_error: Option<String>,
 }

@@ -41,6 +41,10 @@ pub enum Finding {
         service: Option<TimeService>,
     },
     PortsClosed(ClosedPorts),
+    VisitorsBlocked {
+        program: Program,
+        ports: Vec<u16>,
+    },
     ContainersBlocked {
         program: Program,
         urgency: Urgency,
@@ -119,6 +123,7 @@ impl Finding {
             Finding::ClockDiffers { .. } => (Topic::Clock, Now),
             Finding::PortsClosed(ClosedPorts { urgency, .. })
             | Finding::ContainersBlocked { urgency, .. } => (Topic::Firewall, *urgency),
+            Finding::VisitorsBlocked { .. } => (Topic::Firewall, Now),
             Finding::LargePacketsLost { .. } => (Topic::Mtu, Now),
             Finding::NetworkOverlaps { .. } | Finding::BridgeOverlaps { .. } => {
                 (Topic::Subnets, Now)
@@ -173,6 +178,14 @@ impl Finding {
                 closed.program.name(),
                 display_ports(&closed.ports)
             ),
+            Finding::VisitorsBlocked { program, ports } => {
+                let ports: Vec<String> = ports.iter().map(|it| format!("{it}/tcp")).collect();
+                format!(
+                    "{} blocks {} (domains)",
+                    program.name(),
+                    ports.join(" and ")
+                )
+            }
             Finding::ContainersBlocked { program, .. } => {
                 format!("{} blocks {}", program.name(), program.container_packets())
             }
@@ -242,6 +255,7 @@ impl Finding {
             Finding::ClockNotSynchronized(service) => synchronize(Some(*service)),
             Finding::ClockDiffers { service, .. } => synchronize(*service),
             Finding::PortsClosed(closed) => closed.fix(),
+            Finding::VisitorsBlocked { program, ports } => program.open_for_visitors(ports),
             Finding::ContainersBlocked { program, .. } => program.open_for_containers(),
             Finding::LargePacketsLost {
                 uplink, path_mtu, ..

@@ -75,6 +75,7 @@ impl Firewall {
             for chain in &table.base_chains {
                 let closed = self.closed_ports(table, chain, uplink, cluster);
                 findings.extend(closed.map(Finding::PortsClosed));
+                findings.extend(self.blocked_visitors(table, chain, uplink, cluster));
 
                 let program = self.program(table, chain, None);
                 if let Some(urgency) = blocks_containers(table, chain, &program, cluster) {
@@ -130,6 +131,22 @@ impl Firewall {
             is_source_placeholder: cluster.peers.is_empty() && !is_private_network(uplink.subnet),
             manager_port: cluster.manager_port.unwrap_or(ports::MANAGER),
         })
+    }
+
+    /// Unlike a published port, the proxy is behind the machine's firewall.
+    fn blocked_visitors(
+        &self,
+        table: &Table,
+        chain: &BaseChain,
+        uplink: &Uplink,
+        cluster: &Cluster,
+    ) -> Option<Finding> {
+        let packet = |port: u16| from_node(uplink.subnet, NodePort::tcp(port), uplink);
+        let mut ports = cluster.proxy_ports.clone();
+        ports.retain(|it| chain.hook == Hook::Input && table.blocks(chain, &packet(*it)));
+
+        let program = self.program(table, chain, Some(&packet(*ports.first()?)));
+        Some(Finding::VisitorsBlocked { program, ports })
     }
 
     /// Returns the program that has made the chain. firewalld has a zone for each `packet`.

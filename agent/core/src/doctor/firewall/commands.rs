@@ -112,6 +112,28 @@ impl Program {
         }
     }
 
+    /// Returns the commands that open TCP ports for all clients.
+    pub(crate) fn open_for_visitors(&self, ports: &[u16]) -> Fix {
+        let ports = ports.iter();
+
+        match self {
+            Program::Ufw { .. } => {
+                Fix::automatic(ports.map(|it| format!("sudo ufw prepend allow {it}/tcp")))
+            }
+            Program::Firewalld { zone } => {
+                let zone = zone
+                    .as_ref()
+                    .map(|it| format!(" --zone={it}"))
+                    .unwrap_or_default();
+                let commands = ports
+                    .map(|it| format!("sudo firewall-cmd --permanent{zone} --add-port={it}/tcp"));
+                Fix::automatic(commands.chain([RELOAD_FIREWALLD.to_owned()]))
+            }
+            Program::Nftables { .. } => self.insert(ports.map(|it| format!("tcp dport {it}"))),
+            Program::Iptables => self.insert(ports.map(|it| format!("-p tcp --dport {it}"))),
+        }
+    }
+
     /// Returns the commands that put accepting rules at the start of the chain. `tests` are in the
     /// syntax of nftables or of iptables.
     fn insert(&self, tests: impl IntoIterator<Item = String>) -> Fix {

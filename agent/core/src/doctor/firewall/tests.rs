@@ -310,3 +310,19 @@ fn the_zone_is_found_in_the_rules_of_firewalld_2() {
     let text = found(&firewall, &before_joining());
     assert!(text.contains("--zone=home --add-rich-rule"), "{text}");
 }
+
+#[test]
+fn the_ports_of_the_proxy_must_be_open() {
+    let firewall = iptables("-P INPUT ACCEPT\n-A INPUT -p tcp -m tcp --dport 443 -j DROP");
+    let with_domain = Cluster {
+        proxy_ports: vec![80, 443],
+        ..manager_with(&["10.0.0.2"])
+    };
+
+    assert_eq!(found(&firewall, &manager_with(&["10.0.0.2"])), "");
+    expect![[r#"
+        problem firewall: iptables blocks 443/tcp (domains)
+          $ sudo iptables -I INPUT -p tcp --dport 443 -j ACCEPT
+          - these rules are lost at the next boot: add them to the file or script from which your firewall is loaded
+    "#]].assert_eq(&found(&firewall, &with_domain));
+}
