@@ -64,6 +64,8 @@ pub(super) fn follow(lab: &Lab<'_>) {
 
     unplug_board(lab, &mut guide);
     add_database(first, &mut guide);
+    add_domain(lab, &mut guide);
+    unplug_holder(lab, &mut guide);
     assert!(guide.steps.is_empty(), "not tested: {:?}", guide.steps);
 }
 
@@ -141,6 +143,57 @@ fn add_database(first: &Machine, guide: &mut Guide) {
     wait_for("the standby is complete", || {
         first.type_command(&list).stdout.contains(" old)")
     });
+}
+
+fn add_domain(lab: &Lab<'_>, guide: &mut Guide) {
+    let first = &lab.machines[0];
+    assert_contains(&guide.run(first, "skep address add"), "holds 192.168.1.50");
+
+    let compose = first.shell("cat ~pi/compose.yml").ok();
+    first.write_file(
+        "~pi/compose.yml",
+        &format!("{compose}\n{}", guide.take("x-domain")),
+    );
+    guide.run(first, "skep stack deploy");
+
+    let list = guide.take("skep domain ls");
+    wait_for("the domain is ready", || {
+        first.type_command(&list).stdout.contains("ready")
+    });
+    guide.run(first, "skep domain ca");
+
+    // The machines have no client for multicast DNS.
+    let authority = first.shell("cat ~pi/skep.crt").ok();
+    for machine in &lab.machines {
+        machine.write_file("/run/skep.crt", &authority);
+        machine
+            .shell("echo 192.168.1.50 demo.local >>/etc/hosts")
+            .ok();
+    }
+}
+
+fn unplug_holder(lab: &Lab<'_>, guide: &mut Guide) {
+    let holds = |it: &&Machine| {
+        it.shell("ip -br addr | grep '^ipskep.* 192.168.1.50/'")
+            .is_ok()
+    };
+    let (holders, others): (Vec<&Machine>, Vec<&Machine>) = lab.machines.iter().partition(holds);
+    let ([holder], [client, ..]) = (&holders[..], &others[..]) else {
+        panic!("{} machines hold the address", holders.len());
+    };
+
+    client.write_file("/run/visits", &guide.take("while sleep"));
+    let output = "-p StandardOutput=append:/run/pages -p WorkingDirectory=/run";
+    client
+        .shell(&format!("systemd-run {output} bash /run/visits"))
+        .ok();
+    let three_replicas_answer = || replicas(&client.shell("cat /run/pages").stdout).len() == 3;
+    wait_for("three replicas answer with HTTPS", three_replicas_answer);
+
+    holder.cut_power();
+    client.shell("sleep 3; truncate -s 0 /run/pages").ok();
+    wait_for("they answer without the holder", three_replicas_answer);
+    assert_eq!(others.iter().filter(|it| holds(it)).count(), 1);
 }
 
 /// The names of the replicas in answers such as `Name: web.2 on rasp3`.
