@@ -256,6 +256,14 @@ services:
         tls: "off"
         allow: [all]
         idle_timeout: 1h
+      - name: private.example.com
+        tls:
+          secret: secret
+        auth:
+          basic: inline
+      - name: inner.example.com
+        auth:
+          forward: db:9091/check
     x-no-rebalance: true
     x-scale:
       min: 2
