@@ -2,6 +2,7 @@
 
 mod data;
 mod firewall;
+mod front_door;
 mod guide;
 mod kernel;
 mod packages;
@@ -68,6 +69,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         description: "skep reports ports that ufw blocks, and its remedy opens them",
         layout: cluster::LAYOUT,
         run: firewall::ufw,
+    },
+    Scenario {
+        name: "front-door",
+        description: "a domain at a floating address fails no request in an upgrade and a drain",
+        layout: cluster::LAYOUT,
+        run: front_door::upgrade_and_drain,
     },
     Scenario {
         name: "restart-skep",

@@ -1,0 +1,65 @@
+//! The proxy and a floating address under the real units.
+
+use super::packages;
+use crate::cluster::{manager, wait_working, worker};
+use crate::lab::{Lab, wait_for};
+
+const ADDRESS: &str = "192.168.1.50";
+const CREATE: &str = "skep service create -q --name site --mode global --domain site.local \
+    --stop-signal SIGKILL box:1 sh -c 'echo site >/index.html; exec httpd -f -p 80 -h /'";
+
+pub(super) fn upgrade_and_drain(lab: &Lab<'_>) {
+    let manager = manager(lab);
+    let worker = worker(lab);
+    manager
+        .shell(&format!("skep address add {ADDRESS}; {CREATE}"))
+        .ok();
+
+    let request = format!("curl -sSfk -m 60 --resolve site.local:443:{ADDRESS} https://site.local");
+    wait_for("the site answers", || worker.shell(&request).is_ok());
+    let visits = format!("for _ in $(seq 5000); do {request} || echo failed; sleep 0.2; done");
+    worker.write_file("/run/visits", &visits);
+    worker
+        .shell("rm -f /run/pages; systemd-run --unit visits -p StandardOutput=append:/run/pages bash /run/visits")
+        .ok();
+
+    packages::upgrade(lab);
+    for machine in &lab.machines {
+        wait_for("only the new proxy runs", || {
+            let programs =
+                "for it in $(pgrep -u 65534 -f 'serve-domain[s]'); do readlink /proc/$it/exe; done";
+            let programs = machine.shell(programs).stdout;
+            programs.lines().count() == 1 && !programs.contains("deleted")
+        });
+    }
+
+    manager.shell("ip -br addr | grep ^ipskep").ok();
+    manager
+        .shell("skep node update --yes --availability drain rasp1")
+        .ok();
+    wait_for(
+        "the worker holds the address, and passes older connections on",
+        || {
+            worker
+                .shell("ip -br addr | grep ^ipskep && nft list ruleset | grep 'dup to'")
+                .is_ok()
+        },
+    );
+
+    let pages = worker
+        .shell("sleep 10; systemctl stop visits; sort /run/pages | uniq -c")
+        .ok();
+    println!("  answers: {}", pages.trim());
+    assert!(
+        pages.lines().all(|it| it.ends_with(" site")) && !pages.is_empty(),
+        "{pages}"
+    );
+
+    manager
+        .shell("skep node update --availability active rasp1")
+        .ok();
+    manager
+        .shell(&format!("skep service rm site; skep address rm {ADDRESS}"))
+        .ok();
+    wait_working(lab);
+}
