@@ -348,6 +348,8 @@ impl<'a> Forwarding<'a> {
                 .ok_or(ErrorPage::BrokenAnswer)?;
             headers::set_upgrade(response.headers_mut(), protocol);
 
+            // A tunnel is never idle.
+            self.client.slot.begin_request();
             let of_task = hyper::upgrade::on(&mut response);
             let tunnel = tunnel(Arc::clone(self.client), of_client, of_task, exchange);
             self.client

@@ -18,5 +18,6 @@ mod request;
 mod routing;
 pub mod server;
 mod silence;
+mod slots;
 mod tls;
 mod traffic;

@@ -3,6 +3,7 @@
 use crate::control::Report;
 use crate::routing::Routing;
 use crate::silence::LimitSilence;
+use crate::slots::{Slot, Slots};
 use crate::traffic::Recorder;
 use crate::{proxy_protocol, request, tls};
 use agent_core::proxy::ProxyTable;
@@ -18,7 +19,7 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -59,15 +60,10 @@ pub(crate) struct Shared {
     released_at: watch::Sender<BTreeMap<IpAddr, Instant>>,
     pub(crate) traffic: Recorder,
     pub(crate) wrong_passwords: Quota<IpAddr>,
-    connections: Limit,
-    requests: Limit,
-}
-
-/// How many there may be of something, in all and for each client.
-#[derive(Debug)]
-struct Limit {
-    all: Quota<()>,
-    of_client: Quota<IpAddr>,
+    connections: Slots,
+    connections_of_client: Quota<IpAddr>,
+    requests: Quota<()>,
+    requests_of_client: Quota<IpAddr>,
 }
 
 /// A request counts as open until this is dropped, with the end of its answer.
@@ -87,8 +83,9 @@ pub(crate) struct Client {
     pub(crate) has_tls: bool,
     accepted_at: Instant,
     is_stopping: watch::Receiver<bool>,
-    permits: Vec<Permit>,
-    open_requests: AtomicUsize,
+    pub(crate) slot: Arc<Slot>,
+    /// A trusted proxy needs none.
+    permit: Option<Permit>,
     was_used: AtomicBool,
 }
 
@@ -113,8 +110,10 @@ impl Server {
             released_at: watch::Sender::default(),
             traffic: Recorder::default(),
             wrong_passwords: Quota::new(usize::MAX),
-            connections: Limit::new(CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX),
-            requests: Limit::new(REQUESTS_MAX, REQUESTS_PER_CLIENT_MAX),
+            connections: Slots::new(CONNECTIONS_MAX),
+            connections_of_client: Quota::new(CONNECTIONS_PER_CLIENT_MAX),
+            requests: Quota::new(REQUESTS_MAX),
+            requests_of_client: Quota::new(REQUESTS_PER_CLIENT_MAX),
         };
 
         Server {
@@ -183,25 +182,15 @@ impl Shared {
     }
 }
 
-impl Limit {
-    fn new(all: usize, of_client: usize) -> Limit {
-        Limit {
-            all: Quota::new(all),
-            of_client: Quota::new(of_client),
-        }
-    }
-}
-
 impl Client {
     /// `sender` differs from the peer if that is a trusted proxy.
     pub(crate) fn open_request(self: &Arc<Client>, sender: IpAddr) -> Option<OpenRequest> {
-        let limit = &self.shared.requests;
         let permits = [
-            limit.of_client.acquire(network_of(sender))?,
-            limit.all.acquire(())?,
+            self.shared.requests_of_client.acquire(network_of(sender))?,
+            self.shared.requests.acquire(())?,
         ];
 
-        self.open_requests.fetch_add(1, Relaxed);
+        self.slot.begin_request();
         Some(OpenRequest {
             client: Arc::clone(self),
             _permits: permits,
@@ -235,7 +224,7 @@ impl Client {
 
         loop {
             tokio::time::sleep(period).await;
-            if !self.was_used.swap(false, Relaxed) && self.open_requests.load(Relaxed) == 0 {
+            if !self.was_used.swap(false, Relaxed) && self.slot.is_idle() {
                 return;
             }
             period = UNUSED_PERIOD;
@@ -245,7 +234,7 @@ impl Client {
 
 impl Drop for OpenRequest {
     fn drop(&mut self) {
-        self.client.open_requests.fetch_sub(1, Relaxed);
+        self.client.slot.end_request();
         self.client.was_used.store(true, Relaxed);
     }
 }
@@ -261,8 +250,7 @@ async fn accept(
             tokio::time::sleep(ACCEPT_RETRY).await;
             continue;
         };
-        let (Ok(own), Some(permit)) = (stream.local_addr(), shared.connections.all.acquire(()))
-        else {
+        let (Ok(own), Some(slot)) = (stream.local_addr(), shared.connections.take()) else {
             continue;
         };
 
@@ -273,14 +261,18 @@ async fn accept(
             has_tls: tls.is_some(),
             accepted_at: Instant::now(),
             is_stopping: is_stopping.clone(),
-            permits: vec![permit],
-            open_requests: AtomicUsize::new(0),
+            slot: Arc::clone(&slot),
+            permit: None,
             was_used: AtomicBool::new(false),
         };
         let connection = connect(stream, client, tls.clone());
-        shared.scope.spawn("client", OnFailure::Log, async {
+        shared.scope.spawn("client", OnFailure::Log, async move {
             // Clients end their connections in all sorts of ways, and none is worth a log line.
-            drop(Box::pin(connection).await);
+            tokio::select! {
+                biased;
+                () = slot.wait_until_evicted() => {}
+                _ = Box::pin(connection) => {}
+            }
             Ok::<(), Infallible>(())
         });
     }
@@ -304,12 +296,9 @@ async fn connect(
     if !routing.table.is_trusted(client.peer) {
         let permit = client
             .shared
-            .connections
-            .of_client
+            .connections_of_client
             .acquire(network_of(client.peer));
-        client
-            .permits
-            .push(permit.ok_or(io::ErrorKind::QuotaExceeded)?);
+        client.permit = Some(permit.ok_or(io::ErrorKind::QuotaExceeded)?);
     }
 
     let stream = LimitSilence::new(stream, routing.client_silence_max);
