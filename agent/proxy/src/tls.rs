@@ -50,7 +50,7 @@ pub(crate) fn acceptor(routing: watch::Receiver<Arc<Routing>>) -> TlsAcceptor {
 
     let protocols = [HTTP_2].into_iter().chain(HTTP_1).chain([ACME]);
     config.alpn_protocols = protocols.map(Vec::from).collect();
-    config.ignore_client_order = !has_aes_instructions();
+    config.ignore_client_order = true;
     TlsAcceptor::from(Arc::new(config))
 }
 
@@ -66,9 +66,11 @@ pub(crate) fn load(given: &common::domains::CertifiedKey) -> Option<CertifiedKey
 /// ChaCha20 is several times faster than AES on a Raspberry Pi before the model 5.
 fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
-    provider
-        .cipher_suites
-        .sort_by_key(|it| !CHACHA.contains(&it.suite()));
+    if !has_aes_instructions() {
+        provider
+            .cipher_suites
+            .sort_by_key(|it| !CHACHA.contains(&it.suite()));
+    }
     provider
 }
 
