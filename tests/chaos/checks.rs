@@ -329,10 +329,24 @@ pub(crate) fn nothing_is_left(lab: &Lab) {
          find /run/skep/files -type f || true; kernel=$(nft list ruleset && ip route show table all); \
          echo \"$kernel\" | grep -E '\\b({PORT}|10\\.192)\\b' || true"
     );
+    let removals = rows(
+        lab.host(1),
+        &[
+            "events",
+            "--filter",
+            "type=node",
+            "--filter",
+            "event=remove",
+        ],
+    );
     for host in lab.hosts() {
+        let was_removed = removals.iter().any(|it| text(it, "Name") == host.name());
+
         eventually(|| {
-            let left = host.run(&["sh", "-c", &list]).ok();
-            ensure!(left.is_empty(), "{} still has {left}", host.name());
+            let mut left = host.run(&["sh", "-c", &list]).lines();
+            // The cluster forgets the data that was set aside on a node that it removes.
+            left.retain(|it| !(was_removed && it.contains("-old-")));
+            ensure!(left.is_empty(), "{} still has {left:?}", host.name());
             Ok(())
         });
     }
