@@ -1,5 +1,6 @@
 //! Tests with example compose files: expected results, expected errors and size limits.
 
+mod as_docker_compose;
 mod builds;
 mod files;
 mod fuzz;
