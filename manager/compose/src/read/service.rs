@@ -137,6 +137,19 @@ fn health(fields: &Fields<'_>) -> HealthCheck {
         [] | ["NONE"] => None,
         ["CMD", _, ..] => Some(ProbeCommand::Exec(words[1..].to_vec())),
         ["CMD-SHELL", line] => Some(ProbeCommand::Shell(line.to_owned())),
+        ["CMD-SHELL", line, _, ..] => {
+            let text = format!(
+                "the shell runs only {}, without the words after it",
+                quote(line)
+            );
+            let hint = "write the whole command as one item, or use CMD";
+            fields
+                .report
+                .warn(Fault::new(fields.at("test"), text).hint(hint));
+
+            let shell = ["/bin/sh", "-c"].map(str::to_owned);
+            Some(ProbeCommand::Exec([&shell, &words[1..]].concat()))
+        }
         _ => {
             let text = "`test` must start with CMD, CMD-SHELL or NONE";
             let hint = "for example [\"CMD-SHELL\", \"curl -f localhost\"]";

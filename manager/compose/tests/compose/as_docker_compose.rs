@@ -40,3 +40,23 @@ fn a_closing_bracket_may_be_in_the_column_of_its_key() {
     let lines = r#"services: {a: {image: a, command: [one, two], environment: {A: b}, entrypoint: ["[\n]\n"]}}"#;
     assert_eq!(tasks(&load(brackets)), tasks(&load(lines)));
 }
+
+#[test]
+fn further_words_of_a_shell_check_become_its_arguments() {
+    let service = |test: &str| {
+        load(&format!(
+            "services: {{a: {{image: a, healthcheck: {{test: {test}}}}}}}"
+        ))
+    };
+    let given = service("[CMD-SHELL, pg_isready, -d, db]");
+
+    assert_eq!(
+        tasks(&given),
+        tasks(&service("[CMD, /bin/sh, -c, pg_isready, -d, db]"))
+    );
+    assert!(
+        given.warnings[0]
+            .to_string()
+            .contains("runs only `pg_isready`")
+    );
+}
