@@ -60,3 +60,9 @@ fn further_words_of_a_shell_check_become_its_arguments() {
             .contains("runs only `pg_isready`")
     );
 }
+
+#[test]
+fn a_repeated_mount_counts_once() {
+    let loaded = load("services: {a: {image: a, volumes: [/a:/a, /b:/b, /a:/a]}}");
+    assert_eq!(tasks(&loaded)[0].container.mounts.len(), 2);
+}

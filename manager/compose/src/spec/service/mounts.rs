@@ -13,11 +13,15 @@ use std::collections::BTreeMap;
 
 impl ServiceConverter<'_> {
     pub(super) fn mounts(&self) -> Vec<Mount> {
-        self.service
-            .mounts
-            .iter()
-            .map(|it| self.mount(it))
-            .collect()
+        let mut mounts = Vec::new();
+
+        // Docker Compose drops a repeated mount too. Two different ones at a path stay an error.
+        for mount in self.service.mounts.iter().map(|it| self.mount(it)) {
+            if !mounts.contains(&mount) {
+                mounts.push(mount);
+            }
+        }
+        mounts
     }
 
     fn mount(&self, mount: &Mount) -> Mount {
