@@ -91,6 +91,35 @@ pub fn has_placeholders(text: &str) -> bool {
     text.contains(OPEN)
 }
 
+/// Escapes the braces of other programs' templates, such as `{{ .GatewayID }}`. Braces that name a
+/// service, a node or a task are left as they are, so that a misspelled placeholder is an error.
+pub fn escape_other_templates(mut text: &str) -> String {
+    let mut escaped = String::new();
+
+    while let Some((before, after)) = text.split_once(OPEN) {
+        escaped += before;
+
+        let own = words(after).filter(|(words, _)| {
+            let is_own = |word: &Word<'_>| {
+                let roots = [".Service.", ".Node.", ".Task."];
+                matches!(word, Word::Bare(it) if roots.iter().any(|root| it.starts_with(root)))
+            };
+            part(words).is_some() || words.iter().any(is_own)
+        });
+        match own {
+            Some((_, rest)) => {
+                escaped += &text[before.len()..text.len() - rest.len()];
+                text = rest;
+            }
+            None => {
+                escaped += r#"{{"{{"}}"#;
+                text = after;
+            }
+        }
+    }
+    escaped + text
+}
+
 /// Returns the text as all tasks of the slot get it, on any node. Returns `None` if it depends on
 /// the node or on the task, or is invalid.
 pub fn expand_for_slot(text: &str, service: &Service, slot: Slot) -> Option<String> {

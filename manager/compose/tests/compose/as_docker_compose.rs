@@ -66,3 +66,21 @@ fn a_repeated_mount_counts_once() {
     let loaded = load("services: {a: {image: a, volumes: [/a:/a, /b:/b, /a:/a]}}");
     assert_eq!(tasks(&loaded)[0].container.mounts.len(), 2);
 }
+
+#[test]
+fn the_templates_of_other_programs_are_left_to_them() {
+    for (given, expected) in [
+        (
+            "{{ .GatewayID }}/{{.Task.Slot}}",
+            r#"{{"{{"}} .GatewayID }}/{{.Task.Slot}}"#,
+        ),
+        ("a{{b", r#"a{{"{{"}}b"#),
+        (r#"{{"{{"}}"#, r#"{{"{{"}}"#),
+        ("{{.Task.Sloth}}", "{{.Task.Sloth}}"),
+    ] {
+        let loaded = load(&format!(
+            "services: {{a: {{image: a, environment: ['A={given}']}}}}"
+        ));
+        assert_eq!(tasks(&loaded)[0].container.env, [format!("A={expected}")]);
+    }
+}
