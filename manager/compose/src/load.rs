@@ -3,7 +3,7 @@
 use crate::environment::Environment;
 use crate::model::Project;
 use crate::passes::loader::{FileContext, Loader, parent};
-use crate::passes::{include, interpolate, merge, references, resolve, select};
+use crate::passes::{include, interpolate, merge, one_shot, references, resolve, select};
 use crate::problem::{Fault, Problem, Problems, Report, quote};
 use crate::request::{FileReader, Request, STANDARD_INPUT, Strictness};
 use crate::source::{Position, Sources, tidy};
@@ -146,6 +146,7 @@ fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlN
     let mut tree = loader.merged(&request.files, &context, None)?;
     include::include(loader, &mut tree, &context, &[])?;
     merge::apply_removals(&mut tree);
+    one_shot::run_awaited_services_once(&mut tree);
 
     let profiles = profiles(request, &context.environment);
     select::select(&mut tree, &request.services, &profiles, &loader.report);

@@ -2,7 +2,7 @@
 
 use crate::specs::specs;
 use crate::support::{MemoryFiles, request};
-use common::service::{ServiceSpec, TaskSpec};
+use common::service::{RestartCondition, ServiceSpec, TaskSpec};
 use compose::Loaded;
 
 fn load(text: &str) -> Loaded {
@@ -83,4 +83,28 @@ fn the_templates_of_other_programs_are_left_to_them() {
         ));
         assert_eq!(tasks(&loaded)[0].container.env, [format!("A={expected}")]);
     }
+}
+
+#[test]
+fn a_service_whose_completion_is_awaited_runs_once() {
+    let loaded = load(
+        "services:
+  a: {image: a}
+  b: {image: a, restart: on-failure}
+  c: {image: a}
+  d:
+    image: a
+    depends_on:
+      a: {condition: service_completed_successfully}
+      b: {condition: service_completed_successfully}
+      c: {condition: service_started}
+",
+    );
+
+    use RestartCondition::{Any, Never, OnFailure};
+    let conditions: Vec<_> = tasks(&loaded)
+        .iter()
+        .map(|it| it.restart.condition)
+        .collect();
+    assert_eq!(conditions, [Never, OnFailure, Any, Any]);
 }
