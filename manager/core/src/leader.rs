@@ -518,7 +518,13 @@ impl Leader {
         }
 
         let (kind, address) = kind_and_address.unwrap_or((node.kind, node.address));
-        if (&node.description, node.kind, node.address) != (&description, kind, address) {
+        let is_stored =
+            (&node.description, node.kind, node.address) == (&description, kind, address);
+
+        // The node may return to the stored description while another one is on its way there.
+        let is_changing =
+            self.pending_reports.descriptions.contains_key(&id) || self.proposal.describes(id);
+        if !is_stored || is_changing {
             self.pending_reports
                 .descriptions
                 .insert(id, (description, kind, address));

@@ -24,6 +24,17 @@ impl ProposalState {
         }
     }
 
+    /// Returns whether a proposal has a description of this node that the state may not show yet.
+    pub(super) fn describes(&self, node: NodeId) -> bool {
+        match self {
+            ProposalState::Proposed(pending_reports)
+            | ProposalState::Committed(_, pending_reports) => {
+                pending_reports.descriptions.contains_key(&node)
+            }
+            ProposalState::Idle => false,
+        }
+    }
+
     /// Returns whether a proposal marks this node as down and the leader's state does not show that
     /// yet. Other managers may have applied the proposal already.
     pub(super) fn reports_down(&self, node: NodeId) -> bool {

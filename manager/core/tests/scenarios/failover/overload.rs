@@ -258,6 +258,33 @@ fn a_node_keeps_the_description_of_its_engine_until_that_answers_again() {
 }
 
 #[test]
+fn a_description_that_lasts_a_moment_does_not_stay_in_the_state() {
+    let mut cluster = Cluster::new(1, 1);
+    let stored = |cluster: &Cluster| {
+        cluster
+            .state
+            .node(NodeId(2))
+            .expect("it is a member")
+            .description
+            .clone()
+    };
+    let usual = stored(&cluster);
+    let holding = NodeDescription {
+        floating_addresses: [[192, 168, 1, 50].into()].into(),
+        ..usual.clone()
+    };
+
+    for reported in [holding, usual.clone()] {
+        cluster.input(Input::Described {
+            session: cluster.sessions[&2],
+            description: Box::new(reported),
+        });
+    }
+    cluster.run(1_000);
+    assert_eq!(stored(&cluster), usual);
+}
+
+#[test]
 fn a_node_that_has_just_joined_gets_time_to_start_its_agent() {
     let mut cluster = Cluster::new(1, 1);
     cluster.cut(&[3]);
