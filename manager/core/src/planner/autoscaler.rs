@@ -173,8 +173,7 @@ fn reason_to_wake(draft: &Draft<'_>, service: &Service, is_updating: bool) -> Op
 
 /// Says why the service must keep a task, although its minimum is 0.
 pub(crate) fn sleep_obstacle(draft: &Draft<'_>, service: &Service) -> Option<String> {
-    if let Some(path) = anonymous_volumes::kept(draft.reported, service, &service.spec.task).first()
-    {
+    if let Some(path) = anonymous_volumes::all(draft.reported, &service.spec.task).first() {
         return Some(format!(
             "its data in {path} would be lost: mount a named volume there"
         ));

@@ -5,7 +5,7 @@ use common::container::{Access, Mount, MountSource};
 use common::domains::traffic::{Answers, ServiceTraffic, TrafficReport};
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
-use common::service::update::{FailureAction, UpdateState};
+use common::service::update::{FailureAction, UpdateOrder, UpdateState};
 use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec};
 use common::task::Task;
 use common::{NodeId, Stamp};
@@ -123,15 +123,18 @@ fn an_update_wakes_a_service() {
 
 #[test]
 fn a_service_never_sleeps_with_data_that_it_would_lose() {
-    let mut cluster = sleeping_site();
-    cluster.edit_site(|it| {
-        Arc::make_mut(&mut it.task).container.mounts.push(Mount {
-            target: "/data".to_owned(),
-            access: Access::ReadWrite,
-            source: MountSource::Volume(Default::default()),
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let mut cluster = sleeping_site();
+        cluster.edit_site(|it| {
+            it.update.order = order;
+            Arc::make_mut(&mut it.task).container.mounts.push(Mount {
+                target: "/data".to_owned(),
+                access: Access::ReadWrite,
+                source: MountSource::Volume(Default::default()),
+            });
         });
-    });
-    assert_eq!(cluster.replicas_after(900, 0), 1);
+        assert_eq!(cluster.replicas_after(900, 0), 1, "{order}");
+    }
 }
 
 #[test]
