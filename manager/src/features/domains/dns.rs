@@ -5,7 +5,7 @@
 mod cloudflare;
 mod rfc2136;
 
-use super::secrets;
+use super::secrets::{self, BadSecret};
 use crate::features::connection::{BoxedError, fetch};
 use bytes::Bytes;
 use common::domains::{DnsProvider, DomainName};
@@ -34,7 +34,7 @@ pub(super) enum DnsError {
     #[error("a wildcard needs a DNS provider")]
     NoProvider,
     #[error("the secret of the DNS provider is unusable: {0}")]
-    Secret(String),
+    Secret(#[from] BadSecret),
     #[error("the DNS provider is unreachable: {0}")]
     Unreachable(#[from] BoxedError),
     #[error("the DNS provider has answered: {0}")]
@@ -56,10 +56,7 @@ pub(super) async fn edit(
     };
 
     let secret = state.dns_secret().map(|it| secrets::read(state, it));
-    let secret = secret
-        .transpose()
-        .map_err(DnsError::Secret)?
-        .unwrap_or_default();
+    let secret = secret.transpose()?.unwrap_or_default();
     let secret = String::from_utf8_lossy(secret.reveal());
     let secret = secret.trim();
 

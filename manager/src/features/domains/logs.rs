@@ -1,7 +1,7 @@
 //! The recent requests of all proxies: the leader asks all nodes at once.
 
 use crate::cluster::ClusterHandle;
-use crate::cluster::node_streams::NodeStreamError;
+use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use common::domains::traffic::LOGGED_REQUESTS_MAX;
 use common::{NodeId, TaskId};
 use futures_util::future::join_all;
@@ -30,7 +30,7 @@ pub(crate) async fn read(cluster: &ClusterHandle) -> v1::ReadRequestLogsResponse
     for (node, answer) in nodes.into_iter().zip(answers) {
         let (mut requests, failure) = match answer {
             Ok(requests) => (requests, String::new()),
-            Err(failure) => (Vec::new(), failure),
+            Err(error) => (Vec::new(), error.to_string()),
         };
         requests.drain(..requests.len().saturating_sub(share));
 
@@ -51,15 +51,15 @@ pub(crate) async fn read(cluster: &ClusterHandle) -> v1::ReadRequestLogsResponse
     response
 }
 
-async fn ask(cluster: &ClusterHandle, node: NodeId) -> Result<Vec<v1::LoggedRequest>, String> {
+async fn ask(cluster: &ClusterHandle, node: NodeId) -> StreamResult<Vec<v1::LoggedRequest>> {
     let asked = cluster
         .streams()
         .ask(node, Request::RequestLog(v1::Empty {}));
 
     match timeout(LIMIT, asked).await {
         Ok(Ok(Some(frame::Of::RequestLog(log)))) => Ok(log.requests),
-        Ok(Ok(_)) => Err(NodeStreamError::Unexpected.to_string()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("the node did not respond in time".to_owned()),
+        Ok(Ok(_)) => Err(NodeStreamError::Unexpected),
+        Ok(Err(error)) => Err(error),
+        Err(_) => Err(NodeStreamError::NoAnswer(LIMIT)),
     }
 }

@@ -1,14 +1,32 @@
 //! Reads the secrets of domains. They are the only ones that a manager decrypts.
 
-use super::certificates;
-use common::domains::auth::parse_logins;
+use super::certificates::{self, BadCertificate};
+use common::config::Digest;
+use common::domains::auth::{BadLogins, parse_logins};
 use common::domains::{DomainName, Logins};
 use common::secret::Secret;
 use common::{ConfigId, WallTime};
 use manager_core::features::domains::{Import, after_failure};
 use manager_core::state::State;
-use manager_core::state::domains::{DomainChange, FailureKind};
-use runtime::sealing::{SecretsKey, login_digest};
+use manager_core::state::domains::{Certificate, DomainChange, FailureKind};
+use runtime::sealing::{SealingError, SecretsKey, login_digest};
+
+/// No message has a part of the content.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BadSecret {
+    #[error("it does not exist")]
+    Missing,
+    #[error(transparent)]
+    Sealing(#[from] SealingError),
+    #[error(transparent)]
+    Certificate(#[from] BadCertificate),
+    #[error("its certificate has expired")]
+    Expired,
+    #[error(transparent)]
+    Logins(#[from] BadLogins),
+    #[error("it is not [ALGORITHM:]NAME:KEY, with the key in Base64")]
+    TsigKey,
+}
 
 pub(super) fn import(state: &State, import: Import, now: WallTime) -> DomainChange {
     match import {
@@ -20,17 +38,15 @@ pub(super) fn import(state: &State, import: Import, now: WallTime) -> DomainChan
     }
 }
 
-/// The error never has a part of the content.
-pub(super) fn read(state: &State, secret: ConfigId) -> Result<Secret, String> {
-    let (Some(cluster), Some(secret)) = (state.cluster(), state.config(secret)) else {
-        return Err("it does not exist".to_owned());
-    };
+pub(super) fn read(state: &State, secret: ConfigId) -> Result<Secret, BadSecret> {
+    let (cluster, secret) = state
+        .cluster()
+        .zip(state.config(secret))
+        .ok_or(BadSecret::Missing)?;
 
-    let key = SecretsKey::new(&cluster.secrets_key);
-    let content = key.and_then(|it| it.unseal(&secret.name, secret.content.blob()));
-    content
-        .map(|it| Secret::new(it.to_vec()))
-        .map_err(|it| it.to_string())
+    let key = SecretsKey::new(&cluster.secrets_key)?;
+    let content = key.unseal(&secret.name, secret.content.blob())?;
+    Ok(Secret::new(content.to_vec()))
 }
 
 fn import_certificate(
@@ -39,21 +55,10 @@ fn import_certificate(
     secret: ConfigId,
     now: WallTime,
 ) -> DomainChange {
-    let issuer = state.issuer_for(&name);
-    let imported = read(state, secret).and_then(|pem| {
-        let certificate =
-            certificates::import(&name, &pem, issuer.clone()).map_err(|it| it.to_string())?;
-
-        // It must not replace one that works.
-        if certificate.expires <= now {
-            return Err("its certificate has expired".to_owned());
-        }
-        Ok(certificate)
-    });
-
-    match imported {
+    match read_certificate(state, &name, secret, now) {
         Ok(certificate) => DomainChange::Issued { name, certificate },
         Err(error) => {
+            let issuer = state.issuer_for(&name);
             let reason = format!("the {issuer} is unusable: {error}");
             after_failure(
                 state.domains(),
@@ -66,19 +71,38 @@ fn import_certificate(
     }
 }
 
+fn read_certificate(
+    state: &State,
+    name: &DomainName,
+    secret: ConfigId,
+    now: WallTime,
+) -> Result<Certificate, BadSecret> {
+    let pem = read(state, secret)?;
+    let certificate = certificates::import(name, &pem, state.issuer_for(name))?;
+
+    // It must not replace one that works.
+    if certificate.expires <= now {
+        return Err(BadSecret::Expired);
+    }
+    Ok(certificate)
+}
+
 fn import_logins(state: &State, version: ConfigId) -> Logins {
-    let digests = read(state, version).and_then(|content| {
-        let text = String::from_utf8_lossy(content.reveal());
-        let logins = parse_logins(&text).map_err(|it| it.to_string())?;
-        Ok(logins
-            .iter()
-            .map(|it| login_digest(version, it.as_bytes()))
-            .collect())
-    });
+    let digests = read_logins(state, version);
 
     Logins {
         version,
-        problem: digests.as_ref().err().cloned(),
+        problem: digests.as_ref().err().map(ToString::to_string),
         digests: digests.unwrap_or_default(),
     }
+}
+
+fn read_logins(state: &State, version: ConfigId) -> Result<Vec<Digest>, BadSecret> {
+    let content = read(state, version)?;
+    let text = String::from_utf8_lossy(content.reveal());
+
+    let logins = parse_logins(&text)?.into_iter();
+    Ok(logins
+        .map(|it| login_digest(version, it.as_bytes()))
+        .collect())
 }

@@ -1,6 +1,6 @@
 //! Edits a record by a dynamic update (RFC 2136), signed with TSIG, as BIND and Knot accept it.
 
-use super::{DnsError, Edit, TTL_SECONDS, TxtRecord};
+use super::{BadSecret, DnsError, Edit, TTL_SECONDS, TxtRecord};
 use crate::features::connection::{BoxedError, connect};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -27,9 +27,7 @@ pub(super) async fn edit(
     edit: Edit,
     record: TxtRecord<'_>,
 ) -> Result<(), DnsError> {
-    let malformed =
-        || DnsError::Secret("it is not [ALGORITHM:]NAME:KEY, with the key in Base64".to_owned());
-    let key = parse_key(key).ok_or_else(malformed)?;
+    let key = parse_key(key).ok_or(BadSecret::TsigKey)?;
     let no_zone = || DnsError::NoZone(record.name.to_owned());
     let name: OwnedName = record.name.parse().map_err(|_| no_zone())?;
 
