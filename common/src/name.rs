@@ -1,5 +1,9 @@
 //! Names of services, nodes, networks, stacks, configs and secrets.
 
+mod random;
+
+pub use random::random_name;
+
 use std::fmt;
 use std::str::FromStr;
 

@@ -21,7 +21,6 @@ mod options;
 pub(super) mod pairs;
 mod ports;
 pub(super) mod process;
-mod random_name;
 pub(super) mod scale;
 pub(super) mod service;
 pub(super) mod service_update;

@@ -2,12 +2,12 @@
 
 use super::groups::words;
 use super::process::ProcessFlags;
-use super::random_name::random_name;
 use super::{Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, mount::parse_mount};
 use clap::Args;
 use common::Name;
 use common::container::{ContainerSpec, Mount};
 use common::image::ImageRef;
+use common::name::random_name;
 use common::service::constraint::Constraint;
 use common::service::{Mode, ONE_OFF_LABEL, ServiceSpec, TaskSpec};
 

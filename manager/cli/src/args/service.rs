@@ -9,12 +9,13 @@ use super::values::{
 };
 use super::{
     Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, headings, mount::parse_mount,
-    ports::PublishFlags, random_name::random_name,
+    ports::PublishFlags,
 };
 use clap::Args;
 use common::Name;
 use common::container::{ContainerSpec, Device, Mount};
 use common::image::{ImageRef, ResolveImage};
+use common::name::random_name;
 use common::service::RestartCondition;
 use common::service::constraint::Constraint;
 use common::service::{Mode, ServiceSpec, TaskSpec};

@@ -1,6 +1,6 @@
-//! Random names for services that are created without `--name`.
+//! Random names for services that are created without a name.
 
-use common::Name;
+use crate::Name;
 
 const ADJECTIVES: [&str; 64] = [
     "amber", "bold", "brave", "bright", "brisk", "busy", "calm", "clever", "cosy", "curious",
@@ -22,7 +22,7 @@ const NOUNS: [&str; 64] = [
     "tulip", "violet", "willow", "wren",
 ];
 
-pub(crate) fn random_name(random: u64) -> Name {
+pub fn random_name(random: u64) -> Name {
     // Each list has 64 words, so six bits select one.
     let adjective = ADJECTIVES[(random & 63) as usize];
     let noun = NOUNS[((random >> 6) & 63) as usize];
