@@ -19,6 +19,7 @@ pub use settings::AgentConfig;
 use crate::agent::session::{NodeReports, SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
 use crate::agent::task_io::TaskIo;
+use crate::docker_sockets::TaskSockets;
 use crate::doctor::{self, Doctor};
 use crate::engine::docker::Docker;
 use crate::engine::watch::{
@@ -145,6 +146,9 @@ pub fn start<C: ContainerEngine>(
         .docker()
         .map(|docker| TaskIo::start(scope, docker, run_dir));
     let extras = images.clone().zip(task_io.clone());
+    let docker_sockets = containers
+        .docker()
+        .map(|docker| TaskSockets::open(scope, docker, run_dir, &config.socket));
 
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),
@@ -157,6 +161,7 @@ pub fn start<C: ContainerEngine>(
             networks.clone(),
             owner,
             &engine,
+            docker_sockets,
             run_dir,
         ),
         doctor: Doctor {

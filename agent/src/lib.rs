@@ -3,6 +3,7 @@
 //! `skep-agent` contains only the agent. `skep` runs the same agent next to a manager.
 
 pub mod agent;
+mod docker_sockets;
 mod doctor;
 pub mod engine;
 mod images;

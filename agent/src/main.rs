@@ -82,7 +82,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    if let Some(code) = agent::run_helper_if_requested() {
+    let serve_docker_api = || docker_socket::process::run_if_requested(None);
+    if let Some(code) = agent::run_helper_if_requested().or_else(serve_docker_api) {
         return code;
     }
 
@@ -179,12 +180,12 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     }
 }
 
-async fn run_daemon(options: DaemonOptions, default_socket: PathBuf) -> anyhow::Result<()> {
+async fn run_daemon(mut options: DaemonOptions, default_socket: PathBuf) -> anyhow::Result<()> {
     runtime::telemetry::init(&options.log);
+    options.socket.get_or_insert(default_socket);
 
     let node = NodeOptions::new(&options, KeyFiles::open(&options.data_dir));
     let no_manager = NoManager(ManagerFiles::at(&options.data_dir));
-    let socket = options.socket.unwrap_or(default_socket);
     let environment = agent::node::daemon::environment(options.docker, options.run_dir);
 
     let usage = node.usage.clone();
@@ -193,7 +194,7 @@ async fn run_daemon(options: DaemonOptions, default_socket: PathBuf) -> anyhow::
         let of_manager = || std::future::ready(Default::default());
         agent::usage::metrics::serve(scope, options.metrics_addr, usage, of_manager)
     };
-    agent::node::daemon::run(node, environment, &socket, no_manager, serve).await
+    agent::node::daemon::run(node, environment, no_manager, serve).await
 }
 
 async fn run_purge(mut options: DaemonOptions, default_socket: PathBuf) -> anyhow::Result<()> {

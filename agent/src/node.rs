@@ -44,6 +44,8 @@ const RENEWAL_CHECK_PERIOD: Duration = Duration::from_secs(3_600);
 pub struct NodeOptions {
     pub data_dir: PathBuf,
     pub run_dir: PathBuf,
+    /// The socket on which the daemon accepts commands.
+    pub socket: PathBuf,
     pub images: ImageOptions,
     pub keys: KeyFiles,
     pub usage: crate::usage::Usage,
@@ -55,6 +57,7 @@ impl NodeOptions {
         NodeOptions {
             data_dir: daemon.data_dir.clone(),
             run_dir: daemon.run_dir.clone(),
+            socket: daemon.socket(),
             images: daemon.images,
             keys,
             usage: crate::usage::Usage::default(),
@@ -286,6 +289,7 @@ where
             address: record.address,
             run_dir: self.options.run_dir.clone(),
             data_dir: self.options.data_dir.clone(),
+            socket: self.options.socket.clone(),
             managers: record.managers.clone(),
             images: self.options.images,
             usage: self.options.usage.clone(),

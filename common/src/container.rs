@@ -89,6 +89,8 @@ pub struct ContainerSpec {
     pub kernel: Kernel,
     #[serde(default)]
     pub config_refs: Vec<ConfigRef>,
+    #[serde(default)]
+    pub docker_api: DockerApi,
 }
 
 impl ContainerSpec {
@@ -123,6 +125,7 @@ impl ContainerSpec {
             logging: None,
             kernel: Kernel::default(),
             config_refs: Vec::new(),
+            docker_api: DockerApi::default(),
         }
     }
 
@@ -178,6 +181,20 @@ string_enum! {
         /// The network of the node.
         Host = "host",
         None = "none",
+    }
+}
+
+string_enum! {
+    /// What a container gets if it mounts the Docker socket.
+    #[derive(Default)]
+    pub enum DockerApi {
+        /// The engine of its node, with skep in the place of Docker Swarm.
+        #[default]
+        Swarm = "swarm",
+        /// The same, but the tasks of other nodes are listed as containers too.
+        AllNodes = "all-nodes",
+        /// The engine's own socket, which allows everything even if the mount is read-only.
+        Engine = "engine",
     }
 }
 

@@ -22,6 +22,9 @@ use std::net::IpAddr;
 /// Its services reach each other only through published ports.
 pub const INGRESS: &str = "ingress";
 
+/// The label with which the bridge network of an engine names its network of the cluster.
+pub const NETWORK_LABEL: &str = "skep.network.id";
+
 /// The WireGuard public key of a node. The private key never leaves the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);

@@ -36,6 +36,8 @@ use std::time::Duration;
 pub const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
 /// Marks the services of `skep run`. Their containers start only when a client has attached.
 pub const ONE_OFF_LABEL: &str = "skep.one-off";
+/// Docker's label with the name of the stack, which each of its objects has.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// Docker's label with the image as the compose file names it.
 pub const STACK_IMAGE_LABEL: &str = "com.docker.stack.image";
 /// The directory on the nodes in which the relative paths of the service's Compose file are.

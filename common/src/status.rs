@@ -1,10 +1,11 @@
 //! The status of services and tasks, as shown to users. `manager_core::status` determines it.
 
-use crate::id::{NodeId, ServiceId, TaskId};
+use crate::id::{NetworkId, NodeId, ServiceId, TaskId, Version};
 use crate::network::Port;
 use crate::task::{DesiredState, Failure, Slot, TaskState};
 use crate::time::Stamp;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceStatus {
@@ -40,7 +41,10 @@ pub struct TaskView {
     pub service: ServiceId,
     pub service_name: String,
     pub slot: Slot,
+    /// The version of the service from whose task spec the task was created.
+    pub template: Version,
     pub image: String,
+    pub addresses: BTreeMap<NetworkId, IpAddr>,
     /// Ports that are published on the task's node only.
     pub host_ports: Vec<Port>,
     /// The name is empty if the task has no node.

@@ -15,6 +15,8 @@ pub mod metadata {
     pub const LEADER: &str = "skep-leader";
     /// Why the data in a response may be out of date.
     pub const STALE: &str = "skep-stale";
+    /// The task or user for which a process on the daemon's socket makes a call.
+    pub const CALLER: &str = "skep-caller";
     /// The ID of the stream that an agent opens at the request of a manager.
     pub const STREAM: &str = "skep-stream";
 }

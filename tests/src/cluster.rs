@@ -230,6 +230,13 @@ pub fn skep(lab: &Lab, line: &str) -> Output {
         .skep(&line.split_whitespace().collect::<Vec<_>>())
 }
 
+/// Runs a script in which `docker` talks to skep.
+pub fn docker(host: &Host, script: &str) -> Output {
+    host.shell(&format!(
+        "export DOCKER_HOST=unix:///run/skep/docker.sock; {script}"
+    ))
+}
+
 /// The output of `service inspect`.
 pub fn inspect(host: &Host, service: &str) -> Value {
     let shown = host.skep(&["service", "inspect", service]).ok();

@@ -126,7 +126,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
         &[
             &["waiting", "membership"],
             &["engine"],
-            &["network", "watchdog", "usage"],
+            &["network", "watchdog", "usage", "docker_sockets"],
             &["transfer", "doctor"],
             &["images", "replication"],
             &["agent"],

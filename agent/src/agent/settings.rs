@@ -17,6 +17,8 @@ pub struct AgentConfig {
     pub run_dir: PathBuf,
     /// This directory survives a reboot.
     pub data_dir: PathBuf,
+    /// The socket on which the daemon accepts commands.
+    pub socket: PathBuf,
     pub managers: Vec<String>,
     pub images: ImageOptions,
     pub usage: Usage,

@@ -2,12 +2,15 @@
 //! lease that they need.
 
 use crate::agent::operations::{DockerExtras, Job, Operations};
+use crate::docker_sockets::TaskSockets;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::engine::{ContainerEngine, Owner};
 use crate::waiting::{Running, sleep_until};
 use crate::watchdog::{LeaseGuard, WatchdogHandle};
 use crate::{agent::configs::ConfigStore, network::Networks};
-use agent_core::container::{ContainerEvent, ContainerEventKind, ContainerId, Operation};
+use agent_core::container::{
+    ContainerEvent, ContainerEventKind, ContainerId, Operation, OperationFailure, Outcome,
+};
 use agent_core::worker::{Input, Worker};
 use agent_core::{health::Probe, leased_state};
 use common::service::placeholder::PlaceholderContext;
@@ -18,9 +21,12 @@ use tokio::{sync::watch, time::Instant};
 pub(super) struct TaskExecutor<C> {
     containers: Arc<C>,
     operations: Operations<C>,
-    /// At most one probe per task, because the worker starts no more.
+    /// At most one probe per task, because the worker starts no more. It also delivers the failures
+    /// of operations that have not begun.
     probes: Running<Input>,
     pub(super) configs: ConfigStore,
+    /// A fake engine has no sockets.
+    docker_sockets: Option<TaskSockets>,
     pub(super) watchdog: WatchdogHandle,
     node_report: watch::Receiver<Option<NodeReport>>,
 }
@@ -32,6 +38,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         networks: Networks,
         owner: Owner,
         engine: &EngineWatchHandle,
+        docker_sockets: Option<TaskSockets>,
         run_dir: &Path,
     ) -> TaskExecutor<C> {
         let containers = Arc::clone(containers);
@@ -44,6 +51,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             containers,
             probes: Running::default(),
             configs: ConfigStore::open(run_dir),
+            docker_sockets,
             node_report: engine.node_report.clone(),
         }
     }
@@ -57,8 +65,19 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         worker: &Worker,
         node_name: String,
         task: TaskId,
-        operation: Operation,
+        mut operation: Operation,
     ) {
+        if let Operation::Create(assignment) = &mut operation
+            && let Some(sockets) = &mut self.docker_sockets
+            && let Err(error) = sockets.provide(assignment)
+        {
+            let detail = format!("cannot create its Docker socket: {error}");
+            let outcome = Outcome::Created(Err(OperationFailure::Refused { detail }));
+            return self
+                .probes
+                .push(async move { Input::Finished { task, outcome } });
+        }
+
         let platform = self
             .node_report
             .borrow()
@@ -223,5 +242,8 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         self.watchdog
             .retain(|container| worker.may_run_in(container));
         self.configs.retain(|task| worker.may_run(task));
+        if let Some(sockets) = &mut self.docker_sockets {
+            sockets.retain(|task| worker.may_run(task));
+        }
     }
 }

@@ -5,7 +5,10 @@
 //! Mounts propagate in the other direction only: from the host's namespace into the daemon's.
 
 use nix::sched::{CloneFlags, setns, unshare};
+use rustix::fs::CWD;
+use rustix::mount::{MoveMountFlags, OpenTreeFlags, UnmountFlags, move_mount, open_tree, unmount};
 use std::fs::File;
+use std::path::Path;
 use std::{io, panic, thread};
 
 /// The engine shares its mounts with the first process.
@@ -17,14 +20,7 @@ pub(crate) fn in_host_namespace<T: Send>(work: impl FnOnce() -> T + Send) -> io:
         return Ok(work());
     }
 
-    // The thread ends afterwards, so all other work stays in the sandbox.
-    thread::scope(|scope| {
-        let worker = thread::Builder::new().spawn_scoped(scope, || {
-            enter_host_namespace()?;
-            Ok(work())
-        })?;
-        worker.join().unwrap_or_else(|it| panic::resume_unwind(it))
-    })
+    in_namespace_of(HOST_PROCESS, work)
 }
 
 /// Like [`in_host_namespace`], but a daemon that may not enter that namespace uses its own.
@@ -32,8 +28,41 @@ pub(crate) fn prefer_host_namespace<T: Send>(work: impl Fn() -> T + Sync) -> T {
     in_host_namespace(&work).unwrap_or_else(|_| work())
 }
 
-fn enter_host_namespace() -> io::Result<()> {
-    let namespace = File::open(format!("/proc/{HOST_PROCESS}/ns/mnt"))?;
+/// Mounts the file `source` in a running container, in the place of its mount at `target`. It needs
+/// Linux 5.2.
+///
+/// The container may have put a symbolic link there, and no call here follows it.
+pub(crate) fn replace_mount(process: i32, source: &Path, target: &str) -> io::Result<()> {
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+    let detached = open_tree(CWD, source, flags)?;
+
+    in_namespace_of(&process.to_string(), || {
+        // The kernel mounts nothing on top of a file that was deleted.
+        unmount(target, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
+        move_mount(
+            &detached,
+            "",
+            CWD,
+            target,
+            MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH,
+        )?;
+        Ok(())
+    })?
+}
+
+fn in_namespace_of<T: Send>(process: &str, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    // The thread ends afterwards, so all other work stays in the sandbox.
+    thread::scope(|scope| {
+        let worker = thread::Builder::new().spawn_scoped(scope, || {
+            enter_namespace_of(process)?;
+            Ok(work())
+        })?;
+        worker.join().unwrap_or_else(|it| panic::resume_unwind(it))
+    })
+}
+
+fn enter_namespace_of(process: &str) -> io::Result<()> {
+    let namespace = File::open(format!("/proc/{process}/ns/mnt"))?;
 
     // The kernel refuses to move a thread that shares its root directory with other threads.
     unshare(CloneFlags::CLONE_FS)?;

@@ -5,7 +5,7 @@
 //! agent nor a manager. A step that fails does not prevent the others, and reports what is left.
 
 use crate::engine::{EngineError, docker::Docker, host};
-use crate::{agent::configs, agent::task_io, network, watchdog};
+use crate::{agent::configs, agent::task_io, docker_sockets, network, watchdog};
 use overlay::KernelError;
 use std::collections::BTreeSet;
 use std::{io, path::Path, path::PathBuf};
@@ -109,6 +109,7 @@ impl Cleanup {
             ("the configs and secrets", configs::erase_all(run_dir)),
             ("the keys of the networks", network::erase_files(run_dir)),
             ("the list of processes", task_io::erase_files(run_dir)),
+            ("the Docker sockets", docker_sockets::erase_all(run_dir)),
             ("the boot mark", host::erase_boot_mark(run_dir)),
         ];
 

@@ -214,6 +214,8 @@ where
             engine_failure: member.agent.engine.borrow().to_string(),
             program_version,
             locked: false,
+            cluster: identity.cluster.0,
+            address: member.record.address.ip().to_string(),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The daemon: opens the node, serves the local socket, and stops everything in order.
 
+use crate::docker_sockets;
 use crate::node::{LocalNode, NodeEnvironment, NodeOptions, ShutdownReason};
 use crate::{
     engine::ContainerEngine, engine::docker::Docker, node::local,
@@ -30,7 +31,6 @@ pub fn environment(
 pub async fn run<M, E, C, S>(
     options: NodeOptions,
     environment: NodeEnvironment<E, S>,
-    socket: &Path,
     managers: M,
     socket_server: impl FnOnce(&Scope, &Path, Routes) -> anyhow::Result<()>,
 ) -> anyhow::Result<()>
@@ -48,9 +48,13 @@ where
 
     let (commands, received) = mpsc::channel(COMMANDS_MAX);
     // This comes first: a second daemon on the same socket must fail before it changes anything.
-    socket_server(&root, socket, local::routes(commands))?;
+    let socket = options.socket.clone();
+    socket_server(&root, &socket, local::routes(commands))?;
 
     let NodeEnvironment { engine, shutdown } = environment;
+    if let Some(docker) = engine().docker() {
+        serve_docker_api(&root, &options, docker);
+    }
     let mut node = LocalNode::new(&root, options, engine, managers);
     node.resume().await?;
     tracing::info!(socket = %socket.display(), "ready");
@@ -73,6 +77,20 @@ where
     match failed {
         Some(failed) => Err(anyhow::anyhow!("{failed}")),
         None => stopped.map_err(|failed| anyhow::anyhow!("{failed}")),
+    }
+}
+
+/// It also answers outside a cluster, so that `docker swarm init` can name the command to use.
+fn serve_docker_api(scope: &Scope, options: &NodeOptions, docker: &Docker) {
+    let settings = docker_socket::Settings {
+        engine: docker.socket().to_owned(),
+        daemon: options.socket.clone(),
+        task: None,
+    };
+
+    let share = local::share_with_group;
+    if let Err(error) = docker_sockets::serve_users(scope, &options.run_dir, settings, share) {
+        tracing::warn!(%error, "cannot create the socket for Docker's API");
     }
 }
 

@@ -143,7 +143,7 @@ where
     Ok(())
 }
 
-fn share_with_group(socket: &Path) -> std::io::Result<()> {
+pub(super) fn share_with_group(socket: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::{PermissionsExt as _, chown};
 
     let Some(group) = nix::unistd::Group::from_name(GROUP)? else {

@@ -251,7 +251,7 @@ fn of_tasks(metrics: &mut Metrics, usage: &Usage) {
 fn labels_of(running: &RunningTask) -> String {
     let task = &running.assignment;
     let container = &running.container;
-    let stack = task.service_labels.get("com.docker.stack.namespace");
+    let stack = task.service_labels.get(common::service::STACK_LABEL);
 
     labels(&[
         ("id", &format!("/docker/{container}")),

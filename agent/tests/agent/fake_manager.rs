@@ -99,6 +99,7 @@ impl Cluster {
             address: SocketAddr::from(([127, 0, 0, 1], 7373)),
             run_dir: self.run_dir.path().to_owned(),
             data_dir: self.run_dir.path().to_owned(),
+            socket: self.run_dir.path().join("skep.sock"),
             managers: managers.iter().map(|it| it.address.to_string()).collect(),
             images: Default::default(),
             usage: Default::default(),

@@ -12,7 +12,7 @@ pub use error::ConnectError;
 pub use listen::{
     Client, Connection, ListenError, TlsConnection, UnixConnection, tls_incoming, unix_incoming,
 };
-pub use users::user_name;
+pub use users::{login_user, user_name};
 
 use crate::tls::{Credentials, Expect, client_config};
 use error::{tcp_error, tls_error};

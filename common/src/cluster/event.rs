@@ -13,6 +13,8 @@ pub struct ClusterEvent {
     /// One word, such as `create` or `down`.
     pub action: String,
     pub name: String,
+    /// Only services, nodes, networks, configs and secrets have their ID here.
+    pub id: Option<u64>,
     /// The user who made the change. It is empty if skep has made the change.
     pub author: String,
     pub detail: String,

@@ -29,3 +29,12 @@ pub enum ProbeCommand {
     Exec(Vec<String>),
     Shell(String),
 }
+
+impl ProbeCommand {
+    /// Returns what the engine runs for `CMD-SHELL` with several words. Only the first one is the
+    /// script.
+    pub fn shell_with_arguments(words: &[String]) -> ProbeCommand {
+        let shell = ["/bin/sh", "-c"].map(str::to_owned);
+        ProbeCommand::Exec([&shell, words].concat())
+    }
+}

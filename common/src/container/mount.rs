@@ -10,6 +10,22 @@ pub struct Mount {
     pub source: MountSource,
 }
 
+impl Mount {
+    pub fn is_docker_socket(&self) -> bool {
+        let MountSource::Bind(bind) = &self.source else {
+            return false;
+        };
+
+        // Files for Docker on Windows begin the path with two slashes.
+        let parts = bind.path.split('/').filter(|it| !matches!(*it, "" | "."));
+        let parts: Vec<&str> = parts.collect();
+        matches!(
+            parts[..],
+            ["var", "run", "docker.sock"] | ["run", "docker.sock"]
+        )
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Access {
     #[default]

@@ -85,11 +85,12 @@ impl NetworkSpec {
         }
     }
 
-    /// Whether running tasks can stay on the network after a change to `other`. Only labels and
-    /// `attachable` can change without new tasks.
+    /// Whether running tasks can stay on the network after a change to `other`. Only the labels,
+    /// the stack and `attachable` can change without new tasks.
     pub fn is_same_for_tasks(&self, other: &NetworkSpec) -> bool {
         let mut changed = self.clone();
         changed.labels = other.labels.clone();
+        changed.stack = other.stack.clone();
         changed.attachable = other.attachable;
         changed == *other
     }

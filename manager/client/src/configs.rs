@@ -71,6 +71,28 @@ impl Client {
         Ok(ConfigId(self.read(response).id))
     }
 
+    /// Replaces the labels. Nothing else of a config or a secret can change.
+    pub async fn set_config_labels(
+        &self,
+        config: &ConfigView,
+        labels: BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        let request = v1::SetConfigLabelsRequest {
+            kind: v1::ConfigKind::from(config.kind).into(),
+            config: config.id.to_string(),
+            labels,
+        };
+        let response = self.control().await?.set_config_labels(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    /// Compares the digests, because the managers never return the content of a secret.
+    pub async fn has_content(&self, config: &ConfigView, content: &[u8]) -> Result<bool, Error> {
+        Ok(self.sealing_key().await?.digest(content) == config.digest)
+    }
+
     /// Removes all of them or none. It fails if a service uses one.
     pub async fn remove_configs(&self, kind: ConfigKind, names: &[String]) -> Result<(), Error> {
         let request = v1::RemoveConfigsRequest {

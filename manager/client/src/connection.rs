@@ -13,10 +13,10 @@ use crate::event::Event;
 use crate::views::convert_all;
 use address::{Address, Destination};
 use common::Stamp;
-use http::Request;
+use http::{HeaderValue, Request};
 use passwords::{AskPassword, Passwords};
 use proto::convert::Malformed;
-use proto::metadata::STALE;
+use proto::metadata::{CALLER, STALE};
 use proto::v1::{self, control_client::ControlClient, local_client::LocalClient};
 use ssh::Tunnel;
 use std::convert::Infallible;
@@ -47,6 +47,7 @@ pub struct Client {
     route: Arc<Route>,
     on_event: Option<Arc<dyn Fn(Event) + Send + Sync>>,
     passwords: Arc<Passwords>,
+    caller: Option<HeaderValue>,
 }
 
 /// How calls reach the daemon.
@@ -118,6 +119,7 @@ impl Client {
             route: Arc::new(route),
             on_event: None,
             passwords: Arc::new(Passwords::new(|_, _| None)),
+            caller: None,
         }
     }
 
@@ -132,6 +134,13 @@ impl Client {
     #[must_use]
     pub fn on_password(mut self, ask: AskPassword) -> Client {
         self.passwords = Arc::new(Passwords::new(ask));
+        self
+    }
+
+    /// The event log names this task or user too, beside the user of this process.
+    #[must_use]
+    pub fn on_behalf_of(mut self, caller: &str) -> Client {
+        self.caller = HeaderValue::from_str(caller).ok();
         self
     }
 
@@ -155,7 +164,13 @@ impl Client {
             None => RESPONSE_BYTES_MAX,
         };
 
-        let transport = Box::pin(self.route.connect(&self.passwords)).await?;
+        let mut transport = Box::pin(self.route.connect(&self.passwords)).await?;
+        if let Some(caller) = self.caller.clone() {
+            transport = Transport::new(transport.map_request(move |mut request: Request<Body>| {
+                request.headers_mut().insert(CALLER, caller.clone());
+                request
+            }));
+        }
         Ok(ControlClient::new(transport).max_decoding_message_size(bytes_max))
     }
 

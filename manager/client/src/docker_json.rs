@@ -18,7 +18,7 @@ pub use container::{container, hosts};
 pub use image::image;
 pub use network::{NETWORK_SCOPE, network};
 pub use node::node;
-pub use service::service;
+pub use service::{service, task_spec};
 pub use settings::{FieldsFormat, auto_update, autoscale, schedule};
 pub use value::{Json, Object, ToJson};
 pub use volume::{VOLUME_SCOPE, holder_state, volume, volume_driver};

@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// All services use the cluster's login. So only a valid one of the same user replaces it.
-    async fn offer_login(
+    pub async fn offer_login(
         &self,
         registry: Registry,
         new: &RegistryCredentials,

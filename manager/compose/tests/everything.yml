@@ -243,6 +243,9 @@ services:
           mode: 0700
     working_dir: /w
     x-image-share: only
+    x-docker-api: engine
+    volumes_from:
+      - part
     x-sticky: true
     x-domain:
       - wiki.local

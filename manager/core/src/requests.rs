@@ -34,6 +34,8 @@ pub use services::{
 use crate::state::lookup::NotFound;
 use crate::state::outcome::Conflict;
 use common::Name;
+use common::service::STACK_LABEL;
+use std::collections::BTreeMap;
 
 /// Why a request changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -70,6 +72,17 @@ fn name_exists<T>(kind: &str, name: &Name) -> Answer<T> {
         "a {kind} named {name} exists already: choose another name, or remove that one with \
          `skep {kind} rm {name}`"
     ))
+}
+
+/// `docker stack deploy` creates its networks and configs one by one, so they have only the label
+/// of their stack.
+fn belongs_to(stack: &Name, owner: Option<&Name>, labels: &BTreeMap<String, String>) -> bool {
+    match owner {
+        Some(owner) => owner == stack,
+        None => labels
+            .get(STACK_LABEL)
+            .is_some_and(|it| it == stack.as_str()),
+    }
 }
 
 /// The error for a network, config or secret of a stack whose name is in use outside of the stack.

@@ -46,7 +46,6 @@ where
     let node = NodeOptions::new(&options, data.keys.clone());
     let full_node = FullNode::new(data, local_role, node.unresponsive_peers.clone());
 
-    let socket = options.socket();
     let metrics_addr = options.metrics_addr;
     let usage = node.usage.clone();
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
@@ -63,6 +62,6 @@ where
         })
     };
 
-    let daemon = agent::node::daemon::run(node, environment, &socket, full_node, serve_socket);
+    let daemon = agent::node::daemon::run(node, environment, full_node, serve_socket);
     Box::pin(daemon).await
 }

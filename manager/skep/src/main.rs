@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    if let Some(code) = agent::run_helper_if_requested() {
+    if let Some(code) = agent::run_helper_if_requested().or_else(docker_api::run_if_requested) {
         return code;
     }
 

@@ -30,6 +30,7 @@ messages! {
 enums! {
     default "pull_policy": container::PullPolicy = PullPolicy { Always Missing Never }
     default "image_share": container::ImageShare = ImageShare { Prefer Only Never }
+    default "docker_api": container::DockerApi = DockerApi { Swarm AllNodes Engine }
     default "network": container::ContainerNetwork = ContainerNetwork { Engine Host None }
     default "bind.missing": bind::MissingPath = MissingPath { Reject Create }
     "bind.propagation": bind::Propagation = Propagation {

@@ -406,6 +406,8 @@ fn tasks() {
     let task = |slot, node, state, failure| TaskView {
         id: TaskId(1),
         lacks_image: true,
+        template: Version(7),
+        addresses: [(common::NetworkId(3), [10, 0, 0, 4].into())].into(),
         service: ServiceId(2),
         service_name: "web".to_owned(),
         slot,

@@ -14,7 +14,7 @@ use bollard::models::{
 };
 use bollard::query_parameters::{ListNetworksOptions, ListNetworksOptionsBuilder};
 use bollard::{ClientVersion, errors::Error};
-use common::{NetworkId, network::Subnet, network::map::Segment};
+use common::{NetworkId, network::NETWORK_LABEL, network::Subnet, network::map::Segment};
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 
 /// The engine runs `iptables` dozens of times for a network, which takes minutes on a busy board.
@@ -23,7 +23,6 @@ const NETWORK_CALL_LIMIT: Duration = Duration::from_secs(600);
 const MTU_DEFAULT: u16 = 1_500 - TUNNEL_OVERHEAD as u16;
 /// Encrypted packets also have the headers of WireGuard.
 const MTU_ENCRYPTED: u16 = MTU_DEFAULT - WIREGUARD_OVERHEAD as u16;
-pub(super) const NETWORK_LABEL: &str = "skep.network.id";
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 /// Resolver options of containers. While the agent restarts, its DNS server is unavailable for a
 /// moment, so clients must retry after one second, not after five. Of two timeouts, glibc uses the

@@ -17,7 +17,6 @@ use std::collections::HashMap;
 pub(super) const TASK_LABEL: &str = "skep.task.id";
 pub(super) const NODE_LABEL: &str = "skep.node.id";
 const CLUSTER_LABEL: &str = "skep.cluster.id";
-const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 pub(super) const EXIT_CODE_UNKNOWN: i64 = -1;
 

@@ -1,12 +1,12 @@
 //! Removes the containers and networks that skep has created, for whichever cluster.
 
-use super::bridge_networks::NETWORK_LABEL;
 use super::convert::{TASK_LABEL, listed_container};
 use super::files::HELPER_LABEL;
 use super::{Docker, OPERATION_LIMIT, allow_missing, listing};
 use crate::engine::{ContainerEngine as _, EngineResult, within};
 use agent_core::container::ContainerId;
 use bollard::query_parameters::{ListNetworksOptionsBuilder, RemoveContainerOptionsBuilder};
+use common::network::NETWORK_LABEL;
 use futures_util::future::join_all;
 use std::{collections::HashMap, time::Duration};
 

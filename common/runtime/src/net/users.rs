@@ -8,7 +8,7 @@ const NO_LOGIN: u32 = u32::MAX;
 
 /// Returns the user of the process. After `sudo`, this is the user that has logged in, if the
 /// kernel has recorded it.
-pub(super) fn login_user(peer: UCred) -> u32 {
+pub fn login_user(peer: UCred) -> u32 {
     if peer.uid() == 0
         && let Some(process) = peer.pid()
         && let Ok(text) = std::fs::read_to_string(format!("/proc/{process}/loginuid"))

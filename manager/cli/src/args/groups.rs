@@ -15,8 +15,8 @@ use autoscaling::AutoscaleFlags;
 use capabilities::CapabilityFlags;
 use clap::{Arg, Args};
 use common::container::{
-    ContainerSpec, HealthCheck, ImageShare, IpcNamespace, Kernel, Logging, PidNamespace, Probe,
-    ProbeCommand, PullPolicy,
+    ContainerSpec, DockerApi, HealthCheck, ImageShare, IpcNamespace, Kernel, Logging, PidNamespace,
+    Probe, ProbeCommand, PullPolicy,
 };
 use common::formats::units::{parse_bytes, parse_cpus, parse_duration};
 use common::image::ResolveImage;
@@ -143,6 +143,10 @@ pub(crate) struct RunFlags {
     /// registry), only (other nodes only) or never (registry only) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
+    /// What a mount of /var/run/docker.sock gives: swarm (the node's engine, and skep as a swarm),
+    /// all-nodes (also the containers of other nodes) or engine (the bare engine) [default: swarm]
+    #[arg(long, value_name = "API", value_parser = choice(DockerApi::VALUES))]
+    docker_api: Option<DockerApi>,
     /// Do not look up the newest image for the tag
     #[arg(long)]
     no_resolve_image: bool,
@@ -184,6 +188,7 @@ impl RunFlags {
         container.platform = self.platform.clone().or(container.platform.take());
         set(&mut container.pull_policy, &self.pull);
         set(&mut container.image_share, &self.image_share);
+        set(&mut container.docker_api, &self.docker_api);
         Ok(())
     }
 }

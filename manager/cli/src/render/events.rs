@@ -23,7 +23,7 @@ pub(crate) fn matches(event: &ClusterEvent, filters: &[EventFilter]) -> bool {
         EventFilter::Service(it) => *kind == ObjectKind::Service && name == it,
         EventFilter::Node(it) if is_task => event.node == *it,
         EventFilter::Node(it) => *kind == ObjectKind::Node && name == it,
-        EventFilter::Author(it) => author == it || author.split('@').next() == Some(it),
+        EventFilter::Author(it) => author == it || author.split(['@', ' ']).next() == Some(it),
     })
 }
 

@@ -289,6 +289,8 @@ fn odd_kernel() -> Kernel {
 pub(crate) fn task(id: u64, slot: u32, state: TaskState, since: u64) -> TaskView {
     TaskView {
         lacks_image: false,
+        template: Version(1),
+        addresses: [].into(),
         id: TaskId(id),
         service: ServiceId(1),
         service_name: "web".to_owned(),

@@ -10,6 +10,7 @@ use common::container::*;
 pub fn container(spec: &ContainerSpec) -> Object {
     let pull_policy = unless_default(spec.pull_policy);
     let image_share = unless_default(spec.image_share);
+    let docker_api = unless_default(spec.docker_api);
     let dns = object(&[
         ("Nameservers", &spec.dns.servers),
         ("Search", &spec.dns.search),
@@ -28,6 +29,7 @@ pub fn container(spec: &ContainerSpec) -> Object {
         ("Platform", &spec.platform.as_ref().map(ToString::to_string)),
         ("PullPolicy", &pull_policy.map(PullPolicy::as_str)),
         ("ImageShare", &image_share.map(ImageShare::as_str)),
+        ("DockerAPI", &docker_api.map(DockerApi::as_str)),
         ("Labels", &spec.labels),
         // The entrypoint. An empty list disables the image's entrypoint.
         ("Command", &spec.entrypoint),

@@ -76,7 +76,7 @@ fn spec(spec: &ServiceSpec) -> Object {
     object(&[
         ("Name", &spec.name.as_str()),
         ("Labels", &Some(spec.labels.clone())),
-        ("TaskTemplate", &task(&spec.task)),
+        ("TaskTemplate", &task_spec(&spec.task)),
         ("Mode", &mode(spec.mode)),
         ("UpdateConfig", &update_policy(&spec.update)),
         ("RollbackConfig", &update_policy(&spec.rollback)),
@@ -113,7 +113,7 @@ fn mode(mode: Mode) -> Object {
     object(&[(name, &Some(settings))])
 }
 
-fn task(task: &TaskSpec) -> Object {
+pub fn task_spec(task: &TaskSpec) -> Object {
     let limits = resources(task.limits, &GenericResources::new(), task.pids_max);
     let reservations = resources(task.reservations, &task.generic, None);
     let resources = object(&[("Limits", &limits), ("Reservations", &reservations)]);
@@ -170,11 +170,13 @@ fn update_policy(policy: &UpdatePolicy) -> Object {
 }
 
 fn restart_policy(policy: &RestartPolicy) -> Object {
+    let has_window = policy.attempts_max.is_some() || !policy.window.is_zero();
+
     object(&[
         ("Condition", &policy.condition.as_str()),
         ("Delay", &policy.delay),
         ("MaxAttempts", &policy.attempts_max),
-        ("Window", &unless_default(policy.window)),
+        ("Window", &has_window.then_some(policy.window)),
     ])
 }
 

@@ -5,7 +5,7 @@ use crate::problem::{Fault, quote};
 use crate::shell_words;
 use crate::yaml::node::{Value, YamlNode};
 use common::container::{
-    CgroupNamespace, ContainerSpec, HostAddress, ImageShare, IpcNamespace, PidNamespace,
+    CgroupNamespace, ContainerSpec, DockerApi, HostAddress, ImageShare, IpcNamespace, PidNamespace,
     PullPolicy, STOP_GRACE_DEFAULT, Swap, UserNamespace, UtsNamespace,
 };
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use std::str::FromStr;
 pub(super) fn read(fields: &Fields<'_>, container: &mut ContainerSpec) {
     container.pull_policy = fields.pull_policy("pull_policy");
     container.image_share = fields.choice_or_default("x-image-share", ImageShare::VALUES);
+    container.docker_api = fields.choice_or_default("x-docker-api", DockerApi::VALUES);
     container.platform = fields.parsed("platform");
     container.entrypoint = fields.command("entrypoint");
     container.args = fields.command("command");

@@ -147,8 +147,7 @@ fn health(fields: &Fields<'_>) -> HealthCheck {
                 .report
                 .warn(Fault::new(fields.at("test"), text).hint(hint));
 
-            let shell = ["/bin/sh", "-c"].map(str::to_owned);
-            Some(ProbeCommand::Exec([&shell, &words[1..]].concat()))
+            Some(ProbeCommand::shell_with_arguments(&words[1..]))
         }
         _ => {
             let text = "`test` must start with CMD, CMD-SHELL or NONE";

@@ -94,7 +94,7 @@ static SECRET: Object = object("a secret").with(&[
 /// The keys of a service that `read::options` reads.
 const OPTIONS: &[(&str, Key)] = &[
     (
-        "pull_policy x-image-share platform entrypoint command",
+        "pull_policy x-image-share x-docker-api platform entrypoint command",
         Value,
     ),
     ("environment labels annotations hostname domainname", Value),

@@ -5,9 +5,8 @@ use crate::model::Pairs;
 use crate::problem::{Fault, Report, quote};
 use common::Name;
 use common::name::BadName;
+use common::service::STACK_LABEL;
 
-/// This is Docker's label, so that existing tools recognize the stack.
-const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// Networks that exist on every node. Swarm files use them as external networks.
 pub(super) const NODE_NETWORKS: [&str; 2] = ["host", "none"];
 

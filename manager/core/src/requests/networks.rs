@@ -1,6 +1,8 @@
 //! Requests for networks: validated against the state and converted to changes.
 
-use crate::requests::{Answer, RequestError, conflict, invalid, name_exists, name_taken};
+use crate::requests::{
+    Answer, RequestError, belongs_to, conflict, invalid, name_exists, name_taken,
+};
 use crate::state::addresses::ingress::INGRESS;
 use crate::state::change::{Change, NetworkChange};
 use crate::state::{State, lookup, obstacles};
@@ -130,7 +132,7 @@ pub(crate) fn deploy(
         let (_, change) = creation(state, spec, ids)?;
         return Ok((PlannedNetwork::Create { spec: new }, Some(change)));
     };
-    if known.spec.stack.as_ref() != Some(stack) {
+    if !belongs_to(stack, known.spec.stack.as_ref(), &known.spec.labels) {
         return name_taken("network", name, known.spec.stack.as_ref());
     }
     if known.spec == spec {

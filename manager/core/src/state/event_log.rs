@@ -46,6 +46,7 @@ pub(super) struct Entry {
     kind: ObjectKind,
     action: &'static str,
     name: String,
+    id: Option<u64>,
     detail: String,
     node: String,
     /// The event can repeat without a user's command. It is kept with the events of tasks, where it
@@ -85,6 +86,8 @@ impl State {
             stamp: self.clock(),
             kind: entry.kind,
             action: entry.action.to_owned(),
+            // An object that the change has created had no ID before it.
+            id: entry.id.or_else(|| id_of(self, entry.kind, &entry.name)),
             name: entry.name,
             author: author.to_owned(),
             detail,
@@ -111,6 +114,7 @@ fn entry(kind: ObjectKind, action: &'static str, name: impl ToString) -> Entry {
         kind,
         action,
         name: name.to_string(),
+        id: None,
         detail: String::new(),
         node: String::new(),
         is_frequent: kind == ObjectKind::Task,
@@ -137,6 +141,29 @@ impl Entry {
 /// Returns the event for a change, if it is worth one. `state` is the one before the change.
 /// Details never contain values of variables or labels.
 pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
+    let entry = of_change(state, change)?;
+    let id = entry.id.or_else(|| id_of(state, entry.kind, &entry.name));
+    Some(Entry { id, ..entry })
+}
+
+fn id_of(state: &State, kind: ObjectKind, name: &str) -> Option<u64> {
+    match kind {
+        ObjectKind::Service => Some(state.service_named(name)?.id.0),
+        ObjectKind::Node => Some(state.node_named(name)?.id.0),
+        // The name of these is not unique, so their entries have the ID from the start.
+        ObjectKind::Network | ObjectKind::Config | ObjectKind::Secret => None,
+        ObjectKind::Alert
+        | ObjectKind::Cluster
+        | ObjectKind::Domain
+        | ObjectKind::Operator
+        | ObjectKind::Registry
+        | ObjectKind::Stack
+        | ObjectKind::Task
+        | ObjectKind::Volume => None,
+    }
+}
+
+fn of_change(state: &State, change: &Change) -> Option<Entry> {
     use ObjectKind::{Cluster, Node, Operator, Registry, Service, Stack};
     Some(match change {
         Change::InitCluster(cluster) => entry(Cluster, "create", cluster.id),
@@ -258,17 +285,23 @@ fn of_config(state: &State, change: &ConfigChange) -> Option<Entry> {
         // They are a detail of a deployment, which has events of its own.
         ConfigKind::Files | ConfigKind::InitialData => return None,
     };
-    Some(entry(kind, action, &config.name))
+    Some(Entry {
+        id: Some(config.id.0),
+        ..entry(kind, action, &config.name)
+    })
 }
 
 fn of_network(state: &State, change: &NetworkChange) -> Option<Entry> {
     let name_of = |id: &NetworkId| state.network(*id).map(|it| &it.spec.name);
-    let (action, name) = match change {
-        NetworkChange::Create { spec, .. } => ("create", &spec.name),
-        NetworkChange::Set { spec, .. } => ("update", &spec.name),
-        NetworkChange::Remove { network } => ("remove", name_of(network)?),
+    let (action, id, name) = match change {
+        NetworkChange::Create { id, spec, .. } => ("create", id, &spec.name),
+        NetworkChange::Set { network, spec, .. } => ("update", network, &spec.name),
+        NetworkChange::Remove { network } => ("remove", network, name_of(network)?),
     };
-    Some(entry(ObjectKind::Network, action, name))
+    Some(Entry {
+        id: Some(id.0),
+        ..entry(ObjectKind::Network, action, name)
+    })
 }
 
 fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {

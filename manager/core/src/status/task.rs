@@ -23,6 +23,8 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
         service: task.service,
         service_name: lookup::service_name(state, task.service),
         slot: task.slot,
+        template: task.template,
+        addresses: task.addresses.clone(),
         image: spec.map_or_else(String::new, |it| it.container.image.as_given().to_owned()),
         host_ports: host_ports(view, task),
         node_name: node_id.map_or_else(String::new, |it| lookup::node_name(state, it)),

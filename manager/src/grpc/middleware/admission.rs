@@ -11,12 +11,15 @@ use common::NodeId;
 use common::node::Role;
 use http::{HeaderMap, HeaderValue, Request};
 use manager_core::state::{State, lookup};
+use proto::metadata::CALLER;
 use runtime::autolock;
 use runtime::net::{Client, user_name};
 use runtime::tls::{Caller, Member};
 use tonic::Status;
 use tonic::body::Body;
 
+/// This is enough for the name of a task.
+const CALLER_LENGTH_MAX: usize = 80;
 const UNKNOWN_NODE: &str = "the cluster has no record of this node, as after a restore from an \
      older backup: run `skep leave --force`, then join again";
 const STARTING: &str = "skep is still starting on this machine: try again in a moment";
@@ -51,6 +54,7 @@ pub(super) async fn admit(
     let cluster = local_manager(local_role)?;
     let state = cluster.state();
     let author = author(&state, cluster.node(), &client, rule)?;
+    let author = author.map(|it| with_caller(it, request.headers()));
 
     let mut target = rule.target;
     if matches!(caller, Caller::Operator(_)) && !rule.only_reads() {
@@ -128,6 +132,15 @@ fn author(state: &State, me: NodeId, client: &Client, rule: &Rule) -> Reply<Opti
 
     let describe = |user| format!("{}@{}", user_name(user), lookup::node_name(state, me));
     Ok(client.user.map(describe))
+}
+
+/// Adds the task or user for which the Docker API makes the call. Any client can claim that, so the
+/// real author stays.
+fn with_caller(author: String, headers: &HeaderMap) -> String {
+    match headers.get(CALLER).and_then(|it| it.to_str().ok()) {
+        Some(caller) => format!("{caller:.CALLER_LENGTH_MAX$} via {author}"),
+        None => author,
+    }
 }
 
 /// Replaces the internal headers, so that callers cannot forge them.

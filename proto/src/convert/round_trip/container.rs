@@ -4,9 +4,9 @@ use super::{labels, round_trips, words};
 use crate::v1;
 use common::container::{
     Access, BindMount, CgroupNamespace, ContainerNetwork, ContainerSpec, Device, DeviceChoice,
-    DeviceRequest, Dns, HealthCheck, HostAddress, ImageShare, IpcNamespace, Kernel, Logging,
-    MissingPath, Mount, MountSource, PidNamespace, Probe, ProbeCommand, Propagation, PullPolicy,
-    Recursion, Swap, TmpfsMount, Ulimit, UserNamespace, UtsNamespace, VolumeMount,
+    DeviceRequest, Dns, DockerApi, HealthCheck, HostAddress, ImageShare, IpcNamespace, Kernel,
+    Logging, MissingPath, Mount, MountSource, PidNamespace, Probe, ProbeCommand, Propagation,
+    PullPolicy, Recursion, Swap, TmpfsMount, Ulimit, UserNamespace, UtsNamespace, VolumeMount,
 };
 use common::image::platform::Platform;
 use std::time::Duration;
@@ -113,6 +113,7 @@ pub(super) fn full_container() -> ContainerSpec {
         image: "ghcr.io/a/b@sha256:00ff".parse().expect("an image"),
         pull_policy: PullPolicy::Never,
         image_share: ImageShare::Only,
+        docker_api: DockerApi::AllNodes,
         platform: Some(Platform::from_machine("linux", "armv7l")),
         entrypoint: Some(words("/bin/sh -c")),
         args: Some(words("echo hi")),

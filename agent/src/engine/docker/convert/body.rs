@@ -1,6 +1,6 @@
 //! Converts the spec of a task to the body of Docker's request to create a container.
 
-use super::{CLUSTER_LABEL, NODE_LABEL, STACK_LABEL, TASK_LABEL, mount};
+use super::{CLUSTER_LABEL, NODE_LABEL, TASK_LABEL, mount};
 use crate::engine::Owner;
 use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, HostConfig, HostConfigCgroupnsModeEnum,
@@ -12,7 +12,7 @@ use common::container::{
     DeviceRequest as DeviceRequestSpec, HostAddress, Kernel, Logging, Swap, Ulimit,
 };
 use common::task::assignment::Assignment;
-use common::{network::Port, service::TaskSpec};
+use common::{network::Port, service::STACK_LABEL, service::TaskSpec};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 

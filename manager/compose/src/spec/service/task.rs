@@ -6,8 +6,9 @@ use crate::problem::quote;
 use crate::spec::stack::stack_labels;
 use common::ConfigId;
 use common::config::{self, CONFIG_MODE_DEFAULT, ConfigKind};
-use common::container::ContainerSpec;
+use common::container::{ContainerSpec, DockerApi};
 use common::service::TaskSpec;
+use common::service::constraint::Constraint;
 use common::service::placeholder::escape_other_templates;
 use common::service::update::UpdateOrder;
 
@@ -21,8 +22,21 @@ impl ServiceConverter<'_> {
             volume_policies: self.volume_policies(),
             standby_policies: self.standby_policies(),
             backup: self.backup_policy(),
+            constraints: self.constraints(),
             ..self.service.task.clone()
         }
+    }
+
+    /// Only a manager has the tasks of all nodes, so `x-docker-api: all-nodes` needs one.
+    fn constraints(&self) -> Vec<Constraint> {
+        let given = &self.service.task;
+        let mut constraints = given.constraints.clone();
+
+        let on_manager = "node.role==manager".parse().expect("it is a constraint");
+        if given.container.docker_api == DockerApi::AllNodes && !constraints.contains(&on_manager) {
+            constraints.push(on_manager);
+        }
+        constraints
     }
 
     /// Reports `start-first` in a service with `x-at-most-one`: it runs the old and the new task at

@@ -320,11 +320,14 @@ fn new_config(
 ) -> Answer<Option<ConfigObject>> {
     let kind = new.content.kind();
     if let Some(known) = state.config_named(kind, new.name.as_str()) {
+        let is_own = requests::belongs_to(stack, known.stack.as_ref(), &known.labels);
+        if is_own && known.digest == new.digest {
+            return Ok(None);
+        }
+
+        // Only a config that skep has deployed can have several versions.
         if known.stack.as_ref() != Some(stack) {
             return requests::name_taken(kind.as_str(), &known.name, known.stack.as_ref());
-        }
-        if known.digest == new.digest {
-            return Ok(None);
         }
     }
 
