@@ -8,14 +8,29 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Constraint {
     key: Key,
     operator: Operator,
     value: String,
+    spaces: Spaces,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// Whether the user has written spaces around the operator. Tools such as Ansible compare the text
+/// that they read back, but for skep the spaces make no difference.
+#[derive(Debug, Clone, Copy, Default, Eq)]
+struct Spaces {
+    before: bool,
+    after: bool,
+}
+
+impl PartialEq for Spaces {
+    fn eq(&self, _other: &Spaces) -> bool {
+        true
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Key {
     Attribute(Attribute),
     NodeLabel(String),
@@ -23,7 +38,6 @@ enum Key {
 }
 
 string_enum! {
-    #[derive(PartialOrd, Ord)]
     pub enum Attribute {
         Id = "node.id",
         Hostname = "node.hostname",
@@ -35,7 +49,6 @@ string_enum! {
 }
 
 string_enum! {
-    #[derive(PartialOrd, Ord)]
     pub enum Operator {
         Equal = "==",
         NotEqual = "!=",
@@ -77,6 +90,7 @@ impl Constraint {
             key,
             operator: Operator::Equal,
             value: node.to_string(),
+            spaces: Spaces::default(),
         }
     }
 
@@ -127,8 +141,15 @@ impl FromStr for Constraint {
             .min_by_key(|(at, _)| *at)
             .ok_or_else(|| BadConstraint::NoOperator(text.to_owned()))?;
 
-        let key = text[..at].trim();
-        let value = text[at + operator.as_str().len()..].trim();
+        let before = &text[..at];
+        let after = &text[at + operator.as_str().len()..];
+        let spaces = Spaces {
+            before: before.ends_with(' '),
+            after: after.starts_with(' '),
+        };
+
+        let key = before.trim();
+        let value = after.trim();
         if value.is_empty() {
             return Err(BadConstraint::NoValue(text.to_owned()));
         }
@@ -140,6 +161,7 @@ impl FromStr for Constraint {
             key,
             operator,
             value: value.to_owned(),
+            spaces,
         })
     }
 }
@@ -177,7 +199,10 @@ impl fmt::Display for Constraint {
             Key::NodeLabel(name) => write!(f, "node.labels.{name}")?,
             Key::EngineLabel(name) => write!(f, "engine.labels.{name}")?,
         }
-        write!(f, "{}{}", self.operator, self.value)
+
+        let before = if self.spaces.before { " " } else { "" };
+        let after = if self.spaces.after { " " } else { "" };
+        write!(f, "{before}{}{after}{}", self.operator, self.value)
     }
 }
 

@@ -133,6 +133,18 @@ impl Field<u64> for Duration {
     }
 }
 
+/// A field with the suffix `_nanos` has Docker's type for durations, so that its clients read back
+/// exactly what they have written.
+impl Field<i64> for Duration {
+    fn read(wire_nanos: i64, _: &'static str) -> Result<Duration, Malformed> {
+        Ok(Duration::from_nanos(wire_nanos.try_into().unwrap_or(0)))
+    }
+
+    fn write(&self) -> i64 {
+        self.as_nanos().try_into().unwrap_or(i64::MAX)
+    }
+}
+
 /// All our 16-bit numbers start at 1: port numbers, node numbers and MTUs.
 impl Field<u32> for u16 {
     fn read(wire: u32, field: &'static str) -> Result<u16, Malformed> {

@@ -21,7 +21,6 @@ same_messages! {
     "endpoint": ServiceEndpoint;
     "service": ServiceSpec;
     "task": TaskSpec;
-    default "restart": RestartPolicy;
     "depends_on": Dependency;
     "port": Port;
     "attachment": Attachment;
@@ -35,9 +34,14 @@ messages! {
         // Managers send only active services.
         phase: ServicePhase::Active
     }
+    default "restart": v1::RestartPolicy = RestartPolicy {
+        condition attempts_max,
+        delay = delay_nanos,
+        window = window_millis
+    }
     default "update": v1::UpdatePolicy = UpdatePolicy {
         parallelism on_failure order,
-        delay = delay_millis,
+        delay = delay_nanos,
         monitor = monitor_millis,
         failure_ratio_max = failure_ratio_max_millionths,
         progress_deadline = progress_deadline_millis

@@ -112,7 +112,7 @@ fn common_flags() {
     check(
         "--constraint 'node.role == worker' --replicas-max-per-node 2 redis",
         expect![[r#"
-            task.constraints = ["node.role==worker"]
+            task.constraints = ["node.role == worker"]
             task.replicas_max_per_node = 2"#]],
     );
     check(
