@@ -11,8 +11,10 @@ pub use mount::*;
 use crate::config::ConfigRef;
 use crate::image::ImageRef;
 use crate::image::platform::Platform;
+use crate::name::Name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -172,15 +174,48 @@ string_enum! {
     }
 }
 
-string_enum! {
-    #[derive(Default)]
-    pub enum ContainerNetwork {
-        /// The engine's default network.
-        #[default]
-        Engine = "default",
-        /// The network of the node.
-        Host = "host",
-        None = "none",
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum ContainerNetwork {
+    /// The container has a network of its own, which the engine connects to others.
+    #[default]
+    Engine,
+    /// The network of the node.
+    Host,
+    None,
+    /// The container is a *sidecar*: it has the interfaces of a task of this service.
+    Service(Name),
+}
+
+impl ContainerNetwork {
+    /// Reads `host`, `none` and `service:NAME`. Any other text is the name of a network.
+    pub fn parse_mode(text: &str) -> Option<ContainerNetwork> {
+        match text {
+            "host" => Some(ContainerNetwork::Host),
+            "none" => Some(ContainerNetwork::None),
+            _ => {
+                let service = text.strip_prefix("service:")?.parse().ok()?;
+                Some(ContainerNetwork::Service(service))
+            }
+        }
+    }
+
+    /// Returns the service whose network a sidecar uses.
+    pub fn owner(&self) -> Option<&Name> {
+        match self {
+            ContainerNetwork::Service(name) => Some(name),
+            ContainerNetwork::Engine | ContainerNetwork::Host | ContainerNetwork::None => None,
+        }
+    }
+}
+
+impl fmt::Display for ContainerNetwork {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ContainerNetwork::Engine => f.write_str("default"),
+            ContainerNetwork::Host => f.write_str("host"),
+            ContainerNetwork::None => f.write_str("none"),
+            ContainerNetwork::Service(name) => write!(f, "service:{name}"),
+        }
     }
 }
 

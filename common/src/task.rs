@@ -30,6 +30,9 @@ pub struct Task {
     /// addresses after this task has stopped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<NetworkId, IpAddr>,
+    /// The task whose network a sidecar uses, chosen together with the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_owner: Option<TaskId>,
 }
 
 /// The slot of a service that a task fills. Each slot has one live task.

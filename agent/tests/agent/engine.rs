@@ -133,6 +133,7 @@ impl TestEngine {
             target_ports: Vec::new(),
             was_running: false,
             keeps_anonymous_volumes: false,
+            network_container: None,
             addresses: [].into(),
             spec: Arc::new(TaskSpec::of_container(spec)),
         }

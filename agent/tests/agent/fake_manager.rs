@@ -459,6 +459,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         target_ports: Vec::new(),
         was_running: false,
         keeps_anonymous_volumes: false,
+        network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(
             image.parse().unwrap(),

@@ -26,6 +26,8 @@ pub struct Assignment {
     pub was_running: bool,
     /// The container gets the anonymous volumes of the slot's previous container on the node.
     pub keeps_anonymous_volumes: bool,
+    /// The name of the container whose network a sidecar uses.
+    pub network_container: Option<String>,
 }
 
 impl Assignment {
@@ -40,8 +42,12 @@ impl Assignment {
 
     /// Returns the name of the task's container: `SERVICE.SLOT.TASK`.
     pub fn container_name(&self) -> String {
-        format!("{}.{}.{}", self.service_name, self.slot, self.task)
+        container_name(&self.service_name, self.slot, self.task)
     }
+}
+
+pub fn container_name(service: &str, slot: Slot, task: TaskId) -> String {
+    format!("{service}.{slot}.{task}")
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use crate::environment::Environment;
 use crate::model::Project;
 use crate::passes::loader::{FileContext, Loader, parent};
-use crate::passes::{include, interpolate, merge, one_shot, references, resolve, select};
+use crate::passes::{include, interpolate, merge, one_shot, references, resolve, select, sidecars};
 use crate::problem::{Fault, Problem, Problems, Report, quote};
 use crate::request::{FileReader, Request, STANDARD_INPUT, Strictness};
 use crate::source::{Position, Sources, tidy};
@@ -147,6 +147,7 @@ fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlN
     include::include(loader, &mut tree, &context, &[])?;
     merge::apply_removals(&mut tree);
     one_shot::run_awaited_services_once(&mut tree);
+    sidecars::depend_on_network_owners(&mut tree);
 
     let profiles = profiles(request, &context.environment);
     select::select(&mut tree, &request.services, &profiles, &loader.report);

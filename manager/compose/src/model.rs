@@ -185,6 +185,8 @@ pub enum ServiceNetwork {
     /// The network of the node.
     Host,
     None,
+    /// The network of the service with this key.
+    Service(String),
     Attached {
         /// The attachments, by the keys of their networks in the compose file.
         networks: Named<Attachment>,

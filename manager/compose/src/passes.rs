@@ -14,3 +14,4 @@ pub(crate) mod references;
 pub(crate) mod resolve;
 pub(crate) mod select;
 mod short_syntax;
+pub(crate) mod sidecars;

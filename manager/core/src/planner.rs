@@ -29,6 +29,7 @@ pub(crate) mod restart;
 pub(crate) mod rolling_update;
 pub mod scheduler;
 mod server_errors;
+mod sidecars;
 pub mod task_counts;
 pub(crate) mod update_policy;
 mod volumes;
@@ -300,6 +301,13 @@ impl Planner {
         if std::mem::take(&mut self.homes_changed) {
             let with_volumes = draft.state.services().filter(|it| has_volumes(it));
             self.dirty.extend(with_volumes.map(|it| it.id));
+        }
+
+        // A sidecar and its owner depend on each other's tasks and data. Clusters have few of them.
+        for sidecar in draft.state.sidecars() {
+            let owner = draft.state.network_owner_of(sidecar);
+            self.dirty
+                .extend(owner.into_iter().chain([sidecar]).map(|it| it.id));
         }
 
         let replacements = self.outage.evict(&mut draft);

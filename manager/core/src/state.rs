@@ -27,6 +27,7 @@ pub mod registries;
 pub mod replications;
 pub mod schedule;
 mod shared_map;
+pub(crate) mod sidecars;
 pub mod stack_history;
 mod task_table;
 pub mod volume_groups;
@@ -112,6 +113,7 @@ pub struct Indexes {
     pub(crate) load: SharedMap<NodeId, Load>,
     pub(crate) service_by_name: SharedMap<String, ServiceId>,
     pub(crate) node_by_name: SharedMap<String, NodeId>,
+    pub(crate) sidecars: SharedMap<ServiceId, ()>,
     pub(crate) allocated: AddressIndex,
     /// Fixed addresses (`ipv4_address`) from the services' current and previous specs.
     pub(crate) requested: AddressIndex,
@@ -363,6 +365,7 @@ impl State {
     pub(crate) fn put_service(&mut self, service: Arc<Service>) {
         self.unindex_addresses(service.id);
         self.index_addresses(&service);
+        self.index_sidecar(&service);
 
         let name = service.spec.name.as_str().to_owned();
         let by_name = &mut self.indexes.service_by_name;

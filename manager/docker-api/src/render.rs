@@ -9,7 +9,7 @@ use common::NetworkId;
 use common::network::{INGRESS, Port};
 use common::service::{Service, TaskSpec};
 use common::status::TaskView;
-use common::task::{DesiredState, Failure, Slot, TaskState};
+use common::task::{DesiredState, Failure, Slot, TaskState, assignment};
 use common::time::calendar::rfc3339;
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -127,7 +127,7 @@ pub(crate) fn state(task: &TaskView) -> TaskState {
 }
 
 pub(crate) fn container_name(task: &TaskView) -> String {
-    format!("{}.{}", task.name(), task.id)
+    assignment::container_name(&task.service_name, task.slot, task.id)
 }
 
 fn status(task: &TaskView, container: Option<&str>) -> Value {

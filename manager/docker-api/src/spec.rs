@@ -19,6 +19,9 @@ use common::service::{Mode, RestartCondition, RestartPolicy, STACK_LABEL, Servic
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// skep keeps facts such as the directory of a stack in labels that begin with this.
+const OWN_LABELS: &str = "skep.";
+
 /// `random` gives the name if the request has none.
 pub(crate) fn new(given: Fields<'_>, random: u64) -> Read<ServiceSpec> {
     let template = given.section("TaskTemplate")?;
@@ -37,20 +40,25 @@ pub(crate) fn updated(current: &ServiceSpec, given: Fields<'_>) -> Read<ServiceS
         spec.name = name;
     }
     spec.labels = given.get("Labels")?;
+    for (key, value) in &current.labels {
+        if key.starts_with(OWN_LABELS) && !spec.labels.contains_key(key) {
+            spec.labels.insert(key.clone(), value.clone());
+        }
+    }
     if spec.stack.is_none() {
         spec.stack = spec.labels.get(STACK_LABEL).and_then(|it| it.parse().ok());
     }
 
-    spec.mode = mode(given.section("Mode")?, current.mode)?;
+    spec.mode = mode(given.section("Mode")?, current)?;
     spec.update = update_policy(given, "UpdateConfig", &current.update)?;
     spec.rollback = update_policy(given, "RollbackConfig", &current.rollback)?;
 
     let endpoint = given.section("EndpointSpec")?;
     let endpoint_mode = endpoint.choice("Mode", EndpointMode::VALUES)?;
     spec.endpoint = endpoint_mode.unwrap_or_default();
-    let ports = endpoint.items("Ports")?.into_iter();
-    let ports = ports.map(|it| port(it, &current.ports));
-    replace_unless_reordered(&mut spec.ports, ports.collect::<Read<_>>()?);
+    let ports = endpoint.items("Ports")?.into_iter().map(port);
+    let ports = keep_restrictions(ports.collect::<Read<_>>()?, &current.ports)?;
+    replace_unless_reordered(&mut spec.ports, ports);
 
     let task = Arc::make_mut(&mut spec.task);
     let template = given.section("TaskTemplate")?;
@@ -63,7 +71,9 @@ pub(crate) fn updated(current: &ServiceSpec, given: Fields<'_>) -> Read<ServiceS
     }
     read_networks(&networks, task)?;
 
-    if spec.is_at_most_one_by_default() && !current.is_at_most_one_by_default() {
+    // Scaling must not replace the tasks that stay.
+    let gets_default = spec.is_at_most_one_by_default() && !current.is_at_most_one_by_default();
+    if gets_default && !spec.equals_except_mode(current) {
         Arc::make_mut(&mut spec.task).at_most_one = true;
     }
     Ok(spec)
@@ -80,7 +90,7 @@ fn replace_unless_reordered<T: PartialEq>(current: &mut Vec<T>, given: Vec<T>) {
     }
 }
 
-fn mode(given: Fields<'_>, current: Mode) -> Read<Mode> {
+fn mode(given: Fields<'_>, current: &ServiceSpec) -> Read<Mode> {
     if given.has("Global") {
         return Ok(Mode::Global);
     }
@@ -89,6 +99,9 @@ fn mode(given: Fields<'_>, current: Mode) -> Read<Mode> {
     }
     if !given.has("ReplicatedJob") {
         let replicas = given.section("Replicated")?.optional("Replicas")?;
+        if replicas.is_none() && current.autoscale.is_some() {
+            return Ok(current.mode);
+        }
         let replicas = replicas.unwrap_or(1);
         return Ok(Mode::Replicated { replicas });
     }
@@ -102,8 +115,8 @@ fn mode(given: Fields<'_>, current: Mode) -> Read<Mode> {
         completions,
         concurrent_max: 0,
     };
-    if current == unlimited && concurrent_max == completions {
-        return Ok(current);
+    if current.mode == unlimited && concurrent_max == completions {
+        return Ok(unlimited);
     }
     Ok(Mode::ReplicatedJob {
         completions,
@@ -148,29 +161,52 @@ fn update_policy(
     })
 }
 
-/// A port stays as restricted as it was, also if one of its two numbers changes.
-fn port(given: Fields<'_>, current: &[Port]) -> Read<Port> {
+fn port(given: Fields<'_>) -> Read<Port> {
     let target = given.non_empty("TargetPort")?;
-    let target = target.ok_or(FieldError::Missing("TargetPort"))?;
-    let published = given.non_empty("PublishedPort")?;
     let protocol = given.choice("Protocol", Protocol::VALUES)?;
-    let protocol = protocol.unwrap_or(Protocol::Tcp);
     let mode = given.choice("PublishMode", PortMode::VALUES)?;
 
-    let candidates = || current.iter().filter(|it| it.protocol == protocol);
-    let previous = candidates()
-        .find(|it| it.target == target && it.published == published)
-        .or_else(|| candidates().find(|it| it.target == target))
-        .or_else(|| candidates().find(|it| published.is_some() && it.published == published));
-
     Ok(Port {
-        target,
-        published,
-        protocol,
+        target: target.ok_or(FieldError::Missing("TargetPort"))?,
+        published: given.non_empty("PublishedPort")?,
+        protocol: protocol.unwrap_or(Protocol::Tcp),
         mode: mode.unwrap_or(PortMode::Ingress),
-        host_ip: previous.and_then(|it| it.host_ip),
-        allowed_sources: previous.map_or_else(Vec::new, |it| it.allowed_sources.clone()),
+        host_ip: None,
+        allowed_sources: Vec::new(),
     })
+}
+
+/// A port stays as restricted as it was, also if one of its two numbers changes.
+fn keep_restrictions(mut ports: Vec<Port>, current: &[Port]) -> Read<Vec<Port>> {
+    let best_match_first: [fn(&Port, &Port) -> bool; 3] = [
+        |old, new| old.target == new.target && old.published == new.published,
+        |old, new| old.target == new.target,
+        |old, new| old.published.is_some() && old.published == new.published,
+    ];
+
+    let mut added: Vec<&mut Port> = ports.iter_mut().collect();
+    let mut removed: Vec<&Port> = current.iter().collect();
+    for is_same in best_match_first {
+        added.retain_mut(|new| {
+            let is_previous = |old: &&Port| old.protocol == new.protocol && is_same(old, new);
+            let Some(index) = removed.iter().position(is_previous) else {
+                return true;
+            };
+
+            let old = removed.remove(index);
+            new.host_ip = old.host_ip;
+            new.allowed_sources.clone_from(&old.allowed_sources);
+            false
+        });
+    }
+
+    let is_restricted = |it: &&Port| it.host_ip.is_some() || !it.allowed_sources.is_empty();
+    if !added.is_empty() && removed.iter().any(is_restricted) {
+        let reason = "a port for all would replace one that only some addresses can reach: change \
+                      it with `skep`";
+        return Err(invalid("Ports", reason));
+    }
+    Ok(ports)
 }
 
 fn read_task(given: Fields<'_>, task: &mut TaskSpec) -> Read<()> {
@@ -267,23 +303,28 @@ fn read_networks(given: &[Fields<'_>], task: &mut TaskSpec) -> Read<()> {
 
     for attachment in given {
         let target: String = attachment.required("Target")?;
-        match target.as_str() {
-            "host" => mode = ContainerNetwork::Host,
-            "none" => mode = ContainerNetwork::None,
-            _ => {
-                let (name, current) = current_attachment(task, target);
-                let updated = Attachment {
-                    aliases: attachment.get("Aliases")?,
-                    driver_options: attachment.get("DriverOpts")?,
-                    ..current
-                };
-                networks.insert(name, updated);
-            }
+        if let Some(given_mode) = ContainerNetwork::parse_mode(&target) {
+            mode = given_mode;
+            continue;
         }
+
+        let (name, current) = current_attachment(task, target);
+        let updated = Attachment {
+            aliases: attachment.get("Aliases")?,
+            driver_options: attachment.get("DriverOpts")?,
+            ..current
+        };
+        networks.insert(name, updated);
+    }
+
+    // `docker stack deploy` drops `network_mode`. The sidecar of a VPN must not get out that way.
+    if task.container.network.owner().is_some() && mode == ContainerNetwork::Engine {
+        let reason = "the service uses the network of another one: change that with `skep`";
+        return Err(invalid("Networks", reason));
     }
 
     if mode != ContainerNetwork::Engine && given.len() > 1 {
-        let reason = "`host` and `none` cannot be combined with other networks";
+        let reason = format!("`{mode}` cannot be combined with other networks");
         return Err(invalid("Networks", reason));
     }
 

@@ -31,7 +31,6 @@ enums! {
     default "pull_policy": container::PullPolicy = PullPolicy { Always Missing Never }
     default "image_share": container::ImageShare = ImageShare { Prefer Only Never }
     default "docker_api": container::DockerApi = DockerApi { Swarm AllNodes Engine }
-    default "network": container::ContainerNetwork = ContainerNetwork { Engine Host None }
     default "bind.missing": bind::MissingPath = MissingPath { Reject Create }
     "bind.propagation": bind::Propagation = Propagation {
         Private RecursivePrivate Shared RecursiveShared Slave RecursiveSlave
@@ -45,12 +44,19 @@ enums! {
 }
 
 oneof_messages! {
+    default "container.network": v1::ContainerNetwork = ContainerNetwork;
     "container.health": v1::HealthCheck = HealthCheck;
     "container.extra_hosts": v1::HostAddress = HostAddress;
     "kernel.memory_swap": kernel::Swap = Swap;
 }
 
 oneofs! {
+    v1::container_network::Of = ContainerNetwork {
+        [Engine(Empty {})] = [Engine];
+        [Host(Empty {})] = [Host];
+        [None(Empty {})] = [None];
+        [Service(name)] = [Service(name)] name;
+    }
     health_check::Of = HealthCheck {
         [Disabled(Empty {})] = [Disabled];
         [Enabled(probe)] = [Enabled(probe)] probe;

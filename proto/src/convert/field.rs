@@ -492,7 +492,7 @@ macro_rules! oneofs {
 
 /// Converts messages that contain only a `oneof` with the name `of`.
 macro_rules! oneof_messages {
-    ($($name:literal: $wire:path = $ours:path;)*) => {$(
+    ($($($default:ident)? $name:literal: $wire:path = $ours:path;)*) => {$(
         impl TryFrom<$wire> for $ours {
             type Error = $crate::convert::Malformed;
 
@@ -507,7 +507,7 @@ macro_rules! oneof_messages {
             }
         }
 
-        $crate::convert::field::nested! { : $wire, $ours }
+        $crate::convert::field::nested! { $($default)? : $wire, $ours }
     )*};
 }
 

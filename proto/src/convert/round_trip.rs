@@ -485,6 +485,7 @@ fn assignments() {
         target_ports: vec![80],
         was_running: true,
         keeps_anonymous_volumes: true,
+        network_container: Some("vpn.1.abc".to_owned()),
         addresses: addresses(),
     };
     let put = vec![

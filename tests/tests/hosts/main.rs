@@ -53,6 +53,7 @@ mod schedules;
 mod secrets;
 mod services;
 mod shutdown;
+mod sidecars;
 mod slow_engine;
 mod smoke;
 mod stack_files;

@@ -37,6 +37,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         keeps_anonymous_volumes: false,
+        network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(container)),
     }

@@ -41,7 +41,7 @@ impl NetworkFlags {
 impl NetworkUpdateFlags {
     pub(super) fn apply(&self, task: &mut TaskSpec) -> Result<(), Invalid> {
         for name in &self.networks_removed {
-            if builtin_network(name).is_some_and(|it| it == task.container.network) {
+            if ContainerNetwork::parse_mode(name).is_some_and(|it| it == task.container.network) {
                 task.container.network = ContainerNetwork::Engine;
             }
 
@@ -54,17 +54,9 @@ impl NetworkUpdateFlags {
     }
 }
 
-fn builtin_network(name: &str) -> Option<ContainerNetwork> {
-    match name {
-        "host" => Some(ContainerNetwork::Host),
-        "none" => Some(ContainerNetwork::None),
-        _ => None,
-    }
-}
-
 fn attach(task: &mut TaskSpec, networks: &[NetworkArg]) -> Result<(), Invalid> {
     for NetworkArg { name, attachment } in networks {
-        match builtin_network(name) {
+        match ContainerNetwork::parse_mode(name) {
             Some(network) => task.container.network = network,
             None => {
                 task.networks.insert(name.clone(), attachment.clone());
@@ -74,7 +66,7 @@ fn attach(task: &mut TaskSpec, networks: &[NetworkArg]) -> Result<(), Invalid> {
 
     if task.container.network != ContainerNetwork::Engine && !task.networks.is_empty() {
         return Err(Invalid::ExclusiveNetwork(
-            task.container.network.as_str().to_owned(),
+            task.container.network.to_string(),
         ));
     }
     Ok(())
@@ -98,7 +90,7 @@ fn parse_network(text: &str) -> Result<NetworkArg, Invalid> {
         driver_options: driver_options.into_iter().collect(),
         ..Attachment::default()
     };
-    if builtin_network(&name).is_some() && attachment != Attachment::default() {
+    if ContainerNetwork::parse_mode(&name).is_some() && attachment != Attachment::default() {
         return Err(Invalid::NetworkTakesNoOptions(name));
     }
 

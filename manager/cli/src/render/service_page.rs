@@ -221,10 +221,10 @@ fn separate_words(key: &str) -> String {
 
 fn networks(service: &Service) -> String {
     let spec = &service.spec;
-    let networks: Vec<String> = match spec.task.container.network {
+    let networks: Vec<String> = match &spec.task.container.network {
         ContainerNetwork::Engine => spec.task.networks.keys().cloned().collect(),
-        builtin @ (ContainerNetwork::Host | ContainerNetwork::None) => {
-            vec![builtin.as_str().to_owned()]
+        mode @ (ContainerNetwork::Host | ContainerNetwork::None | ContainerNetwork::Service(_)) => {
+            vec![mode.to_string()]
         }
     };
     let has_endpoint = spec.endpoint != EndpointMode::default() || !spec.ports.is_empty();

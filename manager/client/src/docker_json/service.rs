@@ -209,14 +209,14 @@ fn port(port: &Port) -> Object {
 }
 
 fn networks(task: &TaskSpec) -> Vec<Object> {
-    match task.container.network {
+    match &task.container.network {
         ContainerNetwork::Engine => task
             .networks
             .iter()
             .map(|(network, it)| attachment(network, it))
             .collect(),
-        network @ (ContainerNetwork::Host | ContainerNetwork::None) => {
-            vec![object(&[("Target", &network.as_str())])]
+        mode @ (ContainerNetwork::Host | ContainerNetwork::None | ContainerNetwork::Service(_)) => {
+            vec![object(&[("Target", &mode.to_string())])]
         }
     }
 }

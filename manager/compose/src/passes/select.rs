@@ -224,10 +224,9 @@ pub(crate) fn drop_unused(tree: &mut YamlNode) {
         let service = &entry.node;
         let networks = used.entry("networks").or_default();
         networks.extend(service.map_at("networks").map(|(name, _)| name.clone()));
-        let mode = service.text_at("network_mode");
-        if service.get("networks").is_none_or(YamlNode::is_null)
-            && !matches!(mode, Some("host" | "none"))
-        {
+        let mode = service.text_at("network_mode").unwrap_or_default();
+        let has_own_network = !matches!(mode, "host" | "none") && !mode.starts_with("service:");
+        if has_own_network && service.get("networks").is_none_or(YamlNode::is_null) {
             networks.insert("default".to_owned());
         }
 

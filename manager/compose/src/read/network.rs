@@ -19,12 +19,23 @@ pub(super) fn network(fields: &Fields<'_>) -> ServiceNetwork {
             fields.report.warn(Fault::new(at, text));
             None
         }
-        Some(other) => {
+        Some(mode) if mode.starts_with("service:") => {
+            let owner = mode.trim_start_matches("service:");
+            Some(ServiceNetwork::Service(owner.to_owned()))
+        }
+        Some(mode) if mode.starts_with("container:") => {
+            let name = mode.trim_start_matches("container:");
             let text = format!(
-                "`network_mode: {}` is not supported: tasks on different nodes cannot share it",
-                quote(other).trim_matches('`')
+                "no service of this project has the `container_name` {}",
+                quote(name)
             );
-            let hint = "use `host` or `none`, or connect services through `networks`";
+            let hint = "for a service of another stack, write `service:STACK_SERVICE`";
+            fields.report.error(Fault::new(at, text).hint(hint));
+            None
+        }
+        Some(other) => {
+            let text = format!("unknown `network_mode` {}", quote(other));
+            let hint = "use `host`, `none` or `service:NAME`, or name the network under `networks`";
             fields.report.error(Fault::new(at, text).hint(hint));
             None
         }

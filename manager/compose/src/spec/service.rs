@@ -34,6 +34,8 @@ impl ServiceConverter<'_> {
             &name,
         );
 
+        self.check_network_owner();
+
         // An invalid name ends the conversion only below, so that the other errors are reported
         // too.
         let task = self.task();

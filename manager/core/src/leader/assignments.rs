@@ -84,6 +84,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         target_ports: ports.map(|it| it.target).chain(of_domains).collect(),
         was_running: task.ran.is_some(),
         keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
+        network_container: state.network_container(task),
     })
 }
 

@@ -208,6 +208,7 @@ impl<'a> Draft<'a> {
             created: self.now,
             ran: None,
             addresses: BTreeMap::new(),
+            network_owner: None,
         };
 
         let created = ChangedTask {

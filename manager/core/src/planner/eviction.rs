@@ -2,7 +2,7 @@
 
 use crate::planner::draft::Draft;
 use crate::planner::reported_state::ReportedState;
-use crate::planner::{anonymous_volumes, scheduler, scheduler::TaskGroup};
+use crate::planner::{anonymous_volumes, scheduler, scheduler::TaskGroup, sidecars};
 use crate::state::homes::{self, Tie};
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
@@ -128,7 +128,8 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
     // The task's own template counts, because an update handles new constraints of the service.
     let constraints = &service.task_spec(task.template).constraints;
     let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()))
-        || homes::forbidding_volume(draft.state, task, node.id).is_some();
+        || homes::forbidding_volume(draft.state, task, node.id).is_some()
+        || sidecars::must_leave(draft, service, task, node.id);
     let is_given_up = is_stuck(draft.reported, task, draft.now.at)
         && can_move(draft, service, task, node)
         && !has_data_on(draft, service, task, node.id)

@@ -155,6 +155,8 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
 
     let has_own_address = !task.host_ports.is_empty()
         || task.container.network == ContainerNetwork::Host
+        || task.container.network.owner().is_some()
+        || draft.state.sidecars_of(service).next().is_some()
         || fixed_addresses(task).next().is_some()
         || spec.endpoint == EndpointMode::DnsRoundRobin;
 

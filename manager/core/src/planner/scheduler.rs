@@ -19,7 +19,9 @@ pub(crate) use task_group::TaskGroup;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::replacements::{self, Replacements};
-use crate::planner::{anonymous_volumes, at_most_one, dependencies, memory, update_policy};
+use crate::planner::{
+    anonymous_volumes, at_most_one, dependencies, memory, sidecars, update_policy,
+};
 use crate::state::{Load, homes};
 use candidate::{Candidate, index_of};
 use common::node::Node;
@@ -95,6 +97,8 @@ pub(crate) fn check_room<'a>(
         let mut candidates = candidates(draft, &loads, group);
         let index = index_of(&candidates, node).ok_or((service, Refusal::Down))?;
         let candidate = &mut candidates[index];
+        // Sidecars and their owners follow the data.
+        candidate.sidecar_refusal = None;
 
         for _ in 0..count {
             filter::check(draft, group.spec, candidate).map_err(|it| (service, it))?;
@@ -178,6 +182,7 @@ impl Placer<'_, '_> {
                 task: task.clone(),
                 created_directories: homes::created_directories(self.draft.state, &volumes),
                 volumes,
+                of_sidecars: sidecars::homeless_volumes(self.draft, group.service),
                 previous_node: previous_nodes.get(&task.slot).copied(),
             };
 
@@ -322,6 +327,7 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
         total: node.description.resources,
         load: *load,
         is_only_choice: group.service.spec.mode.is_per_node(),
+        sidecar_refusal: sidecars::refusal(draft, group.service, group.spec, node.id).map(Box::new),
         is_overloaded: draft.reported.overload(node.id).is_some(),
         ..Candidate::default()
     };

@@ -65,7 +65,8 @@ fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     if ignores_ports && !spec.ports.is_empty() {
         warnings.push(
             "published ports are ignored: with the host network, the program opens its ports \
-             itself; without a network, it is not reachable"
+             itself; without a network, it is not reachable; with that of another service, that \
+             one must publish them"
                 .to_owned(),
         );
     }

@@ -46,8 +46,10 @@ enum SpecError {
     StartFirst { action: &'static str },
     #[error("a job cannot have a domain, because its tasks end")]
     DomainOfJob,
-    #[error("a service with a domain needs a network of the cluster, not `host` or `none`")]
+    #[error("a service with a domain needs its own network, not `host`, `none` or `service:NAME`")]
     DomainWithoutNetwork,
+    #[error("a service cannot use its own network with `service:NAME`")]
+    SidecarOfItself,
     #[error("{0} cannot redirect to itself")]
     RedirectLoop(DomainName),
     #[error("no name can redirect to {0}, because that is a wildcard")]
@@ -165,6 +167,9 @@ fn check_settings(spec: &ServiceSpec) -> Checked {
     check_ports(spec)?;
     check_domains(spec)?;
     check_addresses(spec)?;
+    if spec.task.container.network.owner() == Some(&spec.name) {
+        return Err(SpecError::SidecarOfItself);
+    }
     for policy in spec.task.standby_policies.values() {
         policy.check()?;
     }

@@ -328,6 +328,8 @@ impl State {
             return Ok(());
         };
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
+
+        self.assign_network_owner(task)?;
         if let Some(spec) = self.task_spec(task).cloned() {
             task.addresses = self.allocate_addresses(&spec, node)?;
         }

@@ -203,6 +203,10 @@ impl Graph {
             }
         }
 
+        for sidecar in state.sidecars() {
+            graph.add_sidecar(state, sidecar);
+        }
+
         for volume in state
             .volumes()
             .filter(|it| it.name.kind() == VolumeKind::Bind)
@@ -252,6 +256,17 @@ impl Graph {
                     policy: spec.standby_policies.get(mount.source.text).copied(),
                 });
             }
+        }
+    }
+
+    /// All services that share a network run on one node.
+    fn add_sidecar(&mut self, state: &State, sidecar: &Service) {
+        let members = state.sharing_network(sidecar);
+        let mounts = members.flat_map(|it| homes::volumes(state, it, &it.spec.task, FIRST_SLOT));
+        let tied: Vec<TaskVolume<'_>> = mounts.filter(|it| it.tie.sets_home()).collect();
+
+        for mount in &tied {
+            self.link(&tied[0].name, &mount.name);
         }
     }
 

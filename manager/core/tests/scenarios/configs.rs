@@ -97,6 +97,7 @@ impl World {
             failure: None,
         };
         let task = Task {
+            network_owner: None,
             id,
             service,
             slot: Slot::Replica(u32::try_from(self.version).expect("few changes")),

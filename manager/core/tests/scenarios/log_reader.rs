@@ -87,6 +87,7 @@ impl World {
             ..Stamp::default()
         };
         self.commit(Change::CreateTask(Box::new(Task {
+            network_owner: None,
             id,
             service: SERVICE,
             slot: Slot::Replica(slot),

@@ -169,13 +169,14 @@ pub(super) fn full_container() -> ContainerSpec {
 #[test]
 fn containers() {
     let plain = ContainerSpec::of_image("redis".parse().expect("an image"));
-    let edits: [&dyn Fn(&mut ContainerSpec); 7] = [
+    let edits: [&dyn Fn(&mut ContainerSpec); 8] = [
         &|_| {},
         &|it| *it = full_container(),
         &|it| (it.entrypoint, it.args) = (Some(Vec::new()), Some(Vec::new())),
         &|it| it.kernel.memory_swap = Some(Swap::Unlimited),
         &|it| (it.network, it.pull_policy) = (ContainerNetwork::None, PullPolicy::Always),
         &|it| it.image_share = ImageShare::Never,
+        &|it| it.network = ContainerNetwork::Service("vpn".parse().expect("a name")),
         &|it| (it.init, it.logging) = (Some(true), Some(Logging::default())),
     ];
     for edit in edits {
@@ -224,7 +225,10 @@ fn invalid_container_specs_are_rejected() {
         (|it| it.image = "A".to_owned(), "container.image"),
         (|it| it.mounts[0].source = None, "mount.source"),
         (|it| it.pull_policy = Some(0), "container.pull_policy"),
-        (|it| it.network = Some(9), "container.network"),
+        (
+            |it| it.network = Some(v1::ContainerNetwork { of: None }),
+            "container.network",
+        ),
         (
             |it| it.dns.as_mut().expect("set").servers[0].push('x'),
             "dns.servers",

@@ -184,6 +184,7 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         keeps_anonymous_volumes: false,
+        network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(
             "redis:7".parse().unwrap(),

@@ -41,7 +41,10 @@ pub(in crate::engine::docker) fn container(
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: Some(whole_seconds(spec.stop_grace)),
         exposed_ports: non_empty(&ports),
-        host_config: Some(host_config(&assignment.spec)),
+        host_config: Some(HostConfig {
+            network_mode: network_mode(assignment),
+            ..host_config(&assignment.spec)
+        }),
         ..ContainerCreateBody::default()
     }
 }
@@ -89,7 +92,6 @@ fn host_config(task: &TaskSpec) -> HostConfig {
         mounts: Some(mounts.mounts),
         binds: non_empty(&mounts.binds),
         tmpfs: pairs(&mounts.tmpfs),
-        network_mode: network(spec),
         dns: non_empty(&servers),
         dns_search: non_empty(&dns.search),
         dns_options: non_empty(&dns.options),
@@ -108,10 +110,15 @@ fn host_config(task: &TaskSpec) -> HostConfig {
     }
 }
 
-fn network(spec: &ContainerSpec) -> Option<String> {
-    match spec.network {
+fn network_mode(assignment: &Assignment) -> Option<String> {
+    match &assignment.spec.container.network {
         ContainerNetwork::Engine => None,
-        ContainerNetwork::Host | ContainerNetwork::None => Some(spec.network.as_str().to_owned()),
+        mode @ (ContainerNetwork::Host | ContainerNetwork::None) => Some(mode.to_string()),
+        // A sidecar of a VPN must never get a network of its own. Without its owner, it has none.
+        ContainerNetwork::Service(_) => match &assignment.network_container {
+            Some(owner) => Some(format!("container:{owner}")),
+            None => Some(ContainerNetwork::None.to_string()),
+        },
     }
 }
 

@@ -13,6 +13,7 @@ use common::container::{
     UtsNamespace, VolumeMount,
 };
 use common::node::resources::Resources;
+use common::service::STACK_LABEL;
 use common::service::TaskSpec;
 use common::task::assignment::Assignment;
 use common::task::{DesiredState, Slot};
@@ -39,6 +40,7 @@ fn assignment(container: ContainerSpec) -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         keeps_anonymous_volumes: false,
+        network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec {
             pids_max: Some(50),

@@ -2,6 +2,7 @@
 
 use super::ServiceConverter;
 use crate::model::{Attachment, Link, Named, Port, Service, ServiceNetwork};
+use crate::problem::quote;
 use crate::spec::stack::NODE_NETWORKS;
 use common::Name;
 use common::container::ContainerNetwork;
@@ -13,6 +14,7 @@ impl ServiceConverter<'_> {
         match &self.service.network {
             ServiceNetwork::Host => ContainerNetwork::Host,
             ServiceNetwork::None => ContainerNetwork::None,
+            ServiceNetwork::Service(owner) => self.network_of(owner),
             ServiceNetwork::Attached { networks, .. } => {
                 let names: Vec<&str> = networks.keys().map(|key| self.network_name(key)).collect();
                 let node_network = names.iter().find(|it| NODE_NETWORKS.contains(*it));
@@ -30,6 +32,31 @@ impl ServiceConverter<'_> {
         }
     }
 
+    /// A name that is not in the project is that of a service in another stack.
+    fn network_of(&self, owner: &str) -> ContainerNetwork {
+        let services = &self.loaded.project.services;
+        let name = if services.contains_key(owner) {
+            self.full_name(owner)
+        } else {
+            owner.parse()
+        };
+
+        match name {
+            Ok(name) if services.contains_key(owner) || owner.contains('_') => {
+                ContainerNetwork::Service(name)
+            }
+            Ok(_) | Err(_) => {
+                let text = format!("no such service: {}", quote(owner));
+                let fault = self.fault(&["network_mode"], text);
+                let fault =
+                    fault.hint("for a service of another stack, write `service:STACK_SERVICE`");
+                self.report
+                    .error(fault.suggest(owner, services.keys().map(String::as_str)));
+                ContainerNetwork::None
+            }
+        }
+    }
+
     /// Returns the published ports. There are none on the networks `host` and `none`, where the
     /// engine cannot publish any.
     pub(super) fn ports(&self) -> Vec<Port> {
@@ -39,6 +66,7 @@ impl ServiceConverter<'_> {
                 "on the host network, the container opens its ports on the node directly"
             }
             ContainerNetwork::None => "the service has no network",
+            ContainerNetwork::Service(_) => "the service whose network it uses must publish them",
         };
 
         if !self.service.ports.is_empty() {

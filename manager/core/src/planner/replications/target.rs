@@ -51,7 +51,7 @@ pub(crate) fn check_allowed(
 ) -> Result<(), Unsuitable> {
     filter::check_availability(node).map_err(Unsuitable::Unavailable)?;
 
-    for service in services(draft, group) {
+    for service in services(draft, group).flat_map(|it| draft.state.sharing_network(it)) {
         filter::check_constraints(node, &service.spec.task)
             .map_err(|refusal| cannot_run(service, refusal))?;
     }

@@ -29,6 +29,8 @@ pub(crate) struct Candidate {
     /// The node's engine is slow, so the task goes there only for its data or as the last choice.
     pub(crate) is_overloaded: bool,
     pub(crate) volume_affinity: VolumeAffinity,
+    /// Why the node does not suit the service as a sidecar, or as the owner of a network.
+    pub(crate) sidecar_refusal: Option<Box<Refusal>>,
     pub(crate) address_error: Option<Box<AllocationError>>,
     /// The free generic resources. They are set only if the spec requests some.
     pub(crate) generic_free: GenericResources,

@@ -24,6 +24,9 @@ pub(crate) fn check(
         return Err(refusal.clone());
     }
     check_constraints(node, spec)?;
+    if let Some(refusal) = &candidate.sidecar_refusal {
+        return Err(Refusal::clone(refusal));
+    }
 
     if let Some(shortage) = candidate.free().shortage_for(spec.reservations) {
         return Err(Refusal::Resources {

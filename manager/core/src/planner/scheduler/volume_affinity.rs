@@ -12,6 +12,7 @@ use crate::state::homes::{TaskVolume, Tie};
 use crate::state::lookup;
 use common::NodeId;
 use common::node::{Availability, NodeState};
+use common::service::Service;
 use common::task::{DesiredState, Task};
 use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
 use std::time::Duration;
@@ -29,6 +30,8 @@ pub(super) struct TaskData<'a> {
     pub(super) group: TaskGroup<'a>,
     pub(super) task: Task,
     pub(super) volumes: Vec<TaskVolume<'a>>,
+    /// See [`sidecars::homeless_volumes`](crate::planner::sidecars::homeless_volumes).
+    pub(super) of_sidecars: Vec<(&'a Service, VolumeName)>,
     /// The node with the anonymous volumes of the slot's previous task.
     pub(super) previous_node: Option<NodeId>,
     /// See [`homes::created_directories`](crate::state::homes::created_directories).
@@ -41,6 +44,7 @@ impl TaskData<'_> {
         let matters = |it: &TaskVolume<'_>| !matches!(it.tie, Tie::EachNode | Tie::Shared);
         self.previous_node.is_some()
             || !self.created_directories.is_empty()
+            || !self.of_sidecars.is_empty()
             || self.volumes.iter().any(matters)
     }
 }
@@ -80,7 +84,7 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
         return refuse(candidates, &refusal, |_| true);
     }
 
-    let mut homeless = Vec::new();
+    let mut homeless = data.of_sidecars.clone();
     for volume in &data.volumes {
         // A task must not take the data of a former home for its own.
         if matches!(volume.tie, Tie::PreferHome | Tie::AvoidHome) {
@@ -93,7 +97,7 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
 
         match (volume.tie, draft.home(&volume.name)) {
             (Tie::Home, Some(home)) => require_home(draft, volume, home, candidates),
-            (Tie::Home, None) => homeless.push(volume),
+            (Tie::Home, None) => homeless.push((data.group.service, volume.name.clone())),
             (Tie::PreferHome, Some(home)) => prefer(candidates, |node| node == home),
             (Tie::PreferHome, None) | (Tie::PreferContent, _) => {
                 await_reports(draft, data, &volume.name, READER_REPORTS_WAIT, candidates);

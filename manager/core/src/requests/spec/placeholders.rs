@@ -28,6 +28,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         target_ports: Vec::new(),
         was_running: false,
         keeps_anonymous_volumes: false,
+        network_container: None,
         addresses: BTreeMap::new(),
     };
     let platform = Platform::from_machine("linux", "armv7l");

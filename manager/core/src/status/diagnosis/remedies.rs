@@ -387,6 +387,8 @@ impl Remedies<'_> {
             | Refusal::VolumeInUse
             | Refusal::VolumeMoving { .. }
             | Refusal::UnsuitableForGroup { .. }
+            | Refusal::WithoutNetworkOwner { .. }
+            | Refusal::UnsuitableForSidecar { .. }
             | Refusal::VolumesNotReported { .. }
             | Refusal::VolumeBeingRemoved { .. }
             | Refusal::ImageBeingPulled => Vec::new(),

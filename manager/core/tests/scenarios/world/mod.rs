@@ -4,7 +4,7 @@
 //! node a machine=aarch64 memory=1g cpus=2 generic=gpu:2 label=zone=west role=manager
 //! service web replicas=3 image=web:1 reserve=300m generic=gpu:1 constraint=node.labels.zone==west
 //!             restart=any delay=5s attempts=2 window=10s max-per-node=1 | global
-//!             spread=node.labels.zone
+//!             spread=node.labels.zone network=service:vpn
 //!             parallelism=1 order=start-first action=rollback monitor=5s ratio=0.3
 //!             deadline=10m update-delay=1s needs=db:healthy,migrate:complete,cache? at-most-one
 //!             port=80 volume=data:strict,/srv/db:ro device=/dev/ttyUSB0 share=only

@@ -1,6 +1,8 @@
 //! Parses the settings of services in a scenario.
 
-use common::container::{Access, BindMount, Device, ImageShare, Mount, MountSource, VolumeMount};
+use common::container::{
+    Access, BindMount, ContainerNetwork, Device, ImageShare, Mount, MountSource, VolumeMount,
+};
 use common::formats::units::{parse_bytes, parse_duration};
 use common::network::{Port, PortMode, Protocol};
 use common::node::resources::GenericResources;
@@ -52,6 +54,9 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     if let Some(share) = get("share") {
         let known = ImageShare::VALUES.iter().find(|(word, _)| *word == share);
         task.container.image_share = known.expect("an image share").1;
+    }
+    if let Some(mode) = get("network") {
+        task.container.network = ContainerNetwork::parse_mode(mode).expect("a network mode");
     }
     if let Some(reserve) = get("reserve") {
         task.reservations.memory_bytes = parse_bytes(reserve).expect("a size");

@@ -26,22 +26,21 @@ struct Member<'a> {
 pub(super) fn annotate(
     draft: &mut Draft<'_>,
     data: &TaskData<'_>,
-    homeless: &[&TaskVolume<'_>],
+    homeless: &[(&Service, VolumeName)],
     candidates: &mut [Candidate],
 ) {
-    let service = data.group.service;
     let others = other_members(draft, data);
 
     let of_others = others.iter().flat_map(|it| &it.volumes);
-    for name in homeless.iter().map(|it| &it.name).chain(of_others) {
+    for name in homeless.iter().map(|(_, name)| name).chain(of_others) {
         if draft.home(name).is_none() {
             let wait = reports_wait(draft, name);
             await_reports(draft, data, name, wait, candidates);
         }
     }
 
-    for volume in homeless {
-        require_existing(draft, service, &volume.name, candidates);
+    for (service, name) in homeless {
+        require_existing(draft, service, name, candidates);
     }
     for member in &others {
         suit_volumes(draft, data, member, candidates);
@@ -140,7 +139,7 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
             continue;
         }
         let volumes = homes::volumes(state, service, &service.spec.task, FIRST_SLOT);
-        if !volumes.is_empty() {
+        if !volumes.is_empty() || state.sharing_network(service).count() > 1 {
             outside.push(member(&**service, &volumes));
         }
     }
@@ -149,9 +148,11 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
     let mut group = vec![member(data.group.service, &data.volumes)];
     let mut checked = 0;
     while let Some(current) = group.get(checked) {
-        let joining: Vec<_> = outside
-            .extract_if(.., |it| share_data(current, it))
-            .collect();
+        let is_joining = |other: &mut Member<'_>| {
+            let mut neighbors = state.sharing_network(current.service);
+            share_data(current, other) || neighbors.any(|it| it.id == other.service.id)
+        };
+        let joining: Vec<_> = outside.extract_if(.., is_joining).collect();
         group.extend(joining);
         checked += 1;
     }
