@@ -3,7 +3,9 @@
 use crate::environment::Environment;
 use crate::model::Project;
 use crate::passes::loader::{FileContext, Loader, parent};
-use crate::passes::{include, interpolate, merge, one_shot, references, resolve, select, sidecars};
+use crate::passes::{
+    include, interpolate, merge, one_shot, references, resolve, select, sidecars, volumes_from,
+};
 use crate::problem::{Fault, Problem, Problems, Report, quote};
 use crate::request::{FileReader, Request, STANDARD_INPUT, Strictness};
 use crate::source::{Position, Sources, tidy};
@@ -148,6 +150,7 @@ fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlN
     merge::apply_removals(&mut tree);
     one_shot::run_awaited_services_once(&mut tree);
     sidecars::depend_on_network_owners(&mut tree);
+    volumes_from::copy_mounts(&mut tree, &loader.report);
 
     let profiles = profiles(request, &context.environment);
     select::select(&mut tree, &request.services, &profiles, &loader.report);

@@ -15,3 +15,4 @@ pub(crate) mod resolve;
 pub(crate) mod select;
 mod short_syntax;
 pub(crate) mod sidecars;
+pub(crate) mod volumes_from;

@@ -31,6 +31,8 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
 
     // The profiles are only validated here: `select` has already applied them.
     fields.texts("profiles");
+    // A valid `volumes_from` is gone by now.
+    fields.texts("volumes_from");
 
     // All keys are read even if the image is missing, to report all errors at once.
     let has_image = image.is_some();

@@ -134,7 +134,10 @@ pub(super) static SERVICE: Object = Object {
             Value,
         ),
         ("cpus mem_limit mem_reservation pids_limit", Value),
-        ("expose label_file links network_mode tmpfs", Value),
+        (
+            "expose label_file links network_mode tmpfs volumes_from",
+            Value,
+        ),
         ("x-at-most-one x-no-rebalance x-sticky", Flag),
         ("x-domain", List(&DOMAIN)),
         ("x-scale", Mapping(&AUTOSCALE)),
@@ -184,10 +187,6 @@ pub(super) static SERVICE: Object = Object {
         (
             "volume_driver",
             Refused("set `driver` under the top-level `volumes`"),
-        ),
-        (
-            "volumes_from",
-            Refused("list the volumes under `volumes` in both services"),
         ),
         (
             "x-allow-from",
