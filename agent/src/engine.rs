@@ -14,6 +14,7 @@ use agent_core::health::Health;
 use common::task::assignment::Assignment;
 use common::{ClusterId, NodeId};
 use common::{image::NodeImage, node::NodeDescription};
+use common::{network::Attachment, service::TaskSpec};
 use docker::Docker;
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 use tokio::sync::mpsc;
@@ -75,7 +76,22 @@ pub struct NetworkAttachments {
 pub struct NetworkAttachment {
     /// The network's name in the engine.
     pub name: String,
-    pub address: IpAddr,
+    /// `None` lets the engine choose, on a network of the node.
+    pub address: Option<IpAddr>,
+    /// The engine resolves these on a network of the node.
+    pub aliases: Vec<String>,
+}
+
+impl NetworkAttachment {
+    /// Returns the attachments to the networks that only this node has.
+    pub(crate) fn to_node_networks(spec: &TaskSpec) -> Vec<NetworkAttachment> {
+        let attachment = |(name, given): (&String, &Attachment)| NetworkAttachment {
+            name: name.clone(),
+            address: given.ipv4_address,
+            aliases: given.aliases.clone(),
+        };
+        spec.node_networks().map(attachment).collect()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,6 +101,8 @@ pub enum EngineEvent {
     Images,
     /// A volume was added or removed.
     Volumes,
+    /// A macvlan or ipvlan network was created or removed.
+    Networks,
 }
 
 /// The progress of an image pull, for display: `pulling redis:7 (12 of 30 MiB)`.

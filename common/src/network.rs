@@ -111,7 +111,8 @@ string_enum! {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Attachment {
-    /// The network's ID, filled in by the managers: several networks can have had the same name.
+    /// The network's ID, filled in by the managers: several networks can have had the same name. It
+    /// stays `None` for a network of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkId>,
     pub aliases: Vec<String>,

@@ -202,6 +202,9 @@ pub struct Engine {
     pub api_version: String,
     pub labels: BTreeMap<String, String>,
     pub unsupported_limits: Vec<UnsupportedLimit>,
+    /// The names of its macvlan and ipvlan networks, which tasks on this node can join.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub networks: BTreeSet<String>,
 }
 
 /// A resource limit that the engine accepts without an error, but does not enforce.

@@ -9,7 +9,7 @@ pub mod schedule;
 pub mod update;
 
 use crate::backup::BackupPolicy;
-use crate::container::{Access, ContainerSpec, HealthCheck, Mount, MountSource};
+use crate::container::{Access, ContainerNetwork, ContainerSpec, HealthCheck, Mount, MountSource};
 use crate::domains::Route;
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
@@ -316,6 +316,19 @@ impl TaskSpec {
         self.constraints
             .iter()
             .all(|it| it.matches(&node.attributes()))
+    }
+
+    /// Returns the networks that the engine of the task's node must have, such as a macvlan one.
+    /// The managers must have resolved the spec.
+    pub fn node_networks(&self) -> impl Iterator<Item = (&String, &Attachment)> {
+        let is_attached = self.container.network == ContainerNetwork::Engine;
+        let all = self.networks.iter();
+        all.filter(move |(name, it)| is_attached && it.network.is_none() && *name != INGRESS)
+    }
+
+    pub fn has_fixed_address_on_node_network(&self) -> bool {
+        self.node_networks()
+            .any(|(_, it)| it.ipv4_address.is_some())
     }
 
     /// Returns the spec for a command that runs once beside the service. It lacks what would

@@ -3,7 +3,9 @@
 //! most lanes follow the engine's [`Pace`].
 
 use crate::agent::task_io::TaskIo;
-use crate::engine::{ContainerEngine, OperationResult, Owner, PullProgress};
+use crate::engine::{
+    ContainerEngine, NetworkAttachment, NetworkAttachments, OperationResult, Owner, PullProgress,
+};
 use crate::images::Images;
 use crate::waiting::{Clock, Running, send_if_new, sleep_until};
 use crate::{agent::configs::ConfigMounts, network::Networks, watchdog::LeaseGuard};
@@ -56,6 +58,7 @@ pub(crate) struct Job {
     pub(crate) is_one_off: bool,
     pub(crate) stop_grace: Option<Duration>,
     pub(crate) addresses: BTreeMap<NetworkId, IpAddr>,
+    pub(crate) node_networks: Vec<NetworkAttachment>,
 }
 
 #[derive(Default)]
@@ -404,7 +407,7 @@ impl<C: ContainerEngine> Executor<C> {
     }
 
     async fn create(&self, assignment: &Assignment, job: &Job) -> OperationResult<ContainerId> {
-        let attachments = self.networks.attachments_for(&job.addresses).await?;
+        let attachments = self.attachments(job).await?;
 
         let expanded = assignment.expand_placeholders(&job.placeholder_context);
         let mut assignment = expanded.map_err(|it| OperationFailure::Refused {
@@ -422,12 +425,19 @@ impl<C: ContainerEngine> Executor<C> {
             .await
     }
 
+    /// The cluster's networks come first, because the first network has the DNS server.
+    async fn attachments(&self, job: &Job) -> OperationResult<NetworkAttachments> {
+        let mut attachments = self.networks.attachments_for(&job.addresses).await?;
+        attachments.networks.extend_from_slice(&job.node_networks);
+        Ok(attachments)
+    }
+
     async fn start(&self, id: &ContainerId, job: &Job) -> OperationResult<Health> {
         let addresses = &job.addresses;
 
         // The container was created with its first network only.
-        if addresses.len() > 1 {
-            let attachments = self.networks.attachments_for(addresses).await?;
+        if addresses.len() + job.node_networks.len() > 1 {
+            let attachments = self.attachments(job).await?;
             self.containers.connect_networks(id, &attachments).await?;
         }
 
@@ -517,6 +527,7 @@ mod tests {
                 is_one_off: false,
                 stop_grace: None,
                 addresses: BTreeMap::new(),
+                node_networks: Vec::new(),
             });
         }
 

@@ -4,7 +4,7 @@
 use crate::agent::operations::{DockerExtras, Job, Operations};
 use crate::docker_sockets::TaskSockets;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
-use crate::engine::{ContainerEngine, Owner};
+use crate::engine::{ContainerEngine, NetworkAttachment, Owner};
 use crate::waiting::{Running, sleep_until};
 use crate::watchdog::{LeaseGuard, WatchdogHandle};
 use crate::{agent::configs::ConfigStore, network::Networks};
@@ -98,6 +98,9 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             stop_grace: assignment.map(|it| it.spec.container.stop_grace),
             addresses: assignment
                 .map(|it| it.addresses.clone())
+                .unwrap_or_default(),
+            node_networks: assignment
+                .map(|it| NetworkAttachment::to_node_networks(&it.spec))
                 .unwrap_or_default(),
         };
         self.operations.begin(job);

@@ -322,6 +322,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
             }
             EngineEvent::Images => EngineQuery::Images,
             EngineEvent::Volumes => EngineQuery::Volumes,
+            EngineEvent::Networks => EngineQuery::Describe,
         };
         self.schedule
             .request(changed, Instant::now() + IMAGES_DEBOUNCE);

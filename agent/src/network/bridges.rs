@@ -255,7 +255,8 @@ impl Bridges {
         for (id, address) in ordered {
             networks.push(NetworkAttachment {
                 name: self.ready_name(*id)?.to_owned(),
-                address: *address,
+                address: Some(*address),
+                aliases: Vec::new(),
             });
         }
 

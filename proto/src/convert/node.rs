@@ -55,6 +55,7 @@ impl From<v1::Engine> for Engine {
             api_version: wire.api_version,
             labels: wire.labels,
             unsupported_limits,
+            networks: wire.networks.into_iter().collect(),
         }
     }
 }
@@ -66,6 +67,7 @@ impl From<&Engine> for v1::Engine {
             api_version: engine.api_version.clone(),
             labels: engine.labels.clone(),
             unsupported_limits: engine.unsupported_limits.write(),
+            networks: engine.networks.iter().cloned().collect(),
         }
     }
 }

@@ -322,6 +322,7 @@ fn nodes() {
         },
         generic: [("gpu".to_owned(), 2)].into(),
         engine: Engine {
+            networks: ["lan".to_owned()].into(),
             version: "20.10.24".to_owned(),
             api_version: "1.41".to_owned(),
             labels: labels(&[("gpu", "no")]),
@@ -407,7 +408,7 @@ fn tasks() {
         id: TaskId(1),
         lacks_image: true,
         template: Version(7),
-        addresses: [(common::NetworkId(3), [10, 0, 0, 4].into())].into(),
+        addresses: [(NetworkId(3), [10, 0, 0, 4].into())].into(),
         service: ServiceId(2),
         service_name: "web".to_owned(),
         slot,

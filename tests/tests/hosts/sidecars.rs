@@ -61,8 +61,10 @@ fn a_sidecar_stays_with_the_owner_of_its_network() {
     });
     wait_for_all_on(&lab, "rasp2");
 
-    host.shell("skep node update --availability active rasp3; skep volume mv s_app-data rasp3")
-        .ok();
+    host.shell(
+        "skep node update --availability active rasp3; skep volume mv s_app-anonymous-data rasp3",
+    )
+    .ok();
     wait_for_all_on(&lab, "rasp3");
 }
 

@@ -276,12 +276,14 @@ pub(super) fn attach(body: &mut ContainerCreateBody, attachments: &NetworkAttach
 fn endpoint(attachment: &NetworkAttachment) -> EndpointSettings {
     let mut fixed = EndpointIpamConfig::default();
     match attachment.address {
-        IpAddr::V4(address) => fixed.ipv4_address = Some(address.to_string()),
-        IpAddr::V6(address) => fixed.ipv6_address = Some(address.to_string()),
+        Some(IpAddr::V4(address)) => fixed.ipv4_address = Some(address.to_string()),
+        Some(IpAddr::V6(address)) => fixed.ipv6_address = Some(address.to_string()),
+        None => {}
     }
 
     EndpointSettings {
-        ipam_config: Some(fixed),
+        ipam_config: attachment.address.map(|_| fixed),
+        aliases: Some(attachment.aliases.clone()).filter(|it| !it.is_empty()),
         ..EndpointSettings::default()
     }
 }

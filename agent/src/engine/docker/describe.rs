@@ -1,14 +1,20 @@
 //! Converts what Docker reports about the machine and the engine.
 
 use crate::engine::host;
-use bollard::models::{SystemInfo, SystemVersion};
+use bollard::models::{Network, SystemInfo, SystemVersion};
 use common::image::platform::Platform;
 use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription, UnsupportedLimit};
 
 const NANOS_PER_CPU: u64 = 1_000_000_000;
+/// These connect a container to the LAN, so a network means the same on each node that has it.
+pub(super) const NODE_NETWORK_DRIVERS: [&str; 2] = ["macvlan", "ipvlan"];
 
-pub(super) fn description(info: &SystemInfo, version: &SystemVersion) -> NodeDescription {
+pub(super) fn description(
+    info: &SystemInfo,
+    version: &SystemVersion,
+    networks: &[Network],
+) -> NodeDescription {
     let number = |it: Option<i64>| it.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
     let os = info.os_type.as_deref().unwrap_or(std::env::consts::OS);
     let machine = info
@@ -32,6 +38,7 @@ pub(super) fn description(info: &SystemInfo, version: &SystemVersion) -> NodeDes
             api_version: version.api_version.clone().unwrap_or_default(),
             labels: info.labels.iter().flatten().map(|it| label(it)).collect(),
             unsupported_limits: unsupported_limits(info),
+            networks: networks.iter().filter_map(node_network).collect(),
         },
         ..host::description()
     }
@@ -47,6 +54,13 @@ fn generic(info: &SystemInfo) -> GenericResources {
         Some((discrete.kind.clone()?, count))
     });
     counted.collect()
+}
+
+fn node_network(network: &Network) -> Option<String> {
+    if !NODE_NETWORK_DRIVERS.contains(&network.driver.as_deref()?) {
+        return None;
+    }
+    network.name.clone()
 }
 
 fn label(text: &str) -> (String, String) {
@@ -100,7 +114,7 @@ mod tests {
             api_version: Some("1.41".to_owned()),
             ..SystemVersion::default()
         };
-        let description = description(&info, &version);
+        let description = description(&info, &version, &[]);
         assert_eq!(description.platform.to_string(), "linux/arm/v7");
         assert_eq!(description.resources.cpu_nanos, 4 * NANOS_PER_CPU);
         assert_eq!(

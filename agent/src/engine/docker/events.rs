@@ -1,6 +1,7 @@
 //! Reads Docker's event stream.
 
 use super::convert::{self, EXIT_CODE_UNKNOWN, has_labels, task_of};
+use super::describe::NODE_NETWORK_DRIVERS;
 use super::{health_checks, oom};
 use crate::engine::{EngineError, EngineEvent, Owner};
 use agent_core::container::{ContainerEvent, ContainerEventKind, ContainerId, Exit};
@@ -37,7 +38,7 @@ pub(super) async fn watch(
     // which would wake up an idle board. The engine matches these names as prefixes.
     let actions = [&CONTAINER_EVENTS[..], &IMAGE_EVENTS, &VOLUME_EVENTS[..1]].concat();
     let filters = HashMap::from([
-        ("type", vec!["container", "image", "volume"]),
+        ("type", vec!["container", "image", "volume", "network"]),
         ("event", actions),
     ]);
     let options = EventsOptionsBuilder::new()
@@ -91,11 +92,16 @@ async fn convert_event(
         (Some(Type::VOLUME), _) if VOLUME_EVENTS.contains(&action) => {
             Ok(Some(EngineEvent::Volumes))
         }
+        (Some(Type::NETWORK), Some(actor)) => {
+            let driver = actor.attributes.unwrap_or_default().remove("type");
+            let is_for_tasks = driver.is_some_and(|it| NODE_NETWORK_DRIVERS.contains(&it.as_str()));
+            Ok(is_for_tasks.then_some(EngineEvent::Networks))
+        }
         (Some(Type::CONTAINER), Some(actor)) => {
             let event = container_event(client, ours, action, actor).await?;
             Ok(event.map(EngineEvent::Container))
         }
-        // The subscription has no other types, but its actions apply to all three.
+        // The subscription has no other types, but its actions apply to all of these.
         _ => Ok(None),
     }
 }

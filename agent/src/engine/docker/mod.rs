@@ -36,6 +36,7 @@ pub(crate) use access_error::AccessError;
 use agent_core::container::{ContainerId, ImageRequest, ListedContainer, OperationFailure};
 use agent_core::health::Health;
 use bollard::models::ContainerStateStatusEnum;
+use bollard::query_parameters::ListNetworksOptions;
 use bollard::query_parameters::{
     ListVolumesOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
     StopContainerOptionsBuilder,
@@ -264,7 +265,10 @@ impl ContainerEngine for Docker {
         let client = self.client().await?;
         let described = Box::pin(async { Ok((client.info().await?, client.version().await?)) });
         let (info, version) = self.quickly(described).await?;
-        Ok(describe::description(&info, &version))
+
+        let networks = Box::pin(client.list_networks(None::<ListNetworksOptions>));
+        let networks = self.quickly(networks).await?;
+        Ok(describe::description(&info, &version, &networks))
     }
 
     async fn images(&self) -> EngineResult<Vec<NodeImage>> {

@@ -240,6 +240,7 @@ impl ContainerEngine for FakeEngine {
     async fn describe(&self) -> EngineResult<NodeDescription> {
         self.answer().await?;
         let engine = Engine {
+            networks: [].into(),
             version: "20.10.24".to_owned(),
             api_version: "1.41".to_owned(),
             ..Engine::default()

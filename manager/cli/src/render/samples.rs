@@ -362,6 +362,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
             },
             generic: [("gpu".to_owned(), 2)].into(),
             engine: Engine {
+                networks: [].into(),
                 version: "20.10.24".to_owned(),
                 api_version: "1.41".to_owned(),
                 labels: labels("gpu", "none"),

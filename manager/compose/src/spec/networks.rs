@@ -83,6 +83,11 @@ impl NetworkConverter<'_> {
         if given == "bridge" {
             let text = "`driver: bridge` is ignored: stack networks use the `overlay` driver";
             self.report.warn(self.fault(&["driver"], text));
+        } else if matches!(given, "macvlan" | "ipvlan") {
+            let text = format!("a {given} network names an interface of one machine");
+            let hint = "create it with `docker network create` on each node that may run the \
+                        service, and declare it with `external: true`";
+            self.report.error(self.fault(&["driver"], text).hint(hint));
         } else {
             let text = format!("unknown network driver {}", quote(given));
             let fault = self.fault(&["driver"], text);

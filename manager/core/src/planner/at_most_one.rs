@@ -96,8 +96,17 @@ pub(crate) fn start_delay(
 
 /// Returns another task that may still use one of the task's fixed addresses.
 fn address_holder<'a>(draft: &'a Draft<'_>, spec: &TaskSpec, task: &Task) -> Option<&'a Task> {
-    fixed_addresses(spec)
-        .flat_map(|(network, address)| draft.state.tasks_with_address(network, address))
+    let on_cluster_networks = fixed_addresses(spec)
+        .flat_map(|(network, address)| draft.state.tasks_with_address(network, address));
+
+    // The managers do not allocate the addresses of a node's network, so only the service counts.
+    let mut on_node_networks = Vec::new();
+    if spec.has_fixed_address_on_node_network() {
+        on_node_networks.extend(draft.tasks_of(task.service).map(|it| it.id));
+    }
+
+    on_cluster_networks
+        .chain(on_node_networks)
         .filter(|id| *id != task.id)
         .filter_map(|id| draft.task(id))
         .find(|it| it.desired != DesiredState::Ready && draft.may_run(it))

@@ -80,6 +80,8 @@ pub enum Refusal {
     /// The node would become the home of a volume that this service needs too.
     #[error("unsuitable for {service}, which needs the same volumes")]
     UnsuitableForGroup { service: Name },
+    #[error("without the network {0}")]
+    WithoutNetwork(String),
     #[error("without a running task of {service}, whose network it uses")]
     WithoutNetworkOwner { service: Name },
     #[error("unsuitable for {service}, which uses its network")]

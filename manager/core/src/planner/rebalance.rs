@@ -158,6 +158,7 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
         || task.container.network.owner().is_some()
         || draft.state.sidecars_of(service).next().is_some()
         || fixed_addresses(task).next().is_some()
+        || task.node_networks().next().is_some()
         || spec.endpoint == EndpointMode::DnsRoundRobin;
 
     if !matches!(spec.mode, Mode::Replicated { .. }) {

@@ -28,10 +28,11 @@ pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
 /// Returns the order of the policy, unless the tasks have fixed addresses. Then the previous task
 /// must stop first, because two tasks cannot have the same address.
 pub(crate) fn order(service: &Service) -> UpdateOrder {
-    match fixed_addresses(&service.spec.task).next() {
-        Some(_) => UpdateOrder::StopFirst,
-        None => policy(service).order,
+    let task = &service.spec.task;
+    if fixed_addresses(task).next().is_some() || task.has_fixed_address_on_node_network() {
+        return UpdateOrder::StopFirst;
     }
+    policy(service).order
 }
 
 /// Returns when the update last made progress. `ran` is when its newest task began to run. The

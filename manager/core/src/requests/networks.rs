@@ -8,6 +8,7 @@ use crate::state::change::{Change, NetworkChange};
 use crate::state::{State, lookup, obstacles};
 use common::container::ContainerNetwork;
 use common::network::{AddressPool, Attachment, Network, NetworkSpec, PortMode, Subnet};
+use common::node::Node;
 use common::service::{Service, ServicePhase, ServiceSpec};
 use common::stack::PlannedNetwork;
 use common::{IdGen, Name, NetworkId};
@@ -187,16 +188,20 @@ pub(crate) fn resolve_networks(
     drop_ingress(state, known, &mut spec)?;
     let given = std::mem::take(&mut Arc::make_mut(&mut spec.task).networks);
     for (given, attachment) in given {
-        let Some(network) = find(state, &given) else {
-            return conflict(no_network(&given));
+        let is_on_node = |it: &Arc<Node>| it.description.engine.networks.contains(&given);
+        let (name, network) = match find(state, &given) {
+            Some(network) => (network.spec.name.to_string(), Some(network.id)),
+            None if state.nodes().any(is_on_node) => (given, None),
+            None => return conflict(no_network(&given)),
         };
+
         let attachment = Attachment {
-            network: Some(network.id),
+            network,
             ..attachment
         };
         Arc::make_mut(&mut spec.task)
             .networks
-            .insert(network.spec.name.to_string(), attachment);
+            .insert(name, attachment);
     }
 
     // The ingress network may not exist yet.
@@ -234,7 +239,8 @@ fn no_network(name: &str) -> String {
     }
     format!(
         "there is no network {name}: create it with `skep network create {name}`, or find the \
-         right name with `skep network ls`"
+         right name with `skep network ls`; for a macvlan network, run `docker network create` on \
+         each node that may run the service"
     )
 }
 

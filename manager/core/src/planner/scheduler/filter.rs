@@ -90,6 +90,12 @@ pub(crate) fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refu
             return Err(Refusal::Constraint(constraint.clone()));
         }
     }
+
+    for (name, _) in spec.node_networks() {
+        if !node.description.engine.networks.contains(name) {
+            return Err(Refusal::WithoutNetwork(name.clone()));
+        }
+    }
     Ok(())
 }
 
@@ -97,6 +103,6 @@ pub(crate) fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refu
 /// paused: they keep their task.
 pub(crate) fn may_have_global(state: &State, node: &Node, service: &Service) -> bool {
     node.spec.availability != Availability::Drain
-        && service.spec.task.allows(node)
+        && check_constraints(node, &service.spec.task).is_ok()
         && homes::allows_global_task(state, service, node.id)
 }

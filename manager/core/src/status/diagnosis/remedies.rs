@@ -387,6 +387,7 @@ impl Remedies<'_> {
             | Refusal::VolumeInUse
             | Refusal::VolumeMoving { .. }
             | Refusal::UnsuitableForGroup { .. }
+            | Refusal::WithoutNetwork(_)
             | Refusal::WithoutNetworkOwner { .. }
             | Refusal::UnsuitableForSidecar { .. }
             | Refusal::VolumesNotReported { .. }
