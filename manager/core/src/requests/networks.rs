@@ -50,13 +50,18 @@ pub fn create(
     }
     check(&spec)?;
 
-    let (id, change) = creation(state, spec, ids)?;
+    let (id, change) = creation(state, spec, &[], ids)?;
     Ok((id, vec![change]))
 }
 
 /// Returns the change that creates the network, if its subnets are free. Only new networks need
 /// this check: existing networks keep their subnets.
-fn creation(state: &State, spec: NetworkSpec, ids: &mut IdGen) -> Answer<(NetworkId, Change)> {
+fn creation(
+    state: &State,
+    spec: NetworkSpec,
+    services: &[ServiceSpec],
+    ids: &mut IdGen,
+) -> Answer<(NetworkId, Change)> {
     for node in state.nodes() {
         if let Some(obstacle) = spec.subnets().find_map(|it| obstacles::of_subnet(node, it)) {
             return conflict(obstacle);
@@ -64,9 +69,14 @@ fn creation(state: &State, spec: NetworkSpec, ids: &mut IdGen) -> Answer<(Networ
     }
     state.check_subnets(&spec)?;
 
+    let attachments = services
+        .iter()
+        .filter_map(|it| it.task.networks.get(spec.name.as_str()));
+
     let id = ids.network();
     let change = NetworkChange::Create {
         id,
+        fixed_addresses: attachments.filter_map(|it| it.ipv4_address).collect(),
         spec: Box::new(spec),
     };
     Ok((id, Change::Network(change)))
@@ -120,6 +130,7 @@ pub(crate) fn deploy(
     state: &State,
     stack: &Name,
     spec: NetworkSpec,
+    services: &[ServiceSpec],
     ids: &mut IdGen,
 ) -> Answer<(PlannedNetwork, Option<Change>)> {
     let name = &spec.name;
@@ -130,7 +141,7 @@ pub(crate) fn deploy(
 
     let new = Box::new(spec.clone());
     let Some(known) = state.network_named(name.as_str()) else {
-        let (_, change) = creation(state, spec, ids)?;
+        let (_, change) = creation(state, spec, services, ids)?;
         return Ok((PlannedNetwork::Create { spec: new }, Some(change)));
     };
     if !belongs_to(stack, known.spec.stack.as_ref(), &known.spec.labels) {
@@ -155,7 +166,7 @@ pub(crate) fn deploy(
     };
     let change = match state.networks().find(is_match) {
         Some(earlier) => update(earlier, spec),
-        None => creation(state, spec, ids)?.1,
+        None => creation(state, spec, services, ids)?.1,
     };
     Ok((PlannedNetwork::Replace { old, new }, Some(change)))
 }

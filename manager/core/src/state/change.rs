@@ -24,6 +24,7 @@ use common::volume::{Home, VolumeName, VolumeOptions};
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// Changes that form one log entry.
@@ -289,6 +290,8 @@ pub enum NetworkChange {
     Create {
         id: NetworkId,
         spec: Box<NetworkSpec>,
+        /// The fixed addresses that the stack's services ask for. The virtual IPs avoid them.
+        fixed_addresses: Vec<IpAddr>,
     },
     /// Changes only settings on which the network's tasks do not depend.
     Set {

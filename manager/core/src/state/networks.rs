@@ -12,6 +12,7 @@ use common::network::{Attachment, Network, NetworkSpec, Subnet};
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};
 use common::{NetworkId, Version};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 impl State {
@@ -96,7 +97,11 @@ impl State {
 
     pub(crate) fn change_network(&mut self, change: &NetworkChange) -> Outcome {
         match change {
-            NetworkChange::Create { id, spec } => self.create_network(*id, spec),
+            NetworkChange::Create {
+                id,
+                spec,
+                fixed_addresses,
+            } => self.create_network(*id, spec, fixed_addresses),
             NetworkChange::Set {
                 network,
                 base,
@@ -106,7 +111,7 @@ impl State {
         }
     }
 
-    fn create_network(&mut self, id: NetworkId, spec: &NetworkSpec) -> Outcome {
+    fn create_network(&mut self, id: NetworkId, spec: &NetworkSpec, fixed: &[IpAddr]) -> Outcome {
         if self.network(id).is_some() {
             return Err(Conflict::IdTaken(id.to_string()));
         }
@@ -119,11 +124,16 @@ impl State {
         }
         self.check_subnets(spec)?;
 
-        self.put_network(id, spec)
+        self.put_network(id, spec, fixed)
     }
 
-    pub(crate) fn put_network(&mut self, id: NetworkId, spec: &NetworkSpec) -> Outcome {
-        self.allocate_subnet(id, spec)?;
+    pub(crate) fn put_network(
+        &mut self,
+        id: NetworkId,
+        spec: &NetworkSpec,
+        fixed: &[IpAddr],
+    ) -> Outcome {
+        self.allocate_subnet(id, spec, fixed)?;
 
         let network = Network {
             id,

@@ -430,6 +430,7 @@ fn concurrent_requests_cannot_use_the_same_subnet() {
     let create = |id: u64, text: &str, subnet: &str| {
         let spec = Box::new(network(text, &[subnet]));
         Change::Network(NetworkChange::Create {
+            fixed_addresses: Vec::new(),
             id: NetworkId(id),
             spec,
         })

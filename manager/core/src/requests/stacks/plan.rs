@@ -47,7 +47,7 @@ impl StackPlan {
         }
         for network in spec.networks {
             let name = network.name.clone();
-            let (action, change) = networks::deploy(&after, stack, network, ids)?;
+            let (action, change) = networks::deploy(&after, stack, network, &spec.services, ids)?;
             if let Some(change) = change {
                 plan.apply(&mut after, change)?;
             }

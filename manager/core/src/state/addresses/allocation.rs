@@ -23,26 +23,28 @@ pub struct NetworkAllocation {
 }
 
 impl NetworkAllocation {
-    pub(crate) fn of_pool(pool: &AddressPool) -> NetworkAllocation {
+    /// `fixed` are addresses that tasks will ask for.
+    pub(crate) fn of_pool(pool: &AddressPool, fixed: &[IpAddr]) -> NetworkAllocation {
         let range = pool.range.unwrap_or(pool.subnet);
         let gateway = pool.gateway.unwrap_or_else(|| nth(pool.subnet, 1));
         NetworkAllocation {
             subnet: pool.subnet,
             gateway,
             range,
-            virtual_ips: virtual_ip_block(range, gateway),
+            virtual_ips: virtual_ip_block(range, gateway, fixed),
             taken: pool.taken.values().copied().collect(),
             blocks: BTreeMap::new(),
         }
     }
 
     pub(crate) fn of_subnet(subnet: Subnet) -> NetworkAllocation {
-        NetworkAllocation::of_pool(&AddressPool {
+        let pool = AddressPool {
             subnet,
             range: None,
             gateway: None,
             taken: BTreeMap::new(),
-        })
+        };
+        NetworkAllocation::of_pool(&pool, &[])
     }
 
     /// All blocks that can be assigned to nodes, in ascending order.
@@ -81,15 +83,20 @@ fn block_bits(range: Subnet) -> u8 {
 
 /// The block for virtual IPs: a sixteenth of the range, and more of a small one, which has fewer
 /// tasks per service. It is the last block without the gateway: containers send their DNS queries
-/// to the gateway, so no service may have that address.
-fn virtual_ip_block(range: Subnet, gateway: IpAddr) -> Subnet {
+/// to the gateway, so no service may have that address. It avoids the fixed addresses too, if
+/// necessary with a smaller block.
+fn virtual_ip_block(range: Subnet, gateway: IpAddr, fixed: &[IpAddr]) -> Subnet {
     let share_bits = match range.host_bits() {
         0..=4 => 1,
         5..=11 => 2,
         _ => 4,
     };
-    let mut blocks = split(range, range.host_bits().saturating_sub(share_bits)).rev();
-    blocks.find(|it| !it.contains(gateway)).unwrap_or(range)
+    let bits = range.host_bits().saturating_sub(share_bits);
+    let blocks = |bits| split(range, bits).rev().filter(|it| !it.contains(gateway));
+
+    let mut candidates = blocks(bits).chain(blocks(bits.saturating_sub(1)));
+    let apart = candidates.find(|block| fixed.iter().all(|it| !block.contains(*it)));
+    apart.or_else(|| blocks(bits).next()).unwrap_or(range)
 }
 
 /// Number of addresses in an IPv4 subnet.
@@ -168,7 +175,7 @@ mod tests {
                 gateway: Some(gateway),
                 taken,
             };
-            let allocation = NetworkAllocation::of_pool(&pool);
+            let allocation = NetworkAllocation::of_pool(&pool, &[]);
             assert_eq!(
                 allocation.virtual_ips.to_string(),
                 services,
@@ -176,6 +183,20 @@ mod tests {
             );
             let is_apart = |it: Subnet| !it.overlaps(allocation.virtual_ips);
             assert!(allocation.node_blocks().all(is_apart), "{range} {gateway}");
+        }
+    }
+
+    #[test]
+    fn virtual_ips_avoid_fixed_addresses() {
+        let range: Subnet = "10.1.0.0/24".parse().expect("a subnet");
+
+        for (hosts, expected) in [
+            (&[248, 254][..], "10.1.0.128/26"),
+            (&[100, 150, 250], "10.1.0.192/27"),
+        ] {
+            let fixed: Vec<IpAddr> = hosts.iter().map(|it| nth(range, *it)).collect();
+            let block = virtual_ip_block(range, nth(range, 1), &fixed);
+            assert_eq!(block.to_string(), expected);
         }
     }
 

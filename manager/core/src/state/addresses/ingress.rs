@@ -50,7 +50,7 @@ impl State {
         while self.network(id).is_some() {
             id = ids.network();
         }
-        self.put_network(id, &spec)?;
+        self.put_network(id, &spec, &[])?;
         Ok(id)
     }
 }

@@ -55,7 +55,12 @@ fn subnet(mut index: u32) -> Subnet {
 impl State {
     /// Allocates the requested subnet, or else a free one. A freed subnet is reused as late as
     /// possible.
-    pub(crate) fn allocate_subnet(&mut self, id: NetworkId, spec: &NetworkSpec) -> Allocated<()> {
+    pub(crate) fn allocate_subnet(
+        &mut self,
+        id: NetworkId,
+        spec: &NetworkSpec,
+        fixed: &[IpAddr],
+    ) -> Allocated<()> {
         let allocation = match ipv4_pool(spec) {
             Some(pool) if pool.subnet.overlaps(overlay_node_subnet()) => {
                 return Err(AllocationError::SubnetOfNodes {
@@ -69,7 +74,7 @@ impl State {
                     network: spec.name.to_string(),
                 });
             }
-            Some(pool) => NetworkAllocation::of_pool(pool),
+            Some(pool) => NetworkAllocation::of_pool(pool, fixed),
             None => {
                 let index = self.free_subnet(spec)?;
                 self.tables.addresses.last_subnet = index;
