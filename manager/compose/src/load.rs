@@ -134,7 +134,7 @@ fn parse_and_merge(loader: &mut Loader<'_>, request: &Request) -> Result<YamlNod
     let mut files = Vec::new();
     for path in &request.files {
         let path = loader.absolute(path);
-        files.push(loader.parsed(&path, &context, None)?);
+        files.extend(loader.parsed(&path, &context, None)?);
     }
 
     let merged = files.into_iter().reduce(merge::merge_files);
@@ -150,7 +150,7 @@ fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlN
     merge::apply_removals(&mut tree);
     one_shot::run_awaited_services_once(&mut tree);
     sidecars::depend_on_network_owners(&mut tree);
-    volumes_from::copy_mounts(&mut tree, &loader.report);
+    volumes_from::copy_mounts(&mut tree, &mut loader.budget, &loader.report)?;
 
     let profiles = profiles(request, &context.environment);
     select::select(&mut tree, &request.services, &profiles, &loader.report);
@@ -241,8 +241,9 @@ fn name_in_files(
 ) -> Result<Option<(String, Option<Position>)>, Fault> {
     let mut found = None;
     for path in &request.files {
-        let file = loader.parsed(&loader.absolute(path), context, None)?;
-        let Some(mut name) = file.get("name").cloned() else {
+        let documents = loader.parsed(&loader.absolute(path), context, None)?;
+        let last_name = documents.iter().rev().find_map(|it| it.get("name"));
+        let Some(mut name) = last_name.cloned() else {
             continue;
         };
         // Loading the file reports the warnings. An error here prevents that, so report it now.

@@ -8,7 +8,7 @@ use crate::problem::{Fault, Report, quote};
 use crate::request::{FileError, FileReader, Request, STANDARD_INPUT};
 use crate::source::{Position, SourceFile, SourceId, Sources, tidy};
 use crate::yaml::budget::{Budget, cost_of_bytes, cost_of_text};
-use crate::yaml::node::{Value, YamlNode};
+use crate::yaml::node::YamlNode;
 use crate::yaml::parse;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -74,42 +74,48 @@ impl<'a> Loader<'a> {
         Ok(merged.expect("the callers pass at least one file"))
     }
 
-    /// Parses one file, expands its variables and converts it to the long syntax.
+    /// Parses one file, expands its variables and converts it to the long syntax. Its documents are
+    /// merged like files.
     pub(crate) fn file(
         &mut self,
         path: &Path,
         context: &FileContext,
         referenced_by: ReferencedBy,
     ) -> Result<YamlNode, Fault> {
-        let mut file = self.parsed(path, context, referenced_by)?;
-        let environment = &context.environment;
-        interpolate::interpolate(&mut file, environment, &mut self.budget, &self.report)?;
-        short_syntax::expand(&mut file, &self.report);
-        Ok(file)
+        let mut documents = self.parsed(path, context, referenced_by)?;
+
+        for document in &mut documents {
+            let environment = &context.environment;
+            interpolate::interpolate(document, environment, &mut self.budget, &self.report)?;
+            short_syntax::expand(document, &self.report);
+        }
+
+        let merged = documents.into_iter().reduce(merge::merge_files);
+        Ok(merged.expect("`parsed` returns at least one document"))
     }
 
-    /// Reads and parses one compose file, without running any pass.
+    /// Reads and parses one compose file, without running any pass. Returns its documents.
     pub(crate) fn parsed(
         &mut self,
         path: &Path,
         context: &FileContext,
         referenced_by: ReferencedBy,
-    ) -> Result<YamlNode, Fault> {
+    ) -> Result<Vec<YamlNode>, Fault> {
         let id = self.source(path, context, referenced_by)?;
         let bytes = self
             .bytes(path, parse::FILE_BYTES_MAX + 1)
             .map_err(|error| self.unreadable(id, referenced_by, error))?;
         self.budget.spend(id.start(), cost_of_bytes(&bytes))?;
 
-        let file = parse::parse(id, &bytes, &mut self.budget)?;
-        match &file.value {
-            Value::Map(_) => Ok(file),
-            Value::Null => Err(Fault::new(file.at, "the file is empty")),
-            Value::Text(_) | Value::List(_) => {
-                let text = format!("a compose file must be a mapping, not {}", file.kind());
-                Err(Fault::new(file.at, text).hint("define services under `services:`"))
-            }
+        let documents = parse::parse(id, &bytes, &mut self.budget)?;
+        if documents.is_empty() {
+            return Err(Fault::new(id.start(), "the file is empty"));
         }
+        if let Some(other) = documents.iter().find(|it| it.as_map().is_none()) {
+            let text = format!("a compose file must be a mapping, not {}", other.kind());
+            return Err(Fault::new(other.at, text).hint("define services under `services:`"));
+        }
+        Ok(documents)
     }
 
     /// Registers a file, so that positions can refer to it.

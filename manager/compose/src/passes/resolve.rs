@@ -113,7 +113,7 @@ fn inherit_variables(loader: &Loader<'_>, map: &mut Map, key: &str) {
 }
 
 fn resolve_build(loader: &Loader<'_>, at: Position, build: &mut YamlNode) {
-    let Some(map) = build.as_map_mut().filter(|it| !it.is_empty()) else {
+    let Some(map) = build.as_map_mut() else {
         return;
     };
 

@@ -35,7 +35,7 @@ pub(super) fn read(fields: &Fields<'_>, container: &mut ContainerSpec) {
     container.tty = fields.is_set("tty");
     container.stdin_open = fields.is_set("stdin_open");
     container.read_only = fields.is_set("read_only");
-    container.dns.servers = fields.parsed_list("dns", parse_address);
+    container.dns.servers = fields.name_servers("dns");
     container.dns.search = fields.texts("dns_search");
     container.dns.options = fields.texts("dns_opt");
     container.extra_hosts = fields.extra_hosts("extra_hosts");
@@ -107,6 +107,12 @@ impl Fields<'_> {
                 None
             }
         }
+    }
+
+    /// An empty item, as from a variable without a value, is left out.
+    fn name_servers(&self, key: &'static str) -> Vec<IpAddr> {
+        let parse = |text: &str| (!text.is_empty()).then(|| parse_address(text)).transpose();
+        self.parsed_list(key, parse).into_iter().flatten().collect()
     }
 
     fn environment(&self, key: &'static str) -> Vec<String> {

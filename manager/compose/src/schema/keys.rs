@@ -226,6 +226,7 @@ static BUILD: Object = object("`build`").with(&[
         Ignored("image builds do not support it"),
     ),
     ("isolation", Ignored(WINDOWS)),
+    ("no_cache_filter", Ignored("use `no_cache` for all stages")),
     ("provenance sbom", Ignored("images have no attestations")),
     ("secrets ssh", Ignored("builds have no access to secrets")),
 ]);

@@ -1,6 +1,6 @@
 //! The specs of the networks that a stack creates.
 
-use super::stack::{NODE_NETWORKS, fault, parse_name, stack, stack_labels};
+use super::stack::{DEFAULT_BRIDGE, NODE_NETWORKS, fault, parse_name, stack, stack_labels};
 use crate::load::Loaded;
 use crate::model::{self, Owner};
 use crate::problem::{Fault, Report, quote};
@@ -34,6 +34,13 @@ impl NetworkConverter<'_> {
         let name = network.owner.name();
         let is_external = matches!(network.owner, Owner::External { .. });
         if is_external && NODE_NETWORKS.contains(&name) {
+            return None;
+        }
+
+        if is_external && name == DEFAULT_BRIDGE {
+            let text = "the network `bridge` is left out: it would connect only the containers of one node";
+            let hint = "services reach the outside without it, and each other on any other network";
+            self.report.warn(self.fault(&[], text).hint(hint));
             return None;
         }
 

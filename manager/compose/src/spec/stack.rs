@@ -10,6 +10,9 @@ use common::service::STACK_LABEL;
 /// Networks that exist on every node. Swarm files use them as external networks.
 pub(super) const NODE_NETWORKS: [&str; 2] = ["host", "none"];
 
+/// The network of a container that has no other one.
+pub(super) const DEFAULT_BRIDGE: &str = "bridge";
+
 /// Returns a problem at a path in the project, such as `["networks", "front", "name"]`.
 pub(super) fn fault(loaded: &Loaded, path: &[&str], text: impl Into<String>) -> Fault {
     Fault::new(loaded.position(path), text)

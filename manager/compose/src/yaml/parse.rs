@@ -12,6 +12,8 @@ use std::rc::Rc;
 pub(crate) const FILE_BYTES_MAX: usize = 4 << 20;
 /// The nesting is limited, because recursive functions process the tree.
 const DEPTH_MAX: usize = 64;
+/// Each document is merged with all before it.
+const DOCUMENTS_MAX: usize = 32;
 
 /// Clearer texts for the most common parser errors. Other errors keep the parser's text.
 const ERROR_TEXTS: [(&str, &str); 8] = [
@@ -44,7 +46,12 @@ const ERROR_TEXTS: [(&str, &str); 8] = [
 ];
 const TOO_DEEP: &str = "nested more than 64 levels deep";
 
-pub(crate) fn parse(file: SourceId, bytes: &[u8], budget: &mut Budget) -> Result<YamlNode, Fault> {
+/// Returns the documents of a file, except for empty ones.
+pub(crate) fn parse(
+    file: SourceId,
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<Vec<YamlNode>, Fault> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err(Fault::new(file.start(), "the file is larger than 4 MiB"));
     }
@@ -136,27 +143,23 @@ enum Part {
 }
 
 impl Builder<'_> {
-    fn run(mut self) -> Result<YamlNode, Fault> {
-        let mut documents = 0;
+    fn run(mut self) -> Result<Vec<YamlNode>, Fault> {
+        let mut documents = Vec::new();
+
         for event in Parser::new_from_str(self.text) {
             let (event, span) = event.map_err(|error| self.explain(&error))?;
             let at = self.position(&span.start);
-            if matches!(event, Event::DocumentStart(_)) {
-                documents += 1;
-                if documents > 1 {
-                    return Err(
-                        Fault::new(at, "the file contains more than one YAML document")
-                            .hint("put each document in its own file"),
-                    );
-                }
-            }
 
+            if matches!(event, Event::DocumentEnd) {
+                documents.extend(self.done.take().filter(|it| !it.is_null()));
+            }
+            if documents.len() > DOCUMENTS_MAX {
+                let text = format!("the file has more than {DOCUMENTS_MAX} YAML documents");
+                return Err(Fault::new(at, text));
+            }
             self.handle(event, at)?;
         }
-
-        Ok(self
-            .done
-            .unwrap_or_else(|| YamlNode::null(self.file.start())))
+        Ok(documents)
     }
 
     fn position(&self, marker: &Marker) -> Position {

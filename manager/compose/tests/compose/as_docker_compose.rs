@@ -108,3 +108,70 @@ fn a_service_whose_completion_is_awaited_runs_once() {
         .collect();
     assert_eq!(conditions, [Never, OnFailure, Any, Any]);
 }
+
+#[test]
+fn a_sidecar_depends_on_the_owner_of_its_network() {
+    for mode in ["service:vpn", "container:gluetun"] {
+        let loaded = load(&format!(
+            "services:
+  app: {{image: a, network_mode: '{mode}'}}
+  vpn: {{image: a, container_name: gluetun}}"
+        ));
+        let services = specs(&loaded).expect("it is valid").services;
+
+        let vpn = &services[1].name;
+        assert_eq!(services[0].task.container.network.owner(), Some(vpn));
+        assert_eq!(services[0].depends_on[0].service, *vpn);
+    }
+}
+
+#[test]
+fn volumes_from_shares_mounts_and_names_the_anonymous_ones() {
+    let given = load(
+        "services:
+  a: {image: a, volumes_from: ['b:ro'], volumes: ['/own:/logs']}
+  b: {image: a, volumes_from: [c]}
+  c: {image: a, volumes: [/var/www, '/srv/logs:/logs']}",
+    );
+    let expected = load(
+        "services:
+  a: {image: a, volumes: ['/own:/logs', 'c-anonymous-var-www:/var/www:ro']}
+  b: {image: a, volumes: ['c-anonymous-var-www:/var/www', '/srv/logs:/logs']}
+  c: {image: a, volumes: ['c-anonymous-var-www:/var/www', '/srv/logs:/logs']}
+volumes: {c-anonymous-var-www: {}}",
+    );
+    assert_eq!(tasks(&given), tasks(&expected));
+}
+
+#[test]
+fn the_documents_of_a_file_are_merged() {
+    let given = load(
+        "services: {a: {image: a, dns: '', environment: [A=1]}}
+---
+services: {a: {environment: {B: 2}}}
+---",
+    );
+    let expected = load("services: {a: {image: a, environment: [A=1, B=2]}}");
+    assert_eq!(tasks(&given), tasks(&expected));
+}
+
+#[test]
+fn a_sidecar_needs_an_owner_with_one_network() {
+    let loaded = load(
+        "services:
+  app: {image: a, network_mode: 'service:vpn', x-before-update: migrate}
+  vpn: {image: a, x-before-update: migrate}
+  probe: {image: a, network_mode: 'service:web'}
+  web: {image: a, deploy: {replicas: 2}}
+  lost: {image: a, network_mode: 'service:vpm'}",
+    );
+    let problems = specs(&loaded).expect_err("it is invalid").to_string();
+
+    for expected in [
+        "`web` has several replicas",
+        "`vpn` has `x-before-update` too",
+        "no such service: `vpm`",
+    ] {
+        assert!(problems.contains(expected), "{problems}");
+    }
+}

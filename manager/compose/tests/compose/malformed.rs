@@ -108,8 +108,8 @@ const CASES: &[(&str, &str, &str)] = &[
     ),
     (
         "a refused key",
-        "services: {a: {image: a, volumes_from: [b]}}",
-        "compose.yml:1:26: `volumes_from` is not supported: list the volumes under `volumes` in both services",
+        "services: {a: {image: a, credential_spec: {file: b}}}",
+        "compose.yml:1:26: `credential_spec` is not supported: it only applies to Windows containers",
     ),
     (
         "a tab",
@@ -162,9 +162,9 @@ const CASES: &[(&str, &str, &str)] = &[
         "compose.yml:1:16: `<<` must be a mapping or a list of mappings; for example `<<: *name`",
     ),
     (
-        "two documents",
+        "an unknown key in a second document",
         "services: {a: {image: a}}\n---\nb: c\n",
-        "compose.yml:2:1: the file contains more than one YAML document; put each document in its own file",
+        "compose.yml:3:1: unknown key `b` in a compose file",
     ),
     (
         "a bad port",
@@ -285,11 +285,6 @@ const CASES: &[(&str, &str, &str)] = &[
         "two different limits",
         "services: {a: {image: a, mem_limit: 1m, deploy: {resources: {limits: {memory: 2m}}}}}",
         "compose.yml:1:37: `mem_limit` and `deploy.resources.limits.memory` have different values; remove `mem_limit`",
-    ),
-    (
-        "the network of another service",
-        "services: {a: {image: a, network_mode: 'service:b'}}",
-        "compose.yml:1:40: `network_mode: service:b` is not supported: tasks on different nodes cannot share it; use `host` or `none`, or connect services through `networks`",
     ),
     (
         "a command with an unclosed quote",

@@ -235,7 +235,7 @@ fn networks() {
               Attached { networks: {"default": Attachment { network: None, aliases: [], links: {}, ipv4_address: None, ipv6_address: None, priority: 0, driver_options: {} }}, links: [] }
               warning: compose.yml:4:19: `network_mode: bridge` is ignored: the service joins the stack's networks
             network_mode: 'container:x'
-              error: compose.yml:4:19: `network_mode: container:x` is not supported: tasks on different nodes cannot share it; use `host` or `none`, or connect services through `networks`
+              error: compose.yml:4:19: no service of this project has the `container_name` `x`; for a service of another stack, write `service:STACK_SERVICE`
             network_mode: none
                 networks: [n]
               error: compose.yml:4:19: `network_mode` and `networks` cannot be used together; remove one of them

@@ -3,7 +3,7 @@
 use super::ServiceConverter;
 use crate::model::{Attachment, Link, Named, Port, Service, ServiceNetwork};
 use crate::problem::quote;
-use crate::spec::stack::NODE_NETWORKS;
+use crate::spec::stack::{DEFAULT_BRIDGE, NODE_NETWORKS};
 use common::Name;
 use common::container::ContainerNetwork;
 use common::service::Mode;
@@ -29,6 +29,32 @@ impl ServiceConverter<'_> {
                     None => ContainerNetwork::Engine,
                 }
             }
+        }
+    }
+
+    /// Reports what a sidecar cannot do with the service whose network it uses.
+    pub(super) fn check_network_owner(&self) {
+        let ServiceNetwork::Service(key) = &self.service.network else {
+            return;
+        };
+        let Some(owner) = self.loaded.project.services.get(key) else {
+            return;
+        };
+        let fault = |text: String| self.fault(&["network_mode"], text);
+
+        if !owner.mode.is_per_node() && owner.mode.slot_count() > 1 {
+            let text = format!(
+                "{} has several replicas, and so several networks",
+                quote(key)
+            );
+            let hint = "give it one replica, or run both services with `deploy.mode: global`";
+            self.report.error(fault(text).hint(hint));
+        }
+
+        if owner.before_update.is_some() && self.service.before_update.is_some() {
+            let text = format!("{} has `x-before-update` too", quote(key));
+            let hint = "keep only one, because this service's job needs a running task of it";
+            self.report.error(fault(text).hint(hint));
         }
     }
 
@@ -95,7 +121,7 @@ impl ServiceConverter<'_> {
             .into_iter()
             .flatten()
             .map(attached);
-        all.filter(|(name, _)| !NODE_NETWORKS.contains(&name.as_str()))
+        all.filter(|(name, _)| !NODE_NETWORKS.contains(&name.as_str()) && name != DEFAULT_BRIDGE)
             .collect()
     }
 
