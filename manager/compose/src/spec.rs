@@ -9,6 +9,7 @@ mod networks;
 mod relative_paths;
 mod service;
 mod stack;
+mod tools;
 
 pub use builds::{BuildMode, Builds, DueBuild, builds};
 pub use configs::{DeclaredConfig, configs};
@@ -65,6 +66,8 @@ pub fn services(loaded: &Loaded, surroundings: &Surroundings<'_>) -> Result<Spec
         }
         services.push(spec);
     }
+
+    tools::warn(loaded, &services, surroundings.services, &report);
 
     let networks = networks::networks(loaded, &report);
     let unsupported_options = networks.iter().flat_map(|it| it.unsupported_options());

@@ -109,12 +109,11 @@ impl Client {
     }
 
     async fn specs(&self, loaded: &Loaded) -> Result<Specs, Error> {
-        let mut services = Vec::new();
+        let views = self.services().await?.value;
+        let services: Vec<_> = views.into_iter().map(|it| it.service.spec).collect();
+
         let mut paths_with_data = Vec::new();
         if compose::spec::has_relative_paths(loaded) {
-            let views = self.services().await?.value;
-            services.extend(views.into_iter().map(|it| it.service.spec));
-
             let volumes = self.volumes(&[]).await?.into_iter();
             let with_home = volumes.filter(|it| !it.home_reason.is_empty());
             paths_with_data.extend(with_home.map(|it| it.name));
@@ -180,11 +179,15 @@ impl Client {
             }
 
             let plaintext = read(config.kind, &config.content)?;
-            let header = ConfigHeader {
+            let mut header = ConfigHeader {
                 kind: config.kind,
                 name: config.name,
                 labels: config.labels,
             };
+            if is_generated {
+                // `docker stack rm` removes all secrets with this label.
+                header.labels.remove(common::service::STACK_LABEL);
+            }
             let sealed = configs::seal(&key, header, &plaintext)?;
 
             if is_generated && purpose == Purpose::Deploy {

@@ -114,7 +114,7 @@ impl Surroundings<'static> {
     }
 }
 
-/// Without relative paths, the specs do not depend on the [`Surroundings`].
+/// Without relative paths, the specs do not depend on the paths of the [`Surroundings`].
 pub fn has_relative_paths(loaded: &Loaded) -> bool {
     let mounts = loaded.project.services.values().flat_map(|it| &it.mounts);
     mounts.filter_map(bind_of).any(|it| it.is_relative)

@@ -14,3 +14,4 @@ mod spec_networks;
 mod specs;
 mod stacks;
 mod support;
+mod tools;
