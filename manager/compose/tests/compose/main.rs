@@ -5,6 +5,7 @@ mod builds;
 mod files;
 mod fuzz;
 mod hostile;
+mod json_schema;
 mod keys;
 mod malformed;
 mod model;
