@@ -8,6 +8,9 @@ const CONFIG: &str = "
 global: {scrape_interval: 1s}
 scrape_configs: [{job_name: skep, static_configs: [{targets: ['rasp1:7379', 'rasp2:7379', 'rasp3:7379']}]}]
 ";
+const DASHBOARD: &str = include_str!("../../../docs/grafana-dashboard.json");
+/// This cluster has no sensor, no backups and no certificate from a public CA.
+const ABSENT: [&str; 3] = ["temperature", "last_backup", "certificate_expiry"];
 /// With the range of the answer. `@` stands for the label with the name of the service.
 const QUERIES: [(&str, f64, f64); 10] = [
     ("sum(up)", 3.0, 3.0),
@@ -91,14 +94,28 @@ fn prometheus_scrapes_all_nodes() {
         skep service create -d --name large --limit-memory 100m box:1 memory 60
         skep service create -q --name db --mount source=rows,target=/rows box:1 graceful
         skep volume update --standby 1 --standby-every 2s rows
-        skep service create -q --name web --replicas 3 -p 80:80 box:1 http 80";
+        skep service create -q --name web --replicas 3 -p 81:80 box:1 http 80
+        skep service create -q --name site --domain site.local box:1 http 80";
     host.shell(script).ok();
-    tests::calls::call_host(&lab, 1, 80, 20, 100);
+    tests::calls::call_host(&lab, 1, 81, 20, 100);
     for (text, min, max) in QUERIES {
         lab.wait_for(text, WAIT_LIMIT, || {
             query(host, text).is_some_and(|it| (min..=max).contains(&it))
         });
     }
+
+    let dashboard: Value = serde_json::from_str(DASHBOARD).expect("it is JSON");
+    let panels = dashboard["panels"].as_array().expect("it has panels");
+    let expressions = panels
+        .iter()
+        .filter_map(|it| it["targets"][0]["expr"].as_str());
+    for expression in expressions.filter(|it| ABSENT.iter().all(|name| !it.contains(name))) {
+        lab.wait_for(expression, WAIT_LIMIT, || {
+            host.shell("curl -sk --connect-to ::localhost: https://site.local");
+            query(host, &expression.replace("$__rate_interval", "10s")).is_some()
+        });
+    }
+
     for node in lab.hosts() {
         let promtool = binary("tools/promtool");
         let check = format!(
