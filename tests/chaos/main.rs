@@ -3,6 +3,7 @@
 
 mod checks;
 mod data;
+mod docker_api;
 mod faults;
 mod front_door;
 mod ledgers;
@@ -169,6 +170,7 @@ fn run(lab: &Lab, seed: u64, duration: Duration, kinds: &[Kind], rounds: &mut Ve
         migrations: Migrations::prepare(lab),
         history: checks::History::default(),
     };
+    docker_api::deploy(lab);
     chaos.wait_converged();
     chaos.upgrade(&mut IdGen::from_seed(!seed));
     let started = Instant::now();
@@ -192,6 +194,7 @@ impl Chaos<'_> {
         self.data.wait_converged(self.lab);
         self.ledgers.wait_converged();
         self.front_door.wait_converged(self.lab);
+        docker_api::wait_converged(self.lab);
     }
 
     /// Node by node, with a command after each. No request may fail.
