@@ -11,6 +11,7 @@ pub mod files;
 pub mod identity;
 pub mod manager_files;
 pub mod net;
+pub mod oom_killer;
 pub mod restic;
 pub mod sealing;
 pub mod store;

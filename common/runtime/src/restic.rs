@@ -264,10 +264,8 @@ impl Restic {
             _ => ResticError::Io(error),
         })?;
 
-        // If memory runs out, restic should go before a database. It has inherited the protection
-        // of the daemon.
         if let Some(pid) = child.id() {
-            drop(fs::write(format!("/proc/{pid}/oom_score_adj"), "500"));
+            crate::oom_killer::prefer(pid);
         }
 
         let mut stdin = child.stdin.take().expect("it is piped");

@@ -50,9 +50,7 @@ pub(crate) fn run_if_requested() -> Option<ExitCode> {
         return None;
     }
 
-    // If memory runs out, this process should go before the database that it copies. It has
-    // inherited the protection of the daemon.
-    drop(fs::write("/proc/self/oom_score_adj", "500"));
+    runtime::oom_killer::prefer(std::process::id());
 
     match in_host_namespace(run).flatten() {
         Ok(()) => Some(ExitCode::SUCCESS),
