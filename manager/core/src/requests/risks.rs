@@ -4,6 +4,7 @@
 //! The risks follow from comparing the state before and after the changes. So they are the same
 //! whether a flag, a Compose file or a rollback causes them.
 
+use crate::planner::anonymous_volumes;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
 use crate::state::{State, lookup};
@@ -57,6 +58,11 @@ pub enum Risk {
         volume: VolumeName,
         home: String,
     },
+    #[error(
+        "{service} has its data in an anonymous volume at {target}, but would start with another \
+         volume there"
+    )]
+    AnonymousVolumeReplaced { service: Name, target: String },
     #[error(
         "{service} has {} at {target}, but would get a copy of the files on this machine instead. \
          To keep the path of the node, set `x-volume-policy: strict` in its `bind`",
@@ -146,6 +152,7 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_new_mounts(service));
         risks.extend(comparison.of_removed_mounts(service));
+        risks.extend(comparison.of_anonymous_volumes(service));
         risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
@@ -337,6 +344,30 @@ impl Comparison<'_> {
             })
         };
         volumes.into_iter().filter_map(risk).collect()
+    }
+
+    /// An anonymous volume of the spec gets a name, as it does when another service begins to share
+    /// it with `volumes_from`.
+    fn of_anonymous_volumes(&self, service: &Service) -> Vec<Risk> {
+        let old = self.before.service(service.id);
+        let Some(old) = old.filter(|it| anonymous_volumes::are_kept(it)) else {
+            return Vec::new();
+        };
+
+        let container = &service.spec.task.container;
+        let before = old.spec.task.container.anonymous_volumes([]);
+        let after = container.anonymous_volumes([]);
+
+        let targets = container
+            .mounts
+            .iter()
+            .map(|it| it.target.trim_end_matches('/'));
+        let replaced = targets.filter(|it| before.contains(it) && !after.contains(it));
+        let risk = |target: &str| Risk::AnonymousVolumeReplaced {
+            service: service.spec.name.clone(),
+            target: target.to_owned(),
+        };
+        replaced.map(risk).collect()
     }
 
     /// A path of a node gives way to files that are sent along, or the other way round. That can

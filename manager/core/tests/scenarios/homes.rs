@@ -752,6 +752,22 @@ fn going_back_to_an_old_volume_or_losing_a_mount_asks() {
 }
 
 #[test]
+fn a_name_for_an_anonymous_volume_asks() {
+    check(
+        "node a
+         service db replicas=1 volume=anonymous
+         settle
+         asks update db volume=data",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            asks: db has its data in an anonymous volume at /data1, but would start with another volume there
+        "#]],
+    );
+}
+
+#[test]
 fn the_node_of_a_reader_does_not_become_the_home() {
     check(
         "node a
