@@ -116,6 +116,20 @@ fn an_unreachable_registry_is_retried_with_increasing_delays() {
 }
 
 #[test]
+fn a_node_with_the_image_also_waits_if_it_must_always_pull() {
+    let output = crate::world::play(
+        "node a
+         images a nginx
+         service web replicas=1 image=nginx pull=always
+         plan
+         web.1 no-registry
+         plan",
+    );
+    assert!(output.contains("web.1 waits"), "{output}");
+    assert!(output.contains("next plan in 9999 ms"), "{output}");
+}
+
+#[test]
 fn an_unreachable_registry_is_retried() {
     check(
         "node a

@@ -34,7 +34,11 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
     let sharing = LazyCell::new(|| Sharing::new(draft, &group.spec.container));
 
     for candidate in candidates {
-        candidate.image = if holders.binary_search(&candidate.node).is_ok() {
+        // With the pull policy `always`, a node that has the image can still fail to get it.
+        let has_failed_to_pull =
+            group.spec.container.always_pulls() && attempts.rejected.contains_key(&candidate.node);
+
+        candidate.image = if holders.binary_search(&candidate.node).is_ok() && !has_failed_to_pull {
             ImageView {
                 is_available: true,
                 ..ImageView::default()
@@ -239,10 +243,9 @@ pub(crate) fn excludes_node(draft: &Draft<'_>, task: &Task) -> bool {
     let Some(spec) = draft.spec(task) else {
         return false;
     };
-    if !is_image_rejection(task)
-        || draft.node(node).is_none()
-        || draft.reported.has_image(node, &spec.container.image) == Some(true)
-    {
+    let needs_no_pull = !spec.container.always_pulls()
+        && draft.reported.has_image(node, &spec.container.image) == Some(true);
+    if !is_image_rejection(task) || draft.node(node).is_none() || needs_no_pull {
         return false;
     }
 

@@ -55,6 +55,9 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
         let known = ImageShare::VALUES.iter().find(|(word, _)| *word == share);
         task.container.image_share = known.expect("an image share").1;
     }
+    if get("pull") == Some("always") {
+        task.container.pull_policy = common::container::PullPolicy::Always;
+    }
     if let Some(mode) = get("network") {
         task.container.network = ContainerNetwork::parse_mode(mode).expect("a network mode");
     }
