@@ -33,7 +33,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
 /// Marks the services of `skep run`. Their containers start only when a client has attached.
 pub const ONE_OFF_LABEL: &str = "skep.one-off";
 /// Docker's label with the name of the stack, which each of its objects has.
@@ -399,7 +398,8 @@ impl TaskSpec {
 #[serde(default)]
 pub struct RestartPolicy {
     pub condition: RestartCondition,
-    pub delay: Duration,
+    /// `None` means that the first restart is immediate, and that further ones back off.
+    pub delay: Option<Duration>,
     /// `None` means that the number of attempts has no limit.
     pub attempts_max: Option<u32>,
     /// Only tasks that ended within this time count as attempts. If it is zero, all of them count.
@@ -410,7 +410,7 @@ impl Default for RestartPolicy {
     fn default() -> Self {
         Self {
             condition: RestartCondition::Any,
-            delay: RESTART_DELAY_DEFAULT,
+            delay: None,
             attempts_max: None,
             window: Duration::ZERO,
         }

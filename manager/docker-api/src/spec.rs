@@ -239,7 +239,7 @@ fn restart_policy(given: Fields<'_>, current: &RestartPolicy) -> Read<RestartPol
 
     Ok(RestartPolicy {
         condition: condition.unwrap_or(defaults.condition),
-        delay: given.duration("Delay")?.unwrap_or(defaults.delay),
+        delay: given.duration("Delay")?,
         attempts_max,
         window: given.duration("Window")?.unwrap_or(defaults.window),
     })

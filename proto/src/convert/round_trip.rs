@@ -82,7 +82,7 @@ fn full_task_spec() -> TaskSpec {
         },
         restart: RestartPolicy {
             condition: RestartCondition::OnFailure,
-            delay: Duration::from_secs(1),
+            delay: Some(Duration::from_secs(1)),
             attempts_max: Some(0),
             window: Duration::from_secs(2),
         },

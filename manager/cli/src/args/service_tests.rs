@@ -102,6 +102,7 @@ fn common_flags() {
         expect![[r#"
             task.restart.attempts_max = 3
             task.restart.condition = "OnFailure"
+            task.restart.delay.nanos = 0
             task.restart.delay.secs = 90
             task.restart.window.nanos = 500000000"#]],
     );

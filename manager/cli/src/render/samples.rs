@@ -144,7 +144,7 @@ pub(crate) fn full_service() -> ServiceView {
         generic: [("ssd".to_owned(), 1)].into(),
         restart: RestartPolicy {
             condition: RestartCondition::OnFailure,
-            delay: Duration::from_secs(5),
+            delay: Some(Duration::from_secs(5)),
             attempts_max: Some(3),
             window: Duration::from_secs(60),
         },

@@ -251,7 +251,7 @@ fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> Rest
         condition: fields
             .choice("condition", &conditions)
             .unwrap_or(default.condition),
-        delay: fields.duration_or("delay", default.delay),
+        delay: fields.duration("delay"),
         attempts_max: fields.number("max_attempts"),
         window: fields.duration_or("window", default.window),
     };

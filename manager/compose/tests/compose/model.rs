@@ -273,43 +273,43 @@ fn deployment() {
         ],
         expect![[r#"
             restart: 'no'
-              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Never, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Never, delay: None, attempts_max: None, window: 0ns }
             restart: no
-              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Never, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Never, delay: None, attempts_max: None, window: 0ns }
             restart: on-failure:3
-              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: 5s, attempts_max: Some(3), window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: None, attempts_max: Some(3), window: 0ns }
             restart: unless-stopped
-              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: None, attempts_max: None, window: 0ns }
             restart: sometimes
               error: compose.yml:4:14: `restart` must be one of no, always, unless-stopped, on-failure, on-failure:COUNT, not `sometimes`
             restart: always
                 deploy: {restart_policy: {condition: none, delay: 5s}}
-              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Never, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Never, delay: Some(5s), attempts_max: None, window: 0ns }
               warning: compose.yml:4:14: `restart` is ignored: `deploy.restart_policy` overrides it; remove one of them
             restart: unless-stopped
                 deploy: {restart_policy: {condition: any, delay: 5s}}
-              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: Some(5s), attempts_max: None, window: 0ns }
             restart: on-failure:3
                 deploy: {restart_policy: {condition: on-failure}}
-              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: None, attempts_max: None, window: 0ns }
               warning: compose.yml:4:14: `restart` is ignored: `deploy.restart_policy` overrides it; remove one of them
             scale: 3
-              Replicated { replicas: 3 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 3 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: None, attempts_max: None, window: 0ns }
             scale: 3
                 deploy: {replicas: 4}
               error: compose.yml:4:12: `scale` and `deploy.replicas` have different values; remove `scale`
             deploy: {mode: global}
-              Global Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: 5s, attempts_max: None, window: 0ns }
+              Global Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: Any, delay: None, attempts_max: None, window: 0ns }
             deploy: {mode: replicated-job, replicas: 2}
-              ReplicatedJob { completions: 2, concurrent_max: 0 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: 5s, attempts_max: None, window: 0ns }
+              ReplicatedJob { completions: 2, concurrent_max: 0 } Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: None, attempts_max: None, window: 0ns }
             deploy: {mode: global-job}
-              GlobalJob Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: 5s, attempts_max: None, window: 0ns }
+              GlobalJob Resources { cpu_nanos: 0, memory_bytes: 0 } None RestartPolicy { condition: OnFailure, delay: None, attempts_max: None, window: 0ns }
             mem_limit: 512m
                 cpus: 1.5
                 pids_limit: -1
-              Replicated { replicas: 1 } Resources { cpu_nanos: 1500000000, memory_bytes: 536870912 } None RestartPolicy { condition: Any, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 1500000000, memory_bytes: 536870912 } None RestartPolicy { condition: Any, delay: None, attempts_max: None, window: 0ns }
             deploy: {resources: {limits: {cpus: '0.50', memory: 50M, pids: 7}}}
-              Replicated { replicas: 1 } Resources { cpu_nanos: 500000000, memory_bytes: 52428800 } Some(7) RestartPolicy { condition: Any, delay: 5s, attempts_max: None, window: 0ns }
+              Replicated { replicas: 1 } Resources { cpu_nanos: 500000000, memory_bytes: 52428800 } Some(7) RestartPolicy { condition: Any, delay: None, attempts_max: None, window: 0ns }
         "#]],
     );
 }

@@ -237,6 +237,7 @@ fn modes_and_policies() {
             deploy: {mode: replicated-job, restart_policy: {condition: any, delay: 1s}}
               mode.ReplicatedJob.completions = 1
               mode.ReplicatedJob.concurrent_max = 0
+              task.restart.delay.nanos = 0
               task.restart.delay.secs = 1
             restart: 'no'
               task.restart.condition = "Never"

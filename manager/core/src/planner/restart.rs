@@ -5,7 +5,12 @@ use crate::planner::draft::Draft;
 use common::Timestamp;
 use common::service::{RestartCondition, RestartPolicy, ServiceSpec};
 use common::task::{DesiredState, Failure, Task, TaskState};
+use common::time::backoff::doubled;
 use std::time::Duration;
+
+/// The default delay after the first restart has failed too. Each further failure doubles it.
+const DELAY_FIRST: Duration = Duration::from_secs(1);
+pub(crate) const DELAY_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Restart {
@@ -74,11 +79,34 @@ fn after_delay(policy: &RestartPolicy, history: &[&Task], last: &Task, now: Time
         return Restart::Never;
     }
 
-    let at = last.status.since.at + policy.delay;
+    let at = last.status.since.at + policy.delay.unwrap_or_else(|| default_delay(history));
     if at <= now {
         Restart::Now
     } else {
         Restart::At(at)
+    }
+}
+
+/// A task that crashes once should be back at once. Tasks that keep ending soon wait longer and
+/// longer, until the back-off of crash loops takes over.
+fn default_delay(history: &[&Task]) -> Duration {
+    let has_ended_soon = |task: &Task| {
+        let started = task.ran.unwrap_or(task.created.at);
+        task.status.since.at.since(started) < crash_loop::STABLE_AFTER
+    };
+    let is_restart_of = |next: &Task, previous: &Task| {
+        previous.template == next.template
+            && previous.desired <= DesiredState::Running
+            && matches!(outcome(previous), Outcome::Completed | Outcome::Failed)
+    };
+
+    let pairs = history.windows(2).rev();
+    let failed_restarts =
+        pairs.take_while(|pair| is_restart_of(pair[1], pair[0]) && has_ended_soon(pair[1]));
+
+    match u32::try_from(failed_restarts.count()).unwrap_or(u32::MAX) {
+        0 => Duration::ZERO,
+        count => doubled(DELAY_FIRST, DELAY_MAX, count - 1),
     }
 }
 

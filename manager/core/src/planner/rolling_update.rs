@@ -368,7 +368,9 @@ impl SlotReconciler<'_, '_> {
             match (stage, view.failed) {
                 (Stage::Outdated, _) => running.push(*slot),
                 (Stage::Failed, Some(failed)) if !view.live.is_empty() && has_only_outdated() => {
-                    let at = failed.at + self.service.spec.task.restart.delay;
+                    // The old task still runs, so there is no hurry.
+                    let delay = self.service.spec.task.restart.delay;
+                    let at = failed.at + delay.unwrap_or(super::restart::DELAY_MAX);
                     if at <= self.draft.now.at {
                         failed_before.push(*slot);
                     } else {

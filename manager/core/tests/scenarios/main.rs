@@ -31,6 +31,7 @@ mod new_cluster;
 mod over_time;
 mod plan;
 mod replications;
+mod restart_delay;
 mod sidecars;
 mod spare_copies;
 mod stall_reason;

@@ -26,7 +26,8 @@ pub(crate) fn create_service(world: &mut World) {
     let number = world.rng.below(6);
     let mut task = TaskSpec::of_container(ContainerSpec::of_image(bootstrap::any_image(world)));
     task.container.image_share = [ImageShare::Prefer, ImageShare::Never][number as usize % 2];
-    task.restart.delay = Duration::from_millis(world.rng.below(3) * 2_500);
+    task.restart.delay =
+        [Some(Duration::ZERO), None, Some(Duration::from_secs(5))][world.rng.below(3) as usize];
     if world.one_in(4) {
         mount(world, &mut task);
     }

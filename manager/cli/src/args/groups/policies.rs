@@ -14,7 +14,7 @@ pub(crate) struct RestartFlags {
     /// Which stopped tasks to restart: none, on-failure or any [default: any]
     #[arg(long, value_name = "CONDITION", value_parser = choice(RestartCondition::VALUES))]
     restart_condition: Option<RestartCondition>,
-    /// Delay before a restart [default: 5s]
+    /// Delay before each restart [default: none at first, then growing]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     restart_delay: Option<Duration>,
     /// Maximum number of restarts; 0 means unlimited [default: 0]
@@ -34,7 +34,7 @@ impl RestartFlags {
     pub(super) fn apply(&self, task: &mut TaskSpec) {
         set(&mut task.at_most_one, &self.at_most_one);
         set(&mut task.restart.condition, &self.restart_condition);
-        set(&mut task.restart.delay, &self.restart_delay);
+        set_option(&mut task.restart.delay, &self.restart_delay);
         set(&mut task.restart.window, &self.restart_window);
         set_option(&mut task.restart.attempts_max, &self.restart_max_attempts);
     }

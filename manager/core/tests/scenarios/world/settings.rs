@@ -13,6 +13,10 @@ use common::service::{
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A fixed delay separates a failure from the restart in the output.
+const FIXED_RESTART_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     let given = pairs(settings);
@@ -92,7 +96,11 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
         None => task.restart.condition,
         Some(other) => panic!("no such condition: {other}"),
     };
-    task.restart.delay = duration("delay").unwrap_or(task.restart.delay);
+    task.restart.delay = match get("delay") {
+        Some("default") => None,
+        Some(_) => duration("delay"),
+        None => task.restart.delay.or(Some(FIXED_RESTART_DELAY)),
+    };
     task.restart.attempts_max = number("attempts").or(task.restart.attempts_max);
     task.restart.window = duration("window").unwrap_or(task.restart.window);
     task.at_most_one |= given.contains_key("at-most-one");
