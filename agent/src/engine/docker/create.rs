@@ -11,9 +11,11 @@ use bollard::query_parameters::CreateContainerOptionsBuilder;
 use common::container::ContainerSpec;
 use common::task::assignment::Assignment;
 use runtime::threads::run_blocking;
+use std::sync::atomic::Ordering;
 
 /// `image` is the name under which the engine has the image.
 pub(super) async fn create(
+    docker: &super::Docker,
     client: &bollard::Docker,
     owner: Owner,
     assignment: &Assignment,
@@ -42,6 +44,10 @@ pub(super) async fn create(
     let mut body = convert::container(owner, assignment);
     body.image = Some(image.to_owned());
     bridge_networks::attach(&mut body, attachments);
+    if docker.needs_log_limit.load(Ordering::Relaxed) {
+        super::log_limit::apply(body.host_config.get_or_insert_default());
+    }
+
     let start_intervals = StartIntervals::of(client);
     body.healthcheck = spec
         .health

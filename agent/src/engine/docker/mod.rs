@@ -17,6 +17,7 @@ mod image_version;
 mod images;
 mod inventory;
 mod listing;
+mod log_limit;
 mod login;
 mod logs;
 mod oom;
@@ -90,6 +91,8 @@ pub struct Docker {
     node: Arc<OnceLock<NodeId>>,
     /// Whether anonymous volumes stay when their containers are removed.
     keeps_volumes: Arc<AtomicBool>,
+    /// Whether the engine had no limit for logs when it was last described.
+    needs_log_limit: Arc<AtomicBool>,
     pub(crate) patience: Patience,
 }
 
@@ -110,6 +113,7 @@ impl Docker {
             had_containers: Arc::new(true.into()),
             node: Arc::default(),
             keeps_volumes: Arc::default(),
+            needs_log_limit: Arc::default(),
             patience: Patience::default(),
         }
     }
@@ -266,6 +270,9 @@ impl ContainerEngine for Docker {
         let described = Box::pin(async { Ok((client.info().await?, client.version().await?)) });
         let (info, version) = self.quickly(described).await?;
 
+        let is_needed = log_limit::is_needed(info.logging_driver.as_deref());
+        self.needs_log_limit.store(is_needed, Ordering::Relaxed);
+
         let networks = Box::pin(client.list_networks(None::<ListNetworksOptions>));
         let networks = self.quickly(networks).await?;
         Ok(describe::description(&info, &version, &networks))
@@ -345,7 +352,7 @@ impl ContainerEngine for Docker {
         within_operation(Box::pin(async {
             let assignment =
                 anonymous_volumes::name_volumes(&client, owner.node, assignment, &image).await?;
-            create::create(&client, owner, &assignment, &image, attachments).await
+            create::create(self, &client, owner, &assignment, &image, attachments).await
         }))
         .await
     }
