@@ -9,7 +9,7 @@ mod export;
 pub mod tar;
 mod verifier;
 
-pub use digest::{Digest, common_layers};
+pub use digest::{Digest, Hasher, common_layers};
 pub use export::{Export, old_directories};
 pub use verifier::Verifier;
 

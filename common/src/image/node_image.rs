@@ -10,6 +10,10 @@ const DIGITS: usize = 64;
 /// No image has a real digest that begins like this.
 const BUILD_DIGEST: &str = "sha256:000000000000000000000000";
 
+/// The label of an image with a digest of the files and options that it was built from. It is no
+/// part of the image's version, so a change without an effect on the image replaces no task.
+pub const BUILT_FROM_LABEL: &str = "skep.built-from";
+
 /// Returns the digest that one build gives to its images for all platforms. `seed` must be random.
 pub fn build_digest(seed: u64) -> String {
     format!("sha256:{seed:0DIGITS$x}")
@@ -42,9 +46,21 @@ pub struct NodeImage {
     pub unconfirmed_digest: Option<String>,
     /// The paths that the image declares with `VOLUME`.
     pub volumes: Vec<String>,
+    /// The values of [`BUILT_FROM_LABEL`]. Different files can result in the same version.
+    pub built_from: BTreeSet<String>,
 }
 
 impl NodeImage {
+    /// Of the versions with one tag, the one with the latest such time counts. A build from the
+    /// cache has an old creation time, but a new tag.
+    pub fn chosen_at(&self) -> WallTime {
+        if self.is_copy {
+            self.created
+        } else {
+            self.created.max(self.tagged)
+        }
+    }
+
     /// Returns an image with one name, for fake engines.
     pub fn named(full: &str) -> NodeImage {
         NodeImage {

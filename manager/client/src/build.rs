@@ -7,8 +7,9 @@ pub use context::{Context, Dockerfile};
 use crate::connection::Client;
 use crate::error::Error;
 use crate::event::Event;
-use common::image::ImageRef;
+use archive::Hasher;
 use common::image::platform::Platform;
+use common::image::{BUILT_FROM_LABEL, ImageRef};
 use futures_util::future::BoxFuture;
 use proto::v1::{self, build_image_request, build_image_response::Of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,6 +77,19 @@ impl ImageBuild {
         self.context.base_images(&self.options.arguments, target)
     }
 
+    /// Returns a digest of all that decides the image, except for its base images. It reads all
+    /// files of the context.
+    pub(crate) fn digest(&self) -> Result<String, Error> {
+        let given = &self.options;
+        let platforms: Vec<String> = given.platforms.iter().map(ToString::to_string).collect();
+        let options = serde_json::json!([given.arguments, given.labels, given.target, platforms]);
+
+        let mut hasher = Hasher::default();
+        hasher.update(options.to_string().as_bytes());
+        self.context.hash(&mut hasher)?;
+        Ok(hasher.finish().to_string())
+    }
+
     fn first_request(&self) -> v1::BuildImageRequest {
         let given = &self.options;
         let base_image = |image: &ImageRef| v1::BaseImage {
@@ -110,7 +124,12 @@ impl ImageBuild {
 
 impl Client {
     /// Starts a build.
-    pub async fn build_image(&self, image: ImageBuild) -> Result<Build, Error> {
+    pub async fn build_image(&self, mut image: ImageBuild) -> Result<Build, Error> {
+        // If a file changes before it is sent, the next deployment only builds once more.
+        let digest = image.digest()?;
+        let label = BUILT_FROM_LABEL.to_owned();
+        image.options.labels.insert(label, digest);
+
         let (pieces, requests) = mpsc::channel(PIECES_MAX);
         pieces
             .try_send(image.first_request())

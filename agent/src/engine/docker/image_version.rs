@@ -5,6 +5,7 @@
 
 use archive::Digest;
 use bollard::models::{HealthConfig, ImageConfig, ImageInspect};
+use common::image::BUILT_FROM_LABEL;
 use std::collections::BTreeMap;
 
 /// Returns the digest of the layers and of the settings for containers. Engines return a missing
@@ -41,7 +42,8 @@ fn add_config(text: &mut String, config: &ImageConfig) {
         add_health_check(text, health);
     }
 
-    let labels: BTreeMap<_, _> = config.labels.iter().flatten().collect();
+    let mut labels: BTreeMap<_, _> = config.labels.iter().flatten().collect();
+    labels.retain(|name, _| *name != BUILT_FROM_LABEL);
     let labels = labels.iter().map(|(name, value)| format!("{name}={value}"));
     add_list(text, "labels", labels);
 }

@@ -172,14 +172,19 @@ async fn inspect(client: &bollard::Docker, id: &str) -> Result<Option<NodeImage>
         .metadata
         .and_then(|it| parse_time(&it.last_tag_time?))
         .unwrap_or_default();
-    let mut volumes = image.config.and_then(|it| it.volumes).unwrap_or_default();
+    let config = image.config.unwrap_or_default();
+    let mut volumes = config.volumes.unwrap_or_default();
     volumes.sort();
+    let built_from = config
+        .labels
+        .and_then(|mut it| it.remove(common::image::BUILT_FROM_LABEL));
 
     Ok(Some(NodeImage {
         version,
         platform,
         tagged,
         volumes,
+        built_from: built_from.into_iter().collect(),
         ..NodeImage::default()
     }))
 }

@@ -5,6 +5,7 @@ use super::output::{Column, List};
 use super::ports::format_ports;
 use super::spec_diff::{Difference, differences};
 use crate::args::format::Format;
+use common::image::ImageRef;
 use common::network::PortMode;
 use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan};
 use proto::v1;
@@ -33,6 +34,17 @@ pub(crate) fn plan(services: &[ServicePlan], context: &PlanContext<'_>, format: 
             let networks = context.networks.iter().map(network_as_json);
             json_lines(services.iter().map(as_json).chain(networks))
         }
+    }
+}
+
+/// Lists the images that a deployment builds first. The rest of its plan has those of now.
+pub(crate) fn builds<'a>(images: impl Iterator<Item = &'a ImageRef>, format: Format) -> String {
+    let names = images.map(ImageRef::as_given);
+    let line = |name| format!("  + {name}: image is built, and replaces the tasks if it differs\n");
+
+    match format {
+        Format::Table => names.map(line).collect(),
+        Format::Json => json_lines(names.map(|it| json!({ "Image": it, "Action": "build" }))),
     }
 }
 

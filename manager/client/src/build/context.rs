@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use archive::tar::{self, Entry, Kind};
+use archive::{Digest, Hasher};
 use common::image::ImageRef;
 use compose::dockerignore::IgnoreRules;
 use proto::{v1, v1::build_image_request::Of};
@@ -84,6 +85,22 @@ impl Context {
         })
     }
 
+    /// Adds the names, permissions and contents. Times and owners differ between two checkouts, and
+    /// Docker's cache ignores them too.
+    pub(super) fn hash(&self, hasher: &mut Hasher) -> Result<(), Error> {
+        hasher.update(Digest::of(&self.dockerfile_text).hex().as_bytes());
+
+        for (path, metadata) in &self.files {
+            let on_disk = self.directory.join(path);
+            let content = content_digest(&on_disk, metadata);
+            let content = content.map_err(|it| Error::unreadable(&on_disk, it))?;
+
+            hasher.update(path.as_os_str().as_bytes());
+            hasher.update(format!("\0{:o} {content}\n", metadata.mode()).as_bytes());
+        }
+        Ok(())
+    }
+
     /// Sends the archive. Returns early if the receiver is dropped.
     pub(super) async fn send(&self, to: mpsc::Sender<v1::BuildImageRequest>) -> Result<(), Error> {
         let mut archive = Archive {
@@ -118,6 +135,16 @@ impl Context {
         archive.send(Of::Complete(v1::Empty {})).await;
         Ok(())
     }
+}
+
+fn content_digest(path: &Path, metadata: &Metadata) -> std::io::Result<Digest> {
+    let mut hasher = Hasher::default();
+    if metadata.is_symlink() {
+        hasher.update(fs::read_link(path)?.as_os_str().as_bytes());
+    } else if metadata.is_file() {
+        std::io::copy(&mut File::open(path)?, &mut hasher)?;
+    }
+    Ok(hasher.finish())
 }
 
 /// Returns the path of a file relative to a directory, or `None` if it is outside.

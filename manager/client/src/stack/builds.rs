@@ -4,7 +4,8 @@ use crate::build::{BuildOptions, Context, Dockerfile, ImageBuild};
 use crate::connection::Client;
 use crate::error::Error;
 use crate::event::Event;
-use common::image::ImageRef;
+use crate::views::convert_all;
+use common::image::{ImageRef, NodeImage};
 use compose::Loaded;
 use compose::spec::{BuildMode, DueBuild};
 use proto::v1;
@@ -22,7 +23,7 @@ pub struct StackBuildOptions {
 impl Default for StackBuildOptions {
     fn default() -> StackBuildOptions {
         StackBuildOptions {
-            mode: BuildMode::Missing,
+            mode: BuildMode::Needed,
             node: None,
             memory_bytes: None,
         }
@@ -41,26 +42,56 @@ impl Client {
             return Ok(Vec::new());
         }
 
-        let existing = self.available_images().await?;
-        let builds = compose::spec::builds(loaded, options.mode, &existing);
+        let images = self.available_images().await?;
+        let names = images.iter().flat_map(|it| it.references.iter().cloned());
+        let builds = compose::spec::builds(loaded, options.mode, &names.collect());
         for image in builds.pulled {
             self.report(Event::ImageIsPulled(image.clone()));
         }
 
         let mut pending = Vec::new();
         for due in builds.due {
-            pending.push(image_build(due, options)?);
+            pending.push((image_build(due, options)?, true));
+        }
+        let own_images: Vec<&ImageRef> = builds.due_if_changed.iter().map(|it| it.image).collect();
+        for due in builds.due_if_changed {
+            // An image from elsewhere stays, and so does one whose source is on another machine.
+            let current = newest_by_platform(&images, due.image);
+            if current.iter().all(|it| it.built_from.is_empty()) || !has_dockerfile(due.build) {
+                continue;
+            }
+
+            let build = image_build(due, options)?;
+            let digest = build.digest()?;
+            let has_changed = current.iter().any(|it| !it.built_from.contains(&digest));
+
+            // An earlier deployment may have built the base, and then failed.
+            let built_at = |tag| {
+                newest_by_platform(&images, tag)
+                    .iter()
+                    .map(|it| it.chosen_at())
+                    .max()
+            };
+            let bases = build.base_images();
+            let mut own_bases = own_images
+                .iter()
+                .filter(|own| bases.iter().any(|it| it.full() == own.full()));
+            let has_newer_base = own_bases.any(|base| built_at(base) > built_at(due.image));
+
+            pending.push((build, has_changed || has_newer_base));
         }
 
-        let mut ordered = Vec::new();
+        let mut ordered: Vec<ImageBuild> = Vec::new();
         while !pending.is_empty() {
-            ordered.push(pending.remove(next_build(&pending)));
+            let (build, is_due) = pending.remove(next_build(&pending));
+            if is_due || ordered.iter().any(|base| is_built_from(&build, base)) {
+                ordered.push(build);
+            }
         }
         Ok(ordered)
     }
 
-    /// Returns the full names of the images on the nodes.
-    async fn available_images(&self) -> Result<BTreeSet<String>, Error> {
+    async fn available_images(&self) -> Result<Vec<NodeImage>, Error> {
         let request = v1::ListImagesRequest {
             only_available: true,
             ..Default::default()
@@ -69,19 +100,39 @@ impl Client {
 
         let views = self.read(response).images;
         let images = views.into_iter().filter_map(|it| it.image);
-        Ok(images.flat_map(|it| it.references).collect())
+        Ok(convert_all(images.collect())?)
+    }
+}
+
+/// Returns the versions that a deployment would take for the tag.
+fn newest_by_platform<'a>(images: &'a [NodeImage], tag: &ImageRef) -> Vec<&'a NodeImage> {
+    let mut versions: Vec<&NodeImage> = images.iter().filter(|it| it.is(tag)).collect();
+    versions.sort_by_key(|it| std::cmp::Reverse(it.chosen_at()));
+
+    let mut platforms = BTreeSet::new();
+    versions.retain(|it| platforms.insert(it.platform.normalized().to_string()));
+    versions
+}
+
+fn has_dockerfile(build: &Build) -> bool {
+    match (&build.dockerfile_inline, &build.dockerfile) {
+        (Some(_), _) => build.context.is_dir(),
+        (None, Some(path)) => build.context.join(path).exists(),
+        (None, None) => build.context.join("Dockerfile").exists(),
     }
 }
 
 /// Returns the position of the first build that is not `FROM` the image of another one.
-fn next_build(pending: &[ImageBuild]) -> usize {
-    let is_pending = |base: &ImageRef| {
-        let mut tags = pending.iter().flat_map(|it| &it.options.tags);
-        tags.any(|it| it.full() == base.full())
-    };
-    let can_start = |build: &ImageBuild| !build.base_images().iter().any(is_pending);
+fn next_build(pending: &[(ImageBuild, bool)]) -> usize {
+    let can_start = |build| !pending.iter().any(|(base, _)| is_built_from(build, base));
 
-    pending.iter().position(can_start).unwrap_or_default()
+    let position = pending.iter().position(|(build, _)| can_start(build));
+    position.unwrap_or_default()
+}
+
+fn is_built_from(build: &ImageBuild, base: &ImageBuild) -> bool {
+    let is_base = |image: &ImageRef| base.options.tags.iter().any(|it| it.full() == image.full());
+    build.base_images().iter().any(is_base)
 }
 
 fn image_build(due: DueBuild<'_>, options: &StackBuildOptions) -> Result<ImageBuild, Error> {

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BuildMode {
-    /// Builds the images that no node has and no registry can have, and those with `pull_policy:
-    /// build`.
-    Missing,
+    /// Builds the images that no node has and no registry can have, those with `pull_policy:
+    /// build`, and those whose files have changed.
+    Needed,
     /// Builds all images, for `--build`.
     Always,
     /// Builds no image, for `--no-build`.
@@ -20,6 +20,8 @@ pub enum BuildMode {
 #[derive(Debug, PartialEq, Eq, Default)]
 pub struct Builds<'a> {
     pub due: Vec<DueBuild<'a>>,
+    /// The images that nodes have. The caller compares them with their files.
+    pub due_if_changed: Vec<DueBuild<'a>>,
     /// The images that no node has and that are not built. A registry may have them.
     pub pulled: Vec<&'a ImageRef>,
 }
@@ -47,17 +49,20 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
         let is_due = match mode {
             BuildMode::Always => true,
             BuildMode::Never => false,
-            BuildMode::Missing => build.is_always_due || is_missing && image.has_official_name(),
+            BuildMode::Needed => build.is_always_due || is_missing && image.has_official_name(),
         };
 
+        let due = DueBuild {
+            image,
+            build,
+            platform,
+        };
         if is_due {
-            builds.due.push(DueBuild {
-                image,
-                build,
-                platform,
-            });
+            builds.due.push(due);
         } else if is_missing {
             builds.pulled.push(image);
+        } else if mode == BuildMode::Needed {
+            builds.due_if_changed.push(due);
         }
     }
 

@@ -63,7 +63,7 @@ fn a_deployment_builds_images_that_exist_nowhere() {
     let loaded = compose::load(&request(&["compose.yml"]), &files).expect("the file is valid");
     let existing = ["docker.io/library/known:latest".to_owned()].into();
     for (mode, due, pulled) in [
-        (BuildMode::Missing, "missing:latest me/always", "me/pushed"),
+        (BuildMode::Needed, "missing:latest me/always", "me/pushed"),
         (
             BuildMode::Always,
             "known missing:latest me/always me/pushed",

@@ -352,17 +352,12 @@ impl<'a> Candidates<'a> {
             all.retain(is_needed);
         }
 
-        // A build from the cache has an old creation time, but a new tag. Some tools give all
-        // images the same time: then a version that the service never had is newer.
+        // Some tools give all images the same time: then a version that the service never had is
+        // newer.
         all.sort_by_key(|it| {
-            let time = if it.is_copy {
-                it.created
-            } else {
-                it.created.max(it.tagged)
-            };
             let is_current = service.is_some_and(|own| it.is(&own.spec.task.container.image));
             (
-                time,
+                it.chosen_at(),
                 !it.is_copy,
                 !is_current && !had(service, it),
                 is_current,

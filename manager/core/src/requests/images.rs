@@ -55,6 +55,11 @@ pub fn all(state: &State, reported: &ReportedState) -> Vec<ClusterImage> {
             let (merged, nodes) = version.or_insert_with(|| (image.clone(), BTreeSet::new()));
             merged.references.extend(image.references.iter().cloned());
             merged.bytes = merged.bytes.max(image.bytes);
+            merged.built_from.extend(image.built_from.iter().cloned());
+            if image.chosen_at() > merged.chosen_at() && image.tags().next().is_some() {
+                merged.tagged = image.tagged;
+                merged.is_copy = image.is_copy;
+            }
             nodes.insert(node.id);
         }
     }

@@ -16,7 +16,7 @@ use compose::spec::BuildMode;
 
 #[derive(Debug, Args)]
 pub(super) struct BuildFlags {
-    /// Build the images of all services with a `build:` section, even if they already exist
+    /// Build the images of all services with a `build:` section, even if their files are unchanged
     #[arg(long)]
     build: bool,
     /// Do not build any images
@@ -32,6 +32,24 @@ pub(super) struct BuildFlags {
 }
 
 impl BuildFlags {
+    pub(super) async fn due(
+        self,
+        client: &Client,
+        loaded: &Loaded,
+    ) -> Result<Vec<ImageBuild>, CliError> {
+        let mode = match (self.build, self.no_build) {
+            (true, _) => BuildMode::Always,
+            (false, true) => BuildMode::Never,
+            (false, false) => BuildMode::Needed,
+        };
+        let options = StackBuildOptions {
+            mode,
+            node: self.build_on,
+            memory_bytes: self.build_memory,
+        };
+        Ok(client.due_builds(loaded, &options).await?)
+    }
+
     pub(super) async fn run(
         self,
         client: &Client,
@@ -39,17 +57,7 @@ impl BuildFlags {
         registry_auth: &RegistryAuthFlag,
         verbosity: Verbosity,
     ) -> Result<(), CliError> {
-        let mode = match (self.build, self.no_build) {
-            (true, _) => BuildMode::Always,
-            (false, true) => BuildMode::Never,
-            (false, false) => BuildMode::Missing,
-        };
-        let options = StackBuildOptions {
-            mode,
-            node: self.build_on,
-            memory_bytes: self.build_memory,
-        };
-        let images = client.due_builds(loaded, &options).await?;
+        let images = self.due(client, loaded).await?;
 
         let bases: Vec<ImageRef> = images.iter().flat_map(ImageBuild::base_images).collect();
         registry_auth.apply(client, &bases).await?;

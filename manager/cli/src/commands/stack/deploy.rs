@@ -61,6 +61,8 @@ pub(crate) struct Deploy {
 pub(crate) struct Plan {
     #[command(flatten)]
     flags: StackFlags,
+    #[command(flatten)]
+    builds: BuildFlags,
     /// Output format: table or json
     #[arg(long, default_value = "table")]
     format: Format,
@@ -69,6 +71,9 @@ pub(crate) struct Plan {
 pub(super) fn describe_plan(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "prune" => flag.help("Include the services that `stack deploy --prune` would remove"),
+        "build" => flag.help("Plan to build all images, even if their files have not changed"),
+        "no_build" => flag.help("Plan to build no images"),
+        "build_on" | "build_memory" => flag.hide(true),
         "services" => flag.help("Only plan these services and their dependencies"),
         _ => flag,
     }
@@ -121,6 +126,10 @@ pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
 
     out::warnings(&plan.warnings);
     out::warnings(&plan.risks);
+
+    let builds = given.builds.due(client, &loaded).await?;
+    let images = builds.iter().filter_map(|it| it.options.tags.first());
+    out::write(stacks::builds(images, given.format))?;
     print_plan(&plan, given.format)
 }
 
