@@ -1,6 +1,7 @@
 //! Refuses requests that put data at risk, until the user has confirmed them.
 
 use super::error::{OperationError, OperationResult};
+use common::service::ServiceSpec;
 use manager_core::requests::risks;
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -12,8 +13,10 @@ pub(crate) enum Confirmation {
     Missing,
 }
 
-pub(super) fn describe(state: &State, changes: &[Change]) -> Vec<String> {
-    let risks = risks::of_changes(state, changes);
+/// `resolved` are the specs of a deployment, whose tags have just got their digests.
+pub(super) fn describe(state: &State, changes: &[Change], resolved: &[ServiceSpec]) -> Vec<String> {
+    let mut risks = risks::of_changes(state, changes);
+    risks.extend(risks::of_resolved_images(state, resolved));
     risks.iter().map(ToString::to_string).collect()
 }
 
@@ -22,11 +25,20 @@ pub(super) fn check(
     changes: &[Change],
     confirmation: Confirmation,
 ) -> OperationResult {
+    check_deployment(state, changes, &[], confirmation)
+}
+
+pub(super) fn check_deployment(
+    state: &State,
+    changes: &[Change],
+    resolved: &[ServiceSpec],
+    confirmation: Confirmation,
+) -> OperationResult {
     if confirmation == Confirmation::Given {
         return Ok(());
     }
 
-    let risks = describe(state, changes);
+    let risks = describe(state, changes, resolved);
     if risks.is_empty() {
         return Ok(());
     }

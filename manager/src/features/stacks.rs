@@ -121,7 +121,7 @@ pub(crate) async fn plan(
 
     let state = cluster.state();
     let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
-    let risks = risks::describe(&state, &preview.changes);
+    let risks = risks::describe(&state, &preview.changes, &spec.services);
 
     let mut plan = describe(cluster, &state, &preview).await?;
     plan.warnings.splice(..0, warnings);
@@ -146,7 +146,7 @@ pub(crate) async fn deploy(
 
         // The user confirms the whole deployment, before a migration changes anything.
         let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
-        risks::check(&state, &preview.changes, confirmation)?;
+        risks::check_deployment(&state, &preview.changes, &spec.services, confirmation)?;
 
         let mut plan = describe(cluster, &state, &preview).await?;
         plan.warnings.splice(..0, warnings.clone());

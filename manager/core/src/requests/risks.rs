@@ -10,8 +10,10 @@ use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
 use crate::state::{State, lookup};
 use common::config::ConfigKind;
 use common::container::MountSource;
+use common::image::ImageRef;
 use common::node::{Availability, Node};
-use common::service::{Mode, Service};
+use common::service::update::UpdateState;
+use common::service::{Mode, Service, ServiceSpec};
 use common::task::{Slot, Task};
 use common::volume::{HomeReason, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{Name, NodeId, ServiceId};
@@ -98,6 +100,16 @@ pub enum Risk {
         volume: VolumeName,
         node: String,
     },
+    #[error(
+        "{service} would get the image of version {version} again, which has failed or was rolled \
+         back: {tag} still means it. Mend that, or name only the other services in `skep stack \
+         deploy STACK SERVICE`"
+    )]
+    RejectedImage {
+        service: Name,
+        version: u32,
+        tag: ImageRef,
+    },
     #[error("{task} would not run: {reason}")]
     NoNode { task: String, reason: String },
     #[error(
@@ -158,6 +170,54 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
     }
     risks
+}
+
+/// Returns the services whose tags have led back to an image that did not work. A Compose file does
+/// not show that, so any edit of it would repeat the failure.
+pub fn of_resolved_images(state: &State, specs: &[ServiceSpec]) -> Vec<Risk> {
+    let risk = |spec: &ServiceSpec| {
+        let service = state.service_named(spec.name.as_str())?;
+        let image = &spec.task.container.image;
+        let current = &service.spec.task.container.image;
+
+        let tag = image.without_digest()?;
+        if image == current || current.without_digest().as_ref() != Some(&tag) {
+            return None;
+        }
+
+        let mut versions = service.history.iter().rev();
+        let version = versions.find(|it| it.spec.task.container.image == *image)?;
+        let is_rollback = service.update.as_ref().is_some_and(|it| {
+            use UpdateState::{RollbackPaused, RolledBack, RollingBack};
+            matches!(it.state, RollingBack | RollbackPaused | RolledBack)
+        });
+        let was_rolled_back = is_rollback && version.number + 1 == service.number
+            || was_rolled_back_with_stack(state, spec);
+
+        (version.has_failed || was_rolled_back).then(|| Risk::RejectedImage {
+            service: spec.name.clone(),
+            version: version.number,
+            tag,
+        })
+    };
+    specs.iter().filter_map(risk).collect()
+}
+
+/// Whether a rollback has followed the last version of the stack with the image of this spec.
+fn was_rolled_back_with_stack(state: &State, spec: &ServiceSpec) -> bool {
+    let Some(stack) = &spec.stack else {
+        return false;
+    };
+    let has_image = |it: &ServiceSpec| {
+        it.name == spec.name && it.task.container.image == spec.task.container.image
+    };
+
+    let versions = state.stack_history(stack);
+    let last_use = versions
+        .iter()
+        .rposition(|it| it.services.iter().any(has_image));
+    let next = last_use.and_then(|it| versions.get(it + 1));
+    next.is_some_and(|it| it.restored.is_some())
 }
 
 /// The services whose tasks on this drained node can move, and that have all their replicas now.
