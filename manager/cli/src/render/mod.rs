@@ -136,9 +136,19 @@ fn display_version(given: &str) -> String {
     }
 
     match given.split_once("@sha256:") {
-        // Digests of builds for several platforms begin with zeros.
-        Some((_, digits)) => format!("{name}@{:.12}", digits.trim_start_matches("000000000000")),
+        Some((_, digits)) => short_digest(&format!("{name}@sha256:{digits}")),
         None => name,
+    }
+}
+
+/// Shortens the digest at the end of an image reference. Any other text stays as it is.
+fn short_digest(text: &str) -> String {
+    match text.split_once("@sha256:") {
+        // Digests of builds for several platforms begin with zeros.
+        Some((name, digits)) if digits.bytes().all(|it| it.is_ascii_hexdigit()) => {
+            format!("{name}@{:.12}", digits.trim_start_matches("000000000000"))
+        }
+        Some(_) | None => text.to_owned(),
     }
 }
 

@@ -146,7 +146,7 @@ impl Difference {
                 let millionths = u32::try_from(millionths).unwrap_or(u32::MAX);
                 Ratio(millionths).share().to_string()
             }
-            (Some(Value::String(text)), _) => text.clone(),
+            (Some(Value::String(text)), _) => super::short_digest(text),
             (Some(other), _) => other.to_string(),
         };
         one_line(&text)

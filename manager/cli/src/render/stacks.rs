@@ -1,9 +1,9 @@
 //! Output of `stack ls` and `stack plan`.
 
-use super::json_lines;
 use super::output::{Column, List};
 use super::ports::format_ports;
 use super::spec_diff::{Difference, differences};
+use super::{json_lines, short_digest};
 use crate::args::format::Format;
 use common::image::ImageRef;
 use common::network::PortMode;
@@ -146,7 +146,7 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
     let mut details: Vec<String> = Vec::new();
     match &plan.action {
         PlannedAction::Create { spec } => {
-            first += &format!(": {}", spec.task.container.image.as_given());
+            first += &format!(": {}", short_digest(spec.task.container.image.as_given()));
             for constraint in &spec.task.constraints {
                 details.push(format!("constraint: {constraint}"));
             }
@@ -368,7 +368,7 @@ mod tests {
               ~ side: network
                   attachable: false -> true
                   encrypted: false -> true
-              + api: ghcr.io/me/web:1@sha256:00
+              + api: ghcr.io/me/web:1@00
                   constraint: node.labels.zone==west
               = db
                   volume data: on rasp11
@@ -379,7 +379,7 @@ mod tests {
                   environment[A]: 1 -> 2
                   environment[B]: 2 -> (none)
                   environment[C]: (none) -> 3
-                  image: ghcr.io/me/web:1@sha256:00 -> web:2
+                  image: ghcr.io/me/web:1@00 -> web:2
                   stop_grace_period: 3s -> 1.5s
                   replaces web.1 on rasp11
             1 to create, 1 to update, 1 to remove, 1 unchanged, 1 orphaned, 1 task to replace
