@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::event::Event;
 use crate::views::convert_all;
 use common::config::{ConfigKind, NewConfig};
+use common::container::ImageShare;
 use common::image::{ImageRef, ResolveImage};
 use common::stack::{NetworkPlan, ServicePlan, StackSpec};
 use common::status::VolumeLocation;
@@ -16,6 +17,7 @@ use compose::Loaded;
 use compose::model::Content;
 use compose::spec::{DeclaredConfig, PathRemark, SentFiles, Specs, Surroundings};
 use proto::v1;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 #[derive(Debug, Clone, Copy)]
@@ -25,6 +27,8 @@ pub struct DeployOptions {
     /// Only some services of the files were loaded.
     pub is_partial: bool,
     pub resolve_image: ResolveImage,
+    /// Replaces `x-image-share` in all services.
+    pub image_share: Option<ImageShare>,
 }
 
 /// Why a stack is prepared.
@@ -70,6 +74,7 @@ impl Default for DeployOptions {
             prune: false,
             is_partial: false,
             resolve_image: ResolveImage::Always,
+            image_share: None,
         }
     }
 }
@@ -85,8 +90,13 @@ impl Client {
         let declared = compose::spec::configs(loaded).map_err(|it| self.compose_error(it))?;
         let mut configs = self.read_configs(declared, purpose).await?;
 
-        let specs = self.specs(loaded).await?;
+        let mut specs = self.specs(loaded).await?;
         self.report_compose_warnings(&specs.warnings);
+        if let Some(share) = options.image_share {
+            for service in &mut specs.services {
+                Arc::make_mut(&mut service.task).container.image_share = share;
+            }
+        }
         configs.extend(self.seal_files(specs.files).await?);
 
         let name = loaded.project.name.parse();

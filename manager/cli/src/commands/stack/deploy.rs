@@ -18,6 +18,7 @@ use clap::{Arg, Args};
 use client::Client;
 use client::stack::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 use common::Name;
+use common::container::ImageShare;
 use common::image::ResolveImage;
 use compose::Loaded;
 
@@ -34,6 +35,10 @@ pub(crate) struct StackFlags {
     #[arg(long, value_name = "WHEN", default_value = "always")]
     #[arg(value_parser = choice(ResolveImage::VALUES))]
     resolve_image: ResolveImage,
+    /// Whether nodes copy images from other nodes, for all services: prefer (other nodes first,
+    /// then the registry), only (other nodes only) or never (registry only)
+    #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
+    image_share: Option<ImageShare>,
     /// Name of the stack, or the URL of a Compose file [default: `name` in the Compose file, or the
     /// name of its directory]
     #[arg(value_name = "STACK|URL")]
@@ -114,6 +119,7 @@ impl StackFlags {
             prune: self.prune,
             is_partial: !self.services.is_empty(),
             resolve_image: self.resolve_image,
+            image_share: self.image_share,
         };
         Ok(client.prepare_stack(loaded, options, purpose).await?)
     }
