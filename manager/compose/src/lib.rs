@@ -33,6 +33,6 @@ mod source;
 pub mod spec;
 mod yaml;
 
-pub use load::{Loaded, Merged, load, merge_only};
+pub use load::{Loaded, Merged, ProjectName, load, merge_only, project_name};
 pub use problem::{Problem, Problems};
 pub use request::{FileError, FileReader, Request, STANDARD_INPUT, Strictness};

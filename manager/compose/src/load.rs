@@ -12,6 +12,7 @@ use crate::source::{Position, Sources, tidy};
 use crate::yaml::node::YamlNode;
 use crate::yaml::render;
 use crate::{read, schema};
+use common::Name;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -128,6 +129,35 @@ pub fn merge_only(request: &Request, files: &dyn FileReader) -> Result<Merged, P
     Ok(Merged(tree))
 }
 
+/// Which stack the files describe.
+#[derive(Debug)]
+pub struct ProjectName {
+    pub stack: Name,
+    /// See [`Project::context`].
+    pub context: Option<String>,
+}
+
+/// Reads only the top-level keys, so the services need not be valid.
+pub fn project_name(request: &Request, files: &dyn FileReader) -> Result<ProjectName, Problems> {
+    let mut loader = Loader::new(request, files);
+    let outcome = read_project_name(&mut loader, request);
+    let found = loader.report.ok(outcome);
+    loader.report.finish(&loader.sources, request.strictness)?;
+
+    Ok(found.expect("a failure is an error in the report"))
+}
+
+fn read_project_name(loader: &mut Loader<'_>, request: &Request) -> Result<ProjectName, Fault> {
+    let context = file_context(loader, request)?;
+    let (context, name) = name(loader, request, context)?;
+    let required = text_in_files(loader, request, &context, "x-context")?;
+
+    Ok(ProjectName {
+        stack: name.parse().expect("it was just checked"),
+        context: required.map(|(text, _)| text).filter(|it| !it.is_empty()),
+    })
+}
+
 fn parse_and_merge(loader: &mut Loader<'_>, request: &Request) -> Result<YamlNode, Fault> {
     let context = file_context(loader, request)?;
 
@@ -200,7 +230,7 @@ fn name(
 ) -> Result<(FileContext, String), Fault> {
     let given = match &request.stack {
         Some(stack) => Some((stack.clone(), None)),
-        None => name_in_files(loader, request, &context)?,
+        None => text_in_files(loader, request, &context, "name")?,
     };
     let (name, at) = given.unzip();
     let at = at.flatten();
@@ -211,7 +241,7 @@ fn name(
         let hint = "pass it on the command line, or set a top-level `name:` in the compose file";
         return Err(Fault::named_at(None, "the stack has no name").hint(hint));
     };
-    if let Err(bad) = name.parse::<common::Name>() {
+    if let Err(bad) = name.parse::<Name>() {
         let text = format!("{} is not a valid stack name: {}", quote(&name), bad.reason);
         return Err(Fault::named_at(at, text));
     }
@@ -233,28 +263,34 @@ fn name_of_directory(directory: &Path) -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
 }
 
-/// Returns the top-level `name` of the last file that has one, and its position.
-fn name_in_files(
+/// Returns the text under a top-level key in the last file that has one, and its position.
+fn text_in_files(
     loader: &mut Loader<'_>,
     request: &Request,
     context: &FileContext,
+    key: &str,
 ) -> Result<Option<(String, Option<Position>)>, Fault> {
     let mut found = None;
     for path in &request.files {
         let documents = loader.parsed(&loader.absolute(path), context, None)?;
-        let last_name = documents.iter().rev().find_map(|it| it.get("name"));
-        let Some(mut name) = last_name.cloned() else {
+        let last = documents.iter().rev().find_map(|it| it.get(key));
+        let Some(mut value) = last.cloned() else {
             continue;
         };
         // Loading the file reports the warnings. An error here prevents that, so report it now.
         let report = Report::default();
-        interpolate::interpolate(&mut name, &context.environment, &mut loader.budget, &report)?;
+        interpolate::interpolate(
+            &mut value,
+            &context.environment,
+            &mut loader.budget,
+            &report,
+        )?;
         if report.has_errors() {
             loader.report.append(report);
         }
 
-        if let Some(text) = name.as_text() {
-            found = Some((text.to_owned(), Some(name.at)));
+        if let Some(text) = value.as_text() {
+            found = Some((text.to_owned(), Some(value.at)));
         }
     }
 

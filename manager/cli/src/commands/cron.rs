@@ -55,7 +55,16 @@ pub(super) enum CronCommand {
     },
 }
 
-pub(super) async fn run(client: &Client, command: CronCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, mut command: CronCommand) -> Result<(), CliError> {
+    match &mut command {
+        CronCommand::Ls { .. } => {}
+        CronCommand::History { job, .. }
+        | CronCommand::Run { job, .. }
+        | CronCommand::Pause { job }
+        | CronCommand::Resume { job }
+        | CronCommand::Logs { job, .. } => *job = super::short_names::expand(client, job).await?,
+    }
+
     match command {
         CronCommand::Ls { format } => {
             let found = client.services().await?;

@@ -30,6 +30,7 @@ mod rebalance;
 mod recovery;
 mod service;
 mod service_logs;
+mod short_names;
 mod stack;
 mod stats;
 mod swarm;

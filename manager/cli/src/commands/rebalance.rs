@@ -27,7 +27,8 @@ pub(super) struct Rebalance {
 }
 
 pub(super) async fn run(client: &Client, given: Rebalance) -> Result<(), CliError> {
-    let services = client.silent().rebalancing(&given.services).await?;
+    let names = super::short_names::expand_all(client, &given.services).await?;
+    let services = client.silent().rebalancing(&names).await?;
     let is_table = given.format == Format::Table;
 
     if !is_table || services.iter().any(|it| !it.moves.is_empty()) {

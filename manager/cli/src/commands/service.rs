@@ -3,6 +3,7 @@
 use super::confirmation::ConfirmFlag;
 use super::login::RegistryAuthFlag;
 use super::service_logs;
+use super::short_names::{self, ShortNames};
 use super::tasks::TaskListFlags;
 use super::waiting::WaitFlags;
 use crate::args::filter::ServiceFilter;
@@ -146,7 +147,10 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<(), 
     match command {
         ServiceCommand::Create(given) => Box::pin(create(client, *given)).await,
         ServiceCommand::Ls(given) => print(client.services().await?.value, &given),
-        ServiceCommand::Ps { style, services } => style.print(client.tasks(&services).await?),
+        ServiceCommand::Ps { style, services } => {
+            let services = short_names::expand_all(client, &services).await?;
+            style.print(client.tasks(&services).await?)
+        }
         ServiceCommand::Inspect(given) => inspect(client, &given).await,
         ServiceCommand::Update(given) => Box::pin(update(client, *given)).await,
         ServiceCommand::Rollback {
@@ -154,8 +158,12 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<(), 
             confirm,
             waiting,
             service,
-        } => roll_back(client, &service, to, confirm, &waiting).await,
+        } => {
+            let service = short_names::expand(client, &service).await?;
+            roll_back(client, &service, to, confirm, &waiting).await
+        }
         ServiceCommand::History { format, service } => {
+            let service = short_names::expand(client, &service).await?;
             let found = client.service(&service).await?;
             out::write(history::list(&found.value.service, found.now).render(&format)?)
         }
@@ -165,6 +173,10 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<(), 
             scales,
         } => scale(client, scales, confirm, &waiting).await,
         ServiceCommand::Rm(Names { names }) => {
+            let short_names = ShortNames::load(client).await?;
+            let names = names.iter().map(|it| short_names.expand_for_removal(it));
+            let names = names.collect::<Result<Vec<_>, _>>()?;
+
             client.remove_services(&names).await?;
             out::lines(&names)
         }
@@ -214,7 +226,8 @@ pub(super) fn print(
 }
 
 async fn inspect(client: &Client, given: &Inspect) -> Result<(), CliError> {
-    let found = client.inspect_services(&given.json.names).await?.value;
+    let names = short_names::expand_all(client, &given.json.names).await?;
+    let found = client.inspect_services(&names).await?.value;
     if !given.pretty {
         return out::write(service_json::inspect(&found).render(&given.json.format)?);
     }
@@ -231,6 +244,7 @@ async fn update(client: &Client, given: Update) -> Result<(), CliError> {
         flags,
         waiting,
     } = given;
+    let name = short_names::expand(client, &name).await?;
     if flags.rollback {
         return roll_back(client, &name, None, confirm, &waiting).await;
     }
@@ -277,8 +291,11 @@ async fn scale(
     confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
+    let short_names = ShortNames::load(client).await?;
+
     let mut fixed = Vec::new();
     for Scale { service, replicas } in scales {
+        let service = short_names.expand(&service)?;
         if let Some(count) = replicas {
             fixed.push(Replicas { service, count });
         } else {

@@ -64,7 +64,7 @@ pub(super) struct LogFlags {
 pub(super) struct Logs {
     #[command(flatten)]
     flags: LogFlags,
-    /// Name or ID of a service, or ID of a task
+    /// Name or ID of a service, SERVICE.NUMBER (such as web.2), or a task ID
     #[arg(value_name = "SERVICE|TASK", required = true)]
     targets: Vec<String>,
 }
@@ -87,7 +87,8 @@ fn parse_tail(text: &str) -> Result<Tail, BadTail> {
 }
 
 pub(super) async fn run(client: &Client, given: Logs) -> Result<(), CliError> {
-    print(client, given.targets, &given.flags).await
+    let targets = super::short_names::expand_all(client, &given.targets).await?;
+    print(client, targets, &given.flags).await
 }
 
 /// Prints the log until it ends. With `--follow`, continues if a manager fails.

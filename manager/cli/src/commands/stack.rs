@@ -19,7 +19,8 @@ use crate::terminal::out;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use common::Name;
-use compose_files::{ProjectFlags, StackArgument};
+pub(super) use compose_files::project_name;
+use compose_files::{ProjectFlags, StackArgument, StackName};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum StackCommand {
@@ -43,13 +44,13 @@ Examples:
     Watch {
         #[command(flatten)]
         waiting: WaitFlags,
-        /// Name of the stack
-        stack: Name,
+        #[command(flatten)]
+        stack: StackName,
     },
     /// Cancel a deployment that still waits for its migration (`x-before-update`)
     Cancel {
-        /// Name of the stack
-        stack: Name,
+        #[command(flatten)]
+        stack: StackName,
     },
     /// Print the merged Compose files with all variables filled in
     Config(Box<Config>),
@@ -63,22 +64,22 @@ Examples:
     Ps {
         #[command(flatten)]
         style: TaskListFlags,
-        /// Name of the stack
-        stack: Name,
+        #[command(flatten)]
+        stack: StackName,
     },
     /// List the services of a stack
     Services {
         #[command(flatten)]
         list: Ls<ServiceFilter>,
-        /// Name of the stack
-        stack: Name,
+        #[command(flatten)]
+        stack: StackName,
     },
     /// List the versions of a stack
     History {
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
-        /// Name of the stack
-        stack: Name,
+        #[command(flatten)]
+        stack: StackName,
     },
     /// Roll back all services of a stack, with their configs and secrets
     Rollback {
@@ -89,23 +90,26 @@ Examples:
         confirm: ConfirmFlag,
         #[command(flatten)]
         waiting: WaitFlags,
-        /// Name of the stack
-        stack: Name,
+        #[command(flatten)]
+        stack: StackName,
     },
     /// Print the logs of all services of a stack, merged by time
     Logs {
         #[command(flatten)]
         flags: service_logs::LogFlags,
-        /// Name of the stack
-        stack: Name,
+        #[command(flatten)]
+        stack: StackName,
     },
     /// Remove stacks, but keep their volumes
     #[command(aliases = ["remove", "down"])]
     Rm {
         #[command(flatten)]
         waiting: WaitFlags,
-        /// Name of a stack
-        #[arg(value_name = "STACK", required = true)]
+        /// Do not ask before removing the stack of this directory
+        #[arg(long, short)]
+        yes: bool,
+        /// Name of a stack [default: that of the Compose file in this directory]
+        #[arg(value_name = "STACK")]
         stacks: Vec<Name>,
     },
 }
@@ -139,22 +143,24 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
     match command {
         StackCommand::Deploy(given) => deploy::deploy(client, *given).await,
         StackCommand::Plan(given) => deploy::plan(client, *given).await,
-        StackCommand::Watch { waiting, stack } => watch::watch(client, &stack, &waiting).await,
-        StackCommand::Cancel { stack } => watch::cancel(client, &stack).await,
+        StackCommand::Watch { waiting, stack } => {
+            watch::watch(client, &stack.get(client)?, &waiting).await
+        }
+        StackCommand::Cancel { stack } => watch::cancel(client, &stack.get(client)?).await,
         StackCommand::Config(given) => config(client, &given),
         StackCommand::Ls { format } => {
             let found = client.stacks().await?;
             out::write(stacks::list(&found).render(&format)?)
         }
         StackCommand::Ps { style, stack } => {
-            let services = service_ids(client, &stack).await?;
+            let services = service_ids(client, &stack.get(client)?).await?;
             style.print(client.tasks(&services).await?)
         }
         StackCommand::Services { list, stack } => {
-            service::print(client.stack_services(&stack).await?, &list)
+            service::print(client.stack_services(&stack.get(client)?).await?, &list)
         }
         StackCommand::History { format, stack } => {
-            let versions = client.stack_versions(&stack).await?;
+            let versions = client.stack_versions(&stack.get(client)?).await?;
             out::write(history::of_stack(&versions).render(&format)?)
         }
         StackCommand::Rollback {
@@ -162,12 +168,25 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
             confirm,
             waiting,
             stack,
-        } => deploy::roll_back(client, &stack, to, confirm, &waiting).await,
+        } => deploy::roll_back(client, &stack.get(client)?, to, confirm, &waiting).await,
         StackCommand::Logs { flags, stack } => {
-            let services = service_ids(client, &stack).await?;
+            let services = service_ids(client, &stack.get(client)?).await?;
             service_logs::print(client, services, &flags).await
         }
-        StackCommand::Rm { waiting, stacks } => removal::remove(client, &stacks, &waiting).await,
+        StackCommand::Rm {
+            waiting,
+            yes,
+            mut stacks,
+        } => {
+            if stacks.is_empty() {
+                // An empty variable in a script looks the same.
+                let stack = compose_files::default_stack(client)?;
+                out::warning(&format!("this removes the stack {stack}"));
+                out::confirm(yes)?;
+                stacks.push(stack);
+            }
+            removal::remove(client, &stacks, &waiting).await
+        }
     }
 }
 

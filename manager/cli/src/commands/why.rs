@@ -1,5 +1,6 @@
 //! `skep why`: the managers' diagnosis, with the last lines of failed tasks.
 
+use super::short_names;
 use crate::args::format::Format;
 use crate::error::CliError;
 use crate::render::why::{self, LastLines};
@@ -25,7 +26,8 @@ pub(super) struct Why {
 }
 
 pub(super) async fn run(client: &Client, given: Why) -> Result<(), CliError> {
-    let answer = client.diagnose(given.target.as_deref()).await?;
+    let targets = short_names::expand_all(client, given.target.as_slice()).await?;
+    let answer = client.diagnose(targets.first().map(String::as_str)).await?;
     let now = answer.now;
 
     let mut services = answer.value;

@@ -65,6 +65,12 @@ impl Client {
         compose::merge_only(&request, &reader).map_err(|it| self.compose_error(it))
     }
 
+    /// Returns the name that a deployment of the files would have.
+    pub fn project_name(&self, files: &ComposeFiles) -> Result<compose::ProjectName, Error> {
+        let (request, reader) = open(files)?;
+        compose::project_name(&request, &reader).map_err(Error::Compose)
+    }
+
     /// Reports the warnings first, because they may explain the errors.
     pub(super) fn compose_error(&self, problems: Problems) -> Error {
         self.report_compose_warnings(&problems.warnings);

@@ -26,9 +26,15 @@ pub fn service<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Service>, No
     unique("service", given, state.service_named(given), all)
 }
 
+/// Finds a task by its ID, or the newest one with the name `SERVICE.NUMBER` or `SERVICE.NODE`.
 pub fn task<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Task>, NotFound> {
+    let named = state
+        .tasks()
+        .filter(|it| given.contains('.') && has_name(state, it, given));
+    let newest = named.max_by_key(|it| it.created.at);
+
     let all = state.tasks().map(|it| (it, it.id.to_string()));
-    unique("task", given, None, all)
+    unique("task", given, newest, all)
 }
 
 /// Finds a whole service, or one slot by `SERVICE.NUMBER`, `SERVICE.NODE` or the ID of a task.
@@ -41,8 +47,7 @@ pub fn slot<'a>(
         Err(error) => error,
     };
 
-    let named = state.tasks().find(|it| has_name(state, it, given));
-    if let Some(task) = named.or_else(|| task(state, given).ok())
+    if let Ok(task) = task(state, given)
         && let Some(service) = state.service(task.service)
     {
         return Ok((service, Some(task.slot)));

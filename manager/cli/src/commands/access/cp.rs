@@ -110,6 +110,15 @@ pub(super) async fn run(client: &Client, given: Cp) -> Result<(), CliError> {
 /// Looks for a service or task with the name first, unless the flags ask for a volume.
 async fn find(client: &Client, name: &str, given: &Cp) -> Result<FileSystem, CliError> {
     if !given.volume && given.node.is_none() {
+        // The full name of a volume counts more than the short name of a service.
+        let full_name = crate::commands::short_names::expand(client, name).await;
+        if !full_name.is_ok_and(|it| it == name) {
+            let volumes = client.volumes(&[]).await?;
+            if volumes.iter().any(|it| is_named(it) && it.name == name) {
+                return find_volume(client, name, None).await;
+            }
+        }
+
         match find_task(client, name).await {
             Err(error) if error.is_not_found() => {}
             result => return result.map(FileSystem::Task),

@@ -1,5 +1,6 @@
 //! Finds the tasks that a user means with a name or an ID.
 
+use crate::commands::short_names;
 use crate::error::CliError;
 use crate::render::tasks::sort_tasks;
 use client::Client;
@@ -30,6 +31,7 @@ pub(super) async fn find_task(client: &Client, given: &str) -> Result<TaskId, Cl
 
 /// Returns the tasks with a running container that the user means: at least one, the best first.
 pub(super) async fn find_tasks(client: &Client, given: &str) -> Result<Vec<TaskView>, CliError> {
+    let given = &short_names::expand(client, given).await?;
     let mut tasks = matching_tasks(client, given).await?;
     let service = tasks
         .first()

@@ -56,7 +56,10 @@ pub(super) async fn run(client: &Client, given: Run) -> Result<(), CliError> {
 
 async fn create(client: &Client, given: &Run) -> Result<ServiceId, CliError> {
     let like = match &given.flags.like {
-        Some(name) => Some(client.service(name).await?.value.service.spec.task),
+        Some(name) => {
+            let name = crate::commands::short_names::expand(client, name).await?;
+            Some(client.service(&name).await?.value.service.spec.task)
+        }
         None => None,
     };
 

@@ -1,13 +1,15 @@
 //! The flags that select Compose files.
 
+use crate::error::CliError;
 use clap::Args;
+use client::Client;
 use client::stack::{ComposeFiles, is_url};
 use common::Name;
 use common::name::BadName;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ProjectFlags {
     /// Compose file, its URL, or - for standard input; if there are several, later ones override
     /// earlier ones [default: compose.yml]
@@ -26,6 +28,38 @@ pub(crate) struct ProjectFlags {
     /// Treat warnings as errors
     #[arg(long)]
     strict: bool,
+}
+
+/// Returns the name of the stack in the current directory, if that has a Compose file.
+pub(crate) fn project_name(client: &Client) -> Result<Option<Name>, CliError> {
+    let project = match client.project_name(&ProjectFlags::default().files(None, &[])) {
+        Err(client::Error::NoComposeFile) => return Ok(None),
+        found => found?,
+    };
+
+    // Another cluster may have a stack of the same name.
+    if let Some(context) = &project.context {
+        crate::commands::context::require(context, client.address())?;
+    }
+    Ok(Some(project.stack))
+}
+
+// The argument of the commands for a deployed stack.
+#[derive(Debug, Args)]
+pub(crate) struct StackName {
+    /// Name of the stack [default: that of the Compose file in this directory]
+    stack: Option<Name>,
+}
+
+impl StackName {
+    pub(super) fn get(self, client: &Client) -> Result<Name, CliError> {
+        self.stack.map_or_else(|| default_stack(client), Ok)
+    }
+}
+
+pub(super) fn default_stack(client: &Client) -> Result<Name, CliError> {
+    let text = "name a stack (`skep stack ls` lists them), or run this beside its Compose file";
+    project_name(client)?.ok_or_else(|| CliError::usage(text))
 }
 
 /// The first argument of `stack deploy`.
