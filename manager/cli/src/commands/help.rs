@@ -9,7 +9,10 @@ const COMMAND_GROUPS: [(&str, &[&str]); 10] = [
         "Applications",
         &["stack", "service", "build", "cron", "rebalance", "outdated"],
     ),
-    ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
+    (
+        "Tasks",
+        &["ps", "logs", "restart", "exec", "run", "cp", "forward"],
+    ),
     (
         "Cluster",
         &["init", "join", "leave", "join-token", "node", "context"],

@@ -106,6 +106,10 @@ enum Command {
     Node(node::NodeCommand),
     /// Manage services
     Service(service::Subcommands),
+    /// List the current tasks: those of the stack in this directory, or else all
+    Ps(tasks::Ps),
+    /// Replace the tasks of services with new ones, as in an update
+    Restart(service::Restart),
     /// Build an image from a Dockerfile on the nodes of the cluster
     Build(Box<build::Build>),
     #[command(flatten)]
@@ -117,10 +121,13 @@ enum Command {
     )]
     Network(network::NetworkCommand),
     /// Show the health of the cluster, and what needs attention
-    #[command(after_help = "\
+    #[command(
+        alias = "info",
+        after_help = "\
 Examples:
   skep status
-  skep status --format json")]
+  skep status --format json"
+    )]
     Status {
         /// Output format: table or json
         #[arg(long, default_value = "table")]
@@ -308,6 +315,8 @@ async fn call(
         Command::Install(given) => Box::pin(install::run(client, given)).await,
         Command::Node(given) => node::run(client, given).await,
         Command::Service(given) => Box::pin(service::run(client, given.command)).await,
+        Command::Ps(given) => tasks::ps(client, given).await,
+        Command::Restart(given) => Box::pin(service::restart(client, given)).await,
         Command::Build(given) => Box::pin(build::run(client, *given)).await,
         Command::Access(given) => access::run(client, given).await,
         Command::Network(given) => network::run(client, given).await,

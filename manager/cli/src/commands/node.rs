@@ -51,6 +51,22 @@ Examples:
   skep node update --label-add zone=west rasp2
   skep node update --down-after 10s rasp2")]
     Update(Update),
+    /// Move the tasks off a node, and give it no new ones
+    #[command(after_help = "\
+Examples:
+  skep node drain --move-volumes rasp2
+  skep node update --availability active rasp2    # afterwards")]
+    Drain {
+        /// First move the data of the node's tasks to other nodes
+        #[arg(long)]
+        move_volumes: bool,
+        #[command(flatten)]
+        confirm: ConfirmFlag,
+        #[command(flatten)]
+        waiting: WaitFlags,
+        /// Name, ID or ID prefix of the node, or `self`
+        node: String,
+    },
     /// Promote workers to managers
     Promote(RoleChange),
     /// Demote managers to workers
@@ -117,6 +133,26 @@ pub(super) async fn run(client: &Client, command: NodeCommand) -> Result<(), Cli
         NodeCommand::Inspect(given) => inspect(client, &given).await,
         NodeCommand::Ps { style, nodes } => style.print(client.tasks_on_nodes(&nodes).await?),
         NodeCommand::Update(given) => update(client, given).await,
+        NodeCommand::Drain {
+            move_volumes,
+            confirm,
+            waiting,
+            node,
+        } => {
+            let given = Update {
+                availability: Some(Availability::Drain),
+                move_volumes,
+                role: None,
+                labels_put: Vec::new(),
+                labels_remove: Vec::new(),
+                down_after: None,
+                advertise_addr: None,
+                confirm,
+                waiting,
+                node,
+            };
+            update(client, given).await
+        }
         NodeCommand::Promote(given) => set_role(client, given, Role::Manager).await,
         NodeCommand::Demote(given) => set_role(client, given, Role::Worker).await,
         NodeCommand::Rm {

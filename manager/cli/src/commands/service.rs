@@ -20,6 +20,8 @@ use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::views::ServiceView;
 use client::{Client, Replicas, Watched};
+use common::image::ResolveImage;
+use std::sync::Arc;
 
 // clap can defer a struct, but not a nested enum. These subcommands have the most options.
 #[derive(Debug, Args)]
@@ -143,6 +145,17 @@ pub(super) struct Update {
     waiting: WaitFlags,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct Restart {
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    waiting: WaitFlags,
+    /// Name, ID or ID prefix of a service. Several ones restart one after the other
+    #[arg(value_name = "SERVICE", required = true)]
+    services: Vec<String>,
+}
+
 pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<(), CliError> {
     match command {
         ServiceCommand::Create(given) => Box::pin(create(client, *given)).await,
@@ -264,6 +277,35 @@ async fn update(client: &Client, given: Update) -> Result<(), CliError> {
     out::line(&name)?;
 
     waiting.wait_for_service(client, service.id, watched).await
+}
+
+pub(super) async fn restart(client: &Client, given: Restart) -> Result<(), CliError> {
+    let names = short_names::expand_all(client, &given.services).await?;
+
+    // A mistyped name must fail before the first restart.
+    for view in client.inspect_services(&names).await?.value {
+        let service = client
+            .service(view.service.spec.name.as_str())
+            .await?
+            .value
+            .service;
+        let mut spec = service.spec.clone();
+        Arc::make_mut(&mut spec.task).force += 1;
+
+        let send = async |risks| {
+            client
+                .update_service(&service, &spec, ResolveImage::Never, risks)
+                .await
+        };
+        let watched = given.confirm.send(send).await?;
+        out::line(spec.name.as_str())?;
+
+        given
+            .waiting
+            .wait_for_service(client, service.id, watched)
+            .await?;
+    }
+    Ok(())
 }
 
 async fn roll_back(

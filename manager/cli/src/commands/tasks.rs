@@ -1,5 +1,6 @@
 //! The lists of tasks that the commands `ps` print.
 
+use super::short_names::{self, ShortNames};
 use crate::args::filter::TaskFilter;
 use crate::args::format::{Format, ListFormat};
 use crate::args::objects::Ls;
@@ -7,10 +8,12 @@ use crate::error::CliError;
 use crate::render::tasks::{self, Width};
 use crate::terminal::out;
 use clap::Args;
-use client::Answer;
+use client::{Answer, Client};
 use common::status::TaskView;
+use common::task::DesiredState;
+use std::collections::BTreeSet;
 
-/// Output options of `node ps`, `service ps` and `stack ps`.
+// Output options of the commands `ps`.
 #[derive(Debug, Args)]
 pub(super) struct TaskListFlags {
     #[command(flatten)]
@@ -21,6 +24,38 @@ pub(super) struct TaskListFlags {
     /// Print IDs instead of the names of services and nodes
     #[arg(long)]
     no_resolve: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Ps {
+    /// Also list previous tasks
+    #[arg(long, short)]
+    all: bool,
+    #[command(flatten)]
+    style: TaskListFlags,
+    /// Only list the tasks of these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+pub(super) async fn ps(client: &Client, given: Ps) -> Result<(), CliError> {
+    let services = if given.services.is_empty() {
+        ShortNames::load(client).await?.of_project()
+    } else {
+        short_names::expand_all(client, &given.services).await?
+    };
+
+    let mut answer = client.tasks(&services).await?;
+    if !given.all {
+        // The last task of a slot stays even if it has ended, because it shows why none runs.
+        let mut slots = BTreeSet::new();
+        answer.value = tasks::sort_tasks(answer.value);
+        answer.value.retain(|task| {
+            let is_last = slots.insert(task.name());
+            !task.state.is_terminal() || is_last && task.desired <= DesiredState::Running
+        });
+    }
+    given.style.print(answer)
 }
 
 impl TaskListFlags {
