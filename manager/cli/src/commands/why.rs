@@ -7,7 +7,8 @@ use crate::render::why::{self, LastLines};
 use crate::terminal::out;
 use clap::Args;
 use client::{Client, LogOptions, LogSource};
-use common::status::TaskView;
+use common::Name;
+use common::status::{Diagnosis, TaskView};
 use common::task::TaskState;
 use std::time::Duration;
 
@@ -35,19 +36,47 @@ pub(super) async fn run(client: &Client, given: Why) -> Result<(), CliError> {
         services.retain(|it| !it.findings.is_empty());
     }
 
+    let logs = last_lines(client, &services).await;
+    match given.format {
+        Format::Table => out::write(why::text(&services, &logs, now, out::columns())),
+        Format::Json => out::write(why::json(&services, &logs)),
+    }
+}
+
+/// Explains on standard error what is wrong with the services of a stack.
+pub(super) async fn explain_stack(client: &Client, stack: &Name) -> Result<(), CliError> {
+    let client = &client.silent();
+    let of_stack = client.stack_services(stack).await?;
+    let is_of_stack = |name: &str| {
+        of_stack
+            .iter()
+            .any(|it| it.service.spec.name.as_str() == name)
+    };
+
+    let answer = client.diagnose(None).await?;
+    let mut services = answer.value;
+    services.retain(|it| is_of_stack(&it.service) && !it.findings.is_empty());
+    if services.is_empty() {
+        return Ok(());
+    }
+
+    let logs = last_lines(client, &services).await;
+    let text = why::text(&services, &logs, answer.now, out::columns());
+    out::to_stderr(format!("\n{text}\n").as_bytes());
+    Ok(())
+}
+
+async fn last_lines(client: &Client, services: &[Diagnosis]) -> LastLines {
     let failed: Vec<&TaskView> = services
         .iter()
         .flat_map(|service| &service.findings)
         .filter_map(|finding| finding.failures.first())
         .filter(|task| task.state == TaskState::Failed)
         .collect();
+
     let mut logs = LastLines::new();
     drop(tokio::time::timeout(LOG_LIMIT, read_logs(client, &failed, &mut logs)).await);
-
-    match given.format {
-        Format::Table => out::write(why::text(&services, &logs, now, out::columns())),
-        Format::Json => out::write(why::json(&services, &logs)),
-    }
+    logs
 }
 
 /// Adds each line to `logs` as it arrives, so that a timeout keeps the earlier ones.

@@ -5,12 +5,16 @@
 
 use crate::commands::service_logs::{self, LogFlags};
 use crate::commands::waiting::{self, WaitFlags, WaitTarget};
+use crate::commands::why;
 use crate::error::CliError;
 use crate::terminal::out;
 use crate::terminal::progress::{Screen, Verbosity};
 use client::stack::Deployment;
 use client::{Client, Watch, Watched};
 use common::Name;
+use std::time::Duration;
+
+const EXPLANATION_LIMIT: Duration = Duration::from_secs(3);
 
 pub(super) async fn watch(
     client: &Client,
@@ -69,6 +73,7 @@ pub(super) async fn follow(
     match end {
         End::Finished(result) => result,
         End::TimedOut => {
+            follower.explain().await;
             let pending = follower.watch.as_ref().map_or("", Watch::pending);
             Err(CliError::Failed(format!(
                 "timed out; the deployment continues in the background: {pending} ({})",
@@ -95,7 +100,7 @@ struct Follower<'a> {
     stack: &'a Name,
     verbosity: Verbosity,
     is_migrating: bool,
-    /// The error of the migration, while its log is printed.
+    /// The error of a step, while its cause is printed.
     failure: Option<CliError>,
     screen: Option<Screen>,
     watch: Option<Watch>,
@@ -123,7 +128,14 @@ impl Follower<'_> {
         }
 
         if let Some(rollout) = deployment.rollout() {
-            self.follow_step(rollout).await?;
+            self.failure = self.follow_step(rollout).await.err();
+            if self.failure.is_some() {
+                self.explain().await;
+            }
+            if let Some(failure) = self.failure.take() {
+                return Err(failure);
+            }
+
             if is_verbose {
                 out::line(&format!("verify: Stack {} converged", self.stack))?;
             }
@@ -143,6 +155,14 @@ impl Follower<'_> {
         let result = waiting::follow(watch, &target, screen).await;
         self.close_screen();
         result
+    }
+
+    /// The error of the deployment counts, also if the managers cannot explain it.
+    async fn explain(&self) {
+        if self.verbosity == Verbosity::Progress {
+            let explaining = Box::pin(why::explain_stack(self.client, self.stack));
+            drop(tokio::time::timeout(EXPLANATION_LIMIT, explaining).await);
+        }
     }
 
     /// Prints the logs of the migrations. The result of the deployment does not depend on that.
