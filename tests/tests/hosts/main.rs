@@ -10,6 +10,7 @@ mod benchmarks;
 mod build;
 mod certificates;
 mod clocks;
+mod daily_loop;
 mod dashboard;
 mod deployments;
 mod disk;

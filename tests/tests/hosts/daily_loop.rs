@@ -1,0 +1,83 @@
+//! Edit, deploy, look and roll back, as a user does in the directory of a project.
+
+use tests::cluster::{boot, form};
+use tests::hosts::Host;
+
+const COMPOSE: &str = "
+services:
+  web:
+    build: web
+    stop_grace_period: 1s
+    deploy: {replicas: 3, update_config: {monitor: 2s, parallelism: 0}}
+";
+
+/// The image prints its page, or crashes if there is none.
+const DOCKERFILE: &str = r#"
+FROM scratch
+COPY busybox site /
+CMD ["/busybox", "sh", "-c", "/busybox cat /page && exec /busybox sleep 9999"]
+"#;
+
+fn in_project(host: &Host, script: &str) -> tests::hosts::Output {
+    host.shell(&format!("cd /root/notes\n{script}"))
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn edits_are_deployed_and_a_failed_image_stays_away() {
+    let lab = boot("daily", 3);
+    form(&lab, 1);
+    let host = lab.host(1);
+    let run = |script: &str| in_project(host, script);
+
+    host.shell("mkdir -p /root/notes/web/site; cp /bin/busybox /root/notes/web")
+        .ok();
+    host.write_file("/root/notes/compose.yml", COMPOSE.as_bytes());
+    host.write_file("/root/notes/web/Dockerfile", DOCKERFILE.as_bytes());
+    run("echo one > web/site/page; skep stack deploy").ok();
+
+    let limit = "docker inspect -f '{{.HostConfig.LogConfig.Config}}' $(docker ps -q)";
+    assert!(run(limit).ok().contains("max-size:10m"));
+
+    // Without a change nothing is built, and a change outside the image replaces nothing.
+    let tasks = run("skep ps -q").ok();
+    let output = run("touch web/site/page; skep stack deploy").ok();
+    assert!(!output.contains("Built"), "{output}");
+    let output = run("echo draft > web/notes.txt; skep stack deploy").ok();
+    assert!(output.contains("Built notes-web"), "{output}");
+    assert_eq!(run("skep ps -q").ok(), tasks);
+    assert!(!run("skep stack plan").ok().contains("is built"));
+
+    let plan = run("echo two > web/site/page; skep stack plan").ok();
+    assert!(plan.contains("notes-web: image is built"), "{plan}");
+    run("skep stack deploy").ok();
+    let pages = "for n in 1 2 3; do skep logs --raw web.$n; done";
+    assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
+
+    let failed = run("mv web/site/page web/site/other; skep stack deploy").refused();
+    assert!(failed.contains("can't open '/page'"), "{failed}");
+    run("skep stack rollback").ok();
+
+    let refusal = run("skep stack deploy").refused();
+    assert!(
+        refusal.contains("has failed or was rolled back"),
+        "{refusal}"
+    );
+    run("skep stack deploy --resolve-image changed").ok();
+
+    // With the old files, the tag means the old image again.
+    let tasks = run("skep ps -q").ok();
+    run("mv web/site/other web/site/page; skep stack deploy").ok();
+    assert_eq!(run("skep ps -q").ok(), tasks);
+
+    run("skep restart web").ok();
+    assert_ne!(run("skep ps -q").ok(), tasks);
+    run("skep node drain rasp3").ok();
+    assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
+
+    // Elsewhere, a short name is good enough to look, but not to remove.
+    assert_eq!(host.shell("skep exec web /busybox cat /page").ok(), "two");
+    let refusal = host.shell("skep service rm web").refused();
+    assert!(refusal.contains("did you mean notes_web?"), "{refusal}");
+    run("skep stack rm").ok();
+}
