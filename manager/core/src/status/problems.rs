@@ -8,7 +8,7 @@ use common::cluster::event::ObjectKind;
 use common::doctor::Check;
 use common::formats::units::{display_age, display_bytes};
 use common::node::load::{NodeLoad, is_clock_wrong, is_disk_almost_full};
-use common::node::{Availability, Node, NodeState};
+use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
 use common::service::schedule::RunState;
 use common::status::{Progress, ServiceStatus};
@@ -113,8 +113,15 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
     if let NodeState::Down(reason) = &node.status.state {
         let age = display_age(node.status.since.age(view.now)).to_lowercase();
         let text = format!("node {name} has been down for {age}");
+
+        // The time after which the node counted as down would contradict the age.
+        let reason = if let DownReason::Silent { .. } = reason {
+            "it sends no heartbeats".to_owned()
+        } else {
+            reason.to_string()
+        };
         problems.push(Problem {
-            reason: Some(reason.to_string()),
+            reason: Some(reason),
             ..about(ProblemKind::NodeDown, text)
         });
     }
@@ -250,7 +257,17 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
             }
         };
 
-        let text = format!("service {name} runs {running} of {desired} tasks");
+        // An alert has only this text, so it must say what is wrong.
+        let tasks = format!("runs {running} of {desired} tasks");
+        let text = if kind == ProblemKind::UpdateFailed {
+            format!("the update of service {name} has failed, and it {tasks}")
+        } else if kind == ProblemKind::JobFailed {
+            format!("job {name} has failed")
+        } else if kind == ProblemKind::CrashLoop {
+            format!("service {name} keeps failing, and {tasks}")
+        } else {
+            format!("service {name} {tasks}")
+        };
         problems.push(Problem {
             reason: Some(reason.to_string()),
             ..problem(kind, name, text, format!("skep why {name}"))
