@@ -2,6 +2,7 @@
 
 use super::wrapped;
 use crate::args::format::Format;
+use common::cluster::alert::ProblemKind;
 use proto::v1::{ListProblemsResponse, Problem, list_problems_response::Count};
 use serde_json::json;
 
@@ -17,16 +18,13 @@ pub(crate) fn page(
 }
 
 fn as_text(status: &ListProblemsResponse, columns: Option<usize>) -> String {
-    let heading = if status.problems.is_empty() {
-        "Nothing needs attention.\n"
-    } else {
-        "Needs attention:\n"
-    };
+    let is_progress = |it: &&Problem| it.kind == ProblemKind::Progressing.as_str();
+    let (progress, problems): (Vec<_>, Vec<_>) = status.problems.iter().partition(is_progress);
 
-    let mut text = heading.to_owned();
-    for problem in &status.problems {
-        text += &wrapped("- ", &problem.text, columns);
-        text += &format!("    {}\n", problem.command);
+    let mut text = section("Needs attention:", &problems, columns);
+    text += &section("In progress:", &progress, columns);
+    if text.is_empty() {
+        text += "Nothing needs attention.\n";
     }
 
     text.push('\n');
@@ -37,6 +35,19 @@ fn as_text(status: &ListProblemsResponse, columns: Option<usize>) -> String {
     // With one node, there is no place for a standby.
     if status.nodes.is_some_and(|it| it.total > 1) {
         text += &unprotected_line(&status.unprotected_volumes, columns);
+    }
+    text
+}
+
+fn section(heading: &str, problems: &[&Problem], columns: Option<usize>) -> String {
+    if problems.is_empty() {
+        return String::new();
+    }
+
+    let mut text = format!("{heading}\n");
+    for problem in problems {
+        text += &wrapped("- ", &problem.text, columns);
+        text += &format!("    {}\n", problem.command);
     }
     text
 }
