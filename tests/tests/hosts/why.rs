@@ -230,5 +230,9 @@ fn why_finds_causes_in_nodes_and_volumes() {
     lab.wait_for("the node is down", WAIT_LIMIT, || {
         status(host, "rasp2") == "Down"
     });
-    mend(&lab, ("away", "", "holds its volume away", "--forget away"));
+
+    // The node may only be restarting, so it is too early to give up its data.
+    let why = host.shell("skep why away").ok();
+    assert!(why.contains("holds its volume away"), "{why}");
+    assert!(!why.contains("--forget"), "{why}");
 }

@@ -35,6 +35,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         state: view.state,
         service,
         status: &status,
+        now: view.now,
     };
 
     let mut failures: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
@@ -130,6 +131,7 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
         state,
         service,
         status,
+        ..
     } = *remedies;
     let is_paused = service
         .update

@@ -860,3 +860,22 @@ fn a_node_that_joins_again_is_recognized_after_its_stack_was_removed() {
         "#]],
     );
 }
+
+#[test]
+fn giving_up_data_is_advised_only_after_a_long_time() {
+    let remedies_after = |time: &str| {
+        crate::world::play(&format!(
+            "node a
+             node b
+             service db replicas=1 volume=data
+             settle
+             down a
+             plan
+             advance {time}
+             remedies db"
+        ))
+    };
+
+    assert!(!remedies_after("14s").contains("--forget"));
+    assert!(remedies_after("3600s").contains("skep volume rm --forget data"));
+}

@@ -4,7 +4,6 @@ use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::{State, volume_groups};
-use common::NodeId;
 use common::container::MountSource;
 use common::formats::text::quoted;
 use common::node::Node;
@@ -16,7 +15,11 @@ use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
+use common::{NodeId, Stamp};
+use std::time::Duration;
 
+/// A node that has been down for less time is most likely restarting, and has its data.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(3_600);
 const REMEDIES_MAX: usize = 3;
 const MEBIBYTE: u64 = 1 << 20;
 /// Docker Engine refuses less than 6 MiB.
@@ -28,6 +31,7 @@ pub(super) struct Remedies<'a> {
     pub(super) state: &'a State,
     pub(super) service: &'a Service,
     pub(super) status: &'a ServiceStatus,
+    pub(super) now: Stamp,
 }
 
 fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
@@ -39,24 +43,32 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
 
 /// Returns the remedy for a volume whose home has lost it, or is lost itself.
 fn replace_data(state: &State, volume: &VolumeName) -> Remedy {
+    use_copy(state, volume).unwrap_or_else(|| give_up(volume))
+}
+
+fn use_copy(state: &State, volume: &VolumeName) -> Option<Remedy> {
     if state
         .replications_of(volume)
         .any(|it| it.step != ReplicationStep::Removing && it.restore.is_none())
     {
         let purpose = "use the standby, which lacks the last changes";
-        return remedy(purpose, format!("skep volume failover {}", quoted(volume)));
-    }
-
-    if let Some(snapshot) = state.backups().snapshots_of(volume).next() {
-        let purpose = format!("restore the backup of {}", rfc3339(snapshot.time));
-        let is_home_up = state.home(volume).is_some_and(|it| state.is_up(it));
-        let node = if is_home_up { "" } else { "--node NODE " };
-        return remedy(
+        return Some(remedy(
             purpose,
-            format!("skep volume restore {node}{}", quoted(volume)),
-        );
+            format!("skep volume failover {}", quoted(volume)),
+        ));
     }
 
+    let snapshot = state.backups().snapshots_of(volume).next()?;
+    let purpose = format!("restore the backup of {}", rfc3339(snapshot.time));
+    let is_home_up = state.home(volume).is_some_and(|it| state.is_up(it));
+    let node = if is_home_up { "" } else { "--node NODE " };
+    Some(remedy(
+        purpose,
+        format!("skep volume restore {node}{}", quoted(volume)),
+    ))
+}
+
+fn give_up(volume: &VolumeName) -> Remedy {
     let purpose = "give up the data, and start with an empty volume";
     remedy(
         purpose,
@@ -162,8 +174,12 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_down_node(&self, node: &Node, volume: Option<&VolumeName>) -> Vec<Remedy> {
+        let may_be_lost = node.status.since.age(self.now) >= GIVE_UP_AFTER;
+        let replace =
+            |volume| use_copy(self.state, volume).or_else(|| may_be_lost.then(|| give_up(volume)));
+
         std::iter::once(inspect(node))
-            .chain(volume.map(|it| replace_data(self.state, it)))
+            .chain(volume.and_then(replace))
             .collect()
     }
 
