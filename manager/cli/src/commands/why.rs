@@ -98,9 +98,30 @@ async fn read_logs(
 
     while let Some(line) = lines.next().await? {
         if line.source != LogSource::Notice {
-            let text = String::from_utf8_lossy(&line.text).into_owned();
+            let text = without_colors(&String::from_utf8_lossy(&line.text));
             logs.entry(line.task).or_default().push(text);
         }
     }
     Ok(())
+}
+
+/// Removes sequences such as `ESC [ 33 m`, each of which ends with its first letter.
+fn without_colors(line: &str) -> String {
+    let mut parts = line.split("\x1b[");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+
+    for part in parts {
+        let after_sequence = part.split_once(|it: char| it.is_ascii_alphabetic());
+        text += after_sequence.map_or("", |(_, rest)| rest);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn colors_are_removed() {
+        let line = "at \x1b[1;33mWARN\x1b[0m [main] slow";
+        assert_eq!(super::without_colors(line), "at WARN [main] slow");
+    }
 }

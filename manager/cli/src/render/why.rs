@@ -7,7 +7,7 @@ use common::task::Failure;
 use common::time::calendar::rfc3339;
 use common::{Stamp, TaskId};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A finding about more tasks names only the first one.
 const TASK_NAMES_MAX: usize = 4;
@@ -37,9 +37,16 @@ fn page(diagnosis: &Diagnosis, logs: &LastLines, now: Stamp, columns: Option<usi
     for volume in &diagnosis.volumes {
         text += &wrapped("  ", &volume.to_string(), columns);
     }
+
+    let mut advised = BTreeSet::new();
     for found in &diagnosis.findings {
+        let mut found = found.clone();
+        found
+            .remedies
+            .retain(|it| advised.insert(it.command.clone()));
+
         text.push('\n');
-        text += &finding(found, logs, now, columns);
+        text += &finding(&found, logs, now, columns);
     }
     text
 }
@@ -81,14 +88,16 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         text += &wrapped(&format!("  {node:width$}   "), reason, columns);
     }
 
+    let mut previous = None;
     for task in failures {
         let age = display_age(task.since.age(now)).to_lowercase();
-        let failure = format!(
-            "{age} ago, {} on {}: {}",
-            task.name(),
-            task.node_name,
-            task.remark
-        );
+        let error = if previous.replace(&task.remark) == Some(&task.remark) {
+            "the same"
+        } else {
+            &task.remark
+        };
+
+        let failure = format!("{age} ago, {} on {}: {error}", task.name(), task.node_name);
         text += &wrapped("  - ", &failure, columns);
         let lines = logs.get(&task.id).into_iter().flatten();
         text.extend(lines.map(|it| format!("    | {}\n", one_line(it))));

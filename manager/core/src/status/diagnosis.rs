@@ -223,7 +223,9 @@ fn of_task(
             (shown.remark, remedies.of_down_node(node, volume.as_ref()))
         }
         (None, None, Some((failed, failure))) => {
-            let restart = if is_converged {
+            let restart = if failure.is_missing_image() && is_converged {
+                "runs, but an earlier attempt has failed"
+            } else if is_converged {
                 "restarted after a failure"
             } else {
                 "failed"

@@ -217,7 +217,11 @@ impl Remedies<'_> {
             }
             Failure::NoSuchImage { .. }
             | Failure::RegistryUnreachable { .. }
-            | Failure::ImageCopyFailed { .. } => self.of_missing_image(),
+            | Failure::ImageCopyFailed { .. } => {
+                // After an update, a typo in the image is the most likely cause.
+                let remedies = self.rollback().into_iter().chain(self.of_missing_image());
+                return remedies.take(REMEDIES_MAX).collect();
+            }
             Failure::BindSourceMissing { path } => self.of_missing_path(task, path),
             Failure::EngineRefused { .. } => {
                 let command = format!("skep service inspect --pretty {}", self.service.spec.name);
