@@ -96,6 +96,15 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("update", "deploy.update_config"),
 ];
 
+/// The same for the fields inside a mount.
+const MOUNT_KEYS: &[(&str, &str)] = &[
+    (".source.Bind.path", ".source"),
+    (".source.Volume.name", ".source"),
+    (".source.Bind", ".bind"),
+    (".source.Volume", ".volume"),
+    (".source.Tmpfs", ".tmpfs"),
+];
+
 #[derive(Debug, PartialEq)]
 pub(super) struct Difference {
     /// The field's path in the serialized spec, such as `task.container.image`.
@@ -121,6 +130,9 @@ impl Difference {
             if let Some(rest) = self.path.strip_prefix(field)
                 && (rest.is_empty() || rest.starts_with(['.', '[']))
             {
+                let in_mount = MOUNT_KEYS.iter().find(|(field, _)| rest.contains(field));
+                let rest =
+                    in_mount.map_or(rest.to_owned(), |(field, key)| rest.replace(field, key));
                 return format!("{key}{rest}");
             }
         }
@@ -136,6 +148,10 @@ impl Difference {
         format!("{old} -> {new}")
     }
 
+    fn is_dependency_condition(&self) -> bool {
+        self.path.starts_with("depends_on") && self.path.ends_with(".condition")
+    }
+
     fn display(&self, value: Option<&Value>) -> String {
         let has_unit = |unit: &str| self.path.ends_with(unit);
         let text = match (value, value.and_then(Value::as_u64)) {
@@ -145,6 +161,10 @@ impl Difference {
             (Some(_), Some(millionths)) if has_unit("failure_ratio_max") => {
                 let millionths = u32::try_from(millionths).unwrap_or(u32::MAX);
                 Ratio(millionths).share().to_string()
+            }
+            (Some(Value::String(name)), _) if self.is_dependency_condition() => {
+                let condition = name.replace("Successfully", "_successfully").to_lowercase();
+                format!("service_{condition}")
             }
             (Some(Value::String(text)), _) => super::short_digest(text),
             (Some(other), _) => other.to_string(),
@@ -176,7 +196,7 @@ pub(super) fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
 
     let mut found: Vec<Difference> = compared
         .into_iter()
-        .filter(|it| it.old != it.new)
+        .filter(|it| without_null(it.old.as_ref()) != without_null(it.new.as_ref()))
         .map(describe_reference)
         .collect();
     // `docker stack deploy` copies the image to this label.
@@ -185,6 +205,11 @@ pub(super) fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
     }
     found.sort_by(|a, b| a.field().cmp(b.field()));
     found
+}
+
+/// A field that is null means the same as one that is missing.
+fn without_null(value: Option<&Value>) -> Option<&Value> {
+    value.filter(|it| !it.is_null())
 }
 
 /// A replaced config, secret or network has a new ID, which means nothing to users.
