@@ -281,10 +281,14 @@ fn demand(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> Demand {
             } = metric;
             let target = target?;
             let each = total / f64::from(tasks.max(1));
+
+            // Rounded to the target, the figure would not explain a change.
+            let is_near_target = (each - f64::from(target)).abs() < 0.5 && each.fract() > 0.0;
+            let decimals = usize::from(is_near_target);
             Some(Demand {
                 replicas: total / f64::from(target),
                 tasks,
-                figures: format!("{name} {each:.0}{unit} per task, target {target}{unit}"),
+                figures: format!("{name} {each:.decimals$}{unit} per task, target {target}{unit}"),
             })
         });
 
