@@ -56,7 +56,18 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
 
     let failed = run("mv web/site/page web/site/other; skep stack deploy").refused();
     assert!(failed.contains("can't open '/page'"), "{failed}");
+    assert!(run("skep stack ls").ok().ends_with("failed: notes_web"));
+    assert!(run("skep service ls").ok().contains("(update failed)"));
+    let status = run("skep status").stdout;
+    assert!(
+        status.contains("the update of service notes_web has failed"),
+        "{status}"
+    );
+
     run("skep stack rollback").ok();
+    let history = run("skep stack history").lines();
+    let is_failed = |line: &String| line.ends_with("failed: notes_web");
+    assert_eq!(history.iter().position(is_failed), Some(2), "{history:?}");
 
     let refusal = run("skep stack deploy").refused();
     assert!(

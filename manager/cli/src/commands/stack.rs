@@ -150,7 +150,8 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         StackCommand::Config(given) => config(client, &given),
         StackCommand::Ls { format } => {
             let found = client.stacks().await?;
-            out::write(stacks::list(&found).render(&format)?)
+            let services = client.silent().services().await?.value;
+            out::write(stacks::list(&found, &services).render(&format)?)
         }
         StackCommand::Ps { style, stack } => {
             let services = service_ids(client, &stack.get(client)?).await?;
@@ -161,7 +162,8 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         }
         StackCommand::History { format, stack } => {
             let versions = client.stack_versions(&stack.get(client)?).await?;
-            out::write(history::of_stack(&versions).render(&format)?)
+            let services = client.silent().inspect_services(&[]).await?.value;
+            out::write(history::of_stack(&versions, &services).render(&format)?)
         }
         StackCommand::Rollback {
             to,

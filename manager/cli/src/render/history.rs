@@ -2,6 +2,7 @@
 
 use super::output::{Column, List};
 use super::{ago, display_version};
+use client::views::ServiceView;
 use common::Stamp;
 use common::service::update::UpdateState;
 use common::service::{Service, ServiceSpec};
@@ -80,7 +81,7 @@ fn note(service: &Service) -> String {
 }
 
 /// Lists the versions of a stack, beginning with the current one.
-pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
+pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse, services: &[ServiceView]) -> List {
     let mut rows = Vec::new();
     let mut previous = None;
     for version in &history.versions {
@@ -102,8 +103,45 @@ pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
         ("CHANGES", "Changes", &|it| {
             changes(it.version, it.previous).into()
         }),
+        ("NOTE", "Note", &|it| failure(it, services).into()),
     ];
     List::new(&rows, columns)
+}
+
+/// Names the services whose update to this version has failed.
+fn failure(row: &StackRow<'_>, services: &[ServiceView]) -> String {
+    let mut failed = Vec::new();
+
+    for ServiceView { service, .. } in services {
+        let template = |version: &v1::StackVersion| {
+            let mut specs = version.services.iter();
+            specs
+                .find(|it| it.name == service.spec.name.as_str())?
+                .task
+                .clone()
+        };
+        let deployed = template(row.version);
+        if deployed.is_none() || deployed == row.previous.and_then(template) {
+            continue;
+        }
+
+        let is_paused = service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state.is_paused());
+        let earlier = service.history.iter().filter(|it| it.has_failed);
+        let mut specs = earlier
+            .map(|it| &*it.spec)
+            .chain(is_paused.then_some(&service.spec));
+        if specs.any(|it| v1::ServiceSpec::from(it).task == deployed) {
+            failed.push(service.spec.name.as_str());
+        }
+    }
+
+    if failed.is_empty() {
+        return String::new();
+    }
+    format!("failed: {}", failed.join(", "))
 }
 
 /// Describes the changes with the signs of `stack plan`: `+shop_cache ~shop_web -shop_mail`.

@@ -37,7 +37,8 @@ pub(crate) fn list(services: &[ServiceView]) -> List {
         ("MODE", "Mode", &|it| {
             mode_of(it).as_str().replace('-', " ").into()
         }),
-        ("REPLICAS", "Replicas", &|it| replicas(it).into()),
+        ("REPLICAS", "", &|it| (replicas(it) + pause(it)).into()),
+        ("", "Replicas", &|it| replicas(it).into()),
         ("IMAGE", "Image", &|it| {
             display_image(it.service.spec.task.container.image.as_given()).into()
         }),
@@ -46,6 +47,22 @@ pub(crate) fn list(services: &[ServiceView]) -> List {
         }),
     ];
     List::new(services, columns)
+}
+
+/// Returns a remark about what waits for the user. Scripts get Docker's text without it.
+fn pause(view: &ServiceView) -> &'static str {
+    let service = &view.service;
+    if service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state.is_paused())
+    {
+        " (update failed)"
+    } else if service.schedule.is_paused {
+        " (paused)"
+    } else {
+        ""
+    }
 }
 
 /// Returns the running and the desired tasks, with a remark about what determines their number.

@@ -5,19 +5,49 @@ use super::ports::format_ports;
 use super::spec_diff::{Difference, differences};
 use super::{json_lines, short_digest};
 use crate::args::format::Format;
+use client::views::ServiceView;
 use common::image::ImageRef;
 use common::network::PortMode;
 use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan};
+use common::status::Progress;
 use proto::v1;
 use serde_json::{Value, json};
 
-pub(crate) fn list(stacks: &[v1::StackView]) -> List {
+pub(crate) fn list(stacks: &[v1::StackView], services: &[ServiceView]) -> List {
     let columns: &[Column<'_, v1::StackView>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
         // Docker prints the number as a string.
         ("SERVICES", "Services", &|it| it.services.to_string().into()),
+        ("STATUS", "Status", &|it| status(&it.name, services).into()),
     ];
     List::new(stacks, columns)
+}
+
+/// Names the services that are not in their desired state.
+fn status(stack: &str, services: &[ServiceView]) -> String {
+    let mut failed = Vec::new();
+    let mut incomplete = Vec::new();
+
+    for view in services {
+        let spec = &view.service.spec;
+        if spec.stack.as_ref().is_none_or(|it| it.as_str() != stack) {
+            continue;
+        }
+
+        match view.status.progress {
+            Progress::Converged => {}
+            Progress::Progressing { .. } => incomplete.push(spec.name.as_str()),
+            Progress::Failed { .. } => failed.push(spec.name.as_str()),
+        }
+    }
+
+    if !failed.is_empty() {
+        format!("failed: {}", failed.join(", "))
+    } else if !incomplete.is_empty() {
+        format!("waiting for {}", incomplete.join(", "))
+    } else {
+        "converged".to_owned()
+    }
 }
 
 /// Everything in a deployment except its services.
@@ -413,10 +443,10 @@ mod tests {
             services: 5,
         }];
         expect![[r#"
-            NAME      SERVICES
-            shop      5
-            {"Name":"shop","Services":"5"}
+            NAME      SERVICES   STATUS
+            shop      5          converged
+            {"Name":"shop","Services":"5","Status":"converged"}
         "#]]
-        .assert_eq(&(list(&stacks).table() + &list(&stacks).json()));
+        .assert_eq(&(list(&stacks, &[]).table() + &list(&stacks, &[]).json()));
     }
 }
