@@ -9,11 +9,13 @@
 //! 5. [`Client::watch`] follows the steps of the [`Deployment`]. Any client can do that.
 
 mod builds;
+mod changes;
 mod compose_files;
 mod deployment;
 mod prepared;
 
 pub use builds::StackBuildOptions;
+pub use changes::FilesSnapshot;
 pub use compose_files::{ComposeFiles, is_url};
 pub use deployment::Deployment;
 pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};

@@ -1,6 +1,6 @@
 //! Edit, deploy, look and roll back, as a user does in the directory of a project.
 
-use tests::cluster::{boot, form};
+use tests::cluster::{WAIT_LIMIT, boot, form};
 use tests::hosts::Host;
 
 const COMPOSE: &str = "
@@ -18,6 +18,14 @@ COPY busybox site /
 CMD ["/busybox", "sh", "-c", "/busybox cat /page && exec /busybox sleep 9999"]
 "#;
 
+fn create_project(host: &Host) {
+    host.shell("mkdir -p /root/notes/web/site; cp /bin/busybox /root/notes/web")
+        .ok();
+    host.write_file("/root/notes/compose.yml", COMPOSE.as_bytes());
+    host.write_file("/root/notes/web/Dockerfile", DOCKERFILE.as_bytes());
+    host.write_file("/root/notes/web/site/page", b"one\n");
+}
+
 fn in_project(host: &Host, script: &str) -> tests::hosts::Output {
     host.shell(&format!("cd /root/notes\n{script}"))
 }
@@ -30,11 +38,8 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     let host = lab.host(1);
     let run = |script: &str| in_project(host, script);
 
-    host.shell("mkdir -p /root/notes/web/site; cp /bin/busybox /root/notes/web")
-        .ok();
-    host.write_file("/root/notes/compose.yml", COMPOSE.as_bytes());
-    host.write_file("/root/notes/web/Dockerfile", DOCKERFILE.as_bytes());
-    run("echo one > web/site/page; skep stack deploy").ok();
+    create_project(host);
+    run("skep stack deploy").ok();
 
     let limit = "docker inspect -f '{{.HostConfig.LogConfig.Config}}' $(docker ps -q)";
     assert!(run(limit).ok().contains("max-size:10m"));
@@ -91,4 +96,36 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     let refusal = host.shell("skep service rm web").refused();
     assert!(refusal.contains("did you mean notes_web?"), "{refusal}");
     run("skep stack rm").ok();
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn watch_deploys_each_edit_and_outlasts_a_wrong_one() {
+    let lab = boot("watch", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    create_project(host);
+
+    let start = "setsid skep stack deploy --watch >../log 2>&1 </dev/null &";
+    in_project(host, start).ok();
+    let wait_for_deployments = |count: usize| {
+        lab.wait_for("the deployment has ended", WAIT_LIMIT, || {
+            let log = host.shell("cat /root/log").stdout;
+            log.matches("watching the files").count() == count
+        });
+    };
+    wait_for_deployments(1);
+
+    in_project(host, "echo '    imgae: a' >> compose.yml").ok();
+    wait_for_deployments(2);
+    in_project(
+        host,
+        "echo two > web/site/page; sed -i /imgae/d compose.yml",
+    )
+    .ok();
+
+    lab.wait_for("the new page", WAIT_LIMIT, || {
+        in_project(host, "skep logs --raw web.1").stdout.trim() == "two"
+    });
+    assert!(host.shell("cat /root/log").ok().contains("`imgae`"));
 }

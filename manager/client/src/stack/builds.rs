@@ -7,6 +7,7 @@ use crate::event::Event;
 use crate::views::convert_all;
 use common::image::{ImageRef, NodeImage};
 use compose::Loaded;
+use compose::model::Build;
 use compose::spec::{BuildMode, DueBuild};
 use proto::v1;
 use std::collections::BTreeSet;
@@ -135,13 +136,17 @@ fn is_built_from(build: &ImageBuild, base: &ImageBuild) -> bool {
     build.base_images().iter().any(is_base)
 }
 
-fn image_build(due: DueBuild<'_>, options: &StackBuildOptions) -> Result<ImageBuild, Error> {
-    let build = due.build;
+pub(super) fn open_context(build: &Build) -> Result<Context, Error> {
     let dockerfile = match &build.dockerfile_inline {
         Some(text) => Dockerfile::Text(text.clone().into_bytes()),
         None => Dockerfile::File(build.dockerfile.as_ref().map(|it| build.context.join(it))),
     };
-    let context = Context::open(&build.context, dockerfile)?;
+    Context::open(&build.context, dockerfile)
+}
+
+fn image_build(due: DueBuild<'_>, options: &StackBuildOptions) -> Result<ImageBuild, Error> {
+    let build = due.build;
+    let context = open_context(build)?;
 
     let platforms = match due.platform {
         Some(of_service) if build.platforms.is_empty() => vec![of_service.clone()],

@@ -33,7 +33,7 @@ pub(super) struct BuildFlags {
 
 impl BuildFlags {
     pub(super) async fn due(
-        self,
+        &self,
         client: &Client,
         loaded: &Loaded,
     ) -> Result<Vec<ImageBuild>, CliError> {
@@ -44,14 +44,14 @@ impl BuildFlags {
         };
         let options = StackBuildOptions {
             mode,
-            node: self.build_on,
+            node: self.build_on.clone(),
             memory_bytes: self.build_memory,
         };
         Ok(client.due_builds(loaded, &options).await?)
     }
 
     pub(super) async fn run(
-        self,
+        &self,
         client: &Client,
         loaded: &Loaded,
         registry_auth: &RegistryAuthFlag,
