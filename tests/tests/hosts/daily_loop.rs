@@ -86,8 +86,14 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     run("mv web/site/other web/site/page; skep stack deploy").ok();
     assert_eq!(run("skep ps -q").ok(), tasks);
 
+    // This version runs, but is wrong, and a restart does not help.
+    run("echo wrong > web/site/page; skep stack deploy").ok();
+    let tasks = run("skep ps -q").ok();
     run("skep restart web").ok();
     assert_ne!(run("skep ps -q").ok(), tasks);
+    run("skep stack rollback").ok();
+    assert!(run("skep stack deploy").refused().contains("rolled back"));
+
     run("skep node drain rasp3").ok();
     assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
 
@@ -95,7 +101,8 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     assert_eq!(host.shell("skep exec web /busybox cat /page").ok(), "two");
     let refusal = host.shell("skep service rm web").refused();
     assert!(refusal.contains("did you mean notes_web?"), "{refusal}");
-    run("skep stack rm").ok();
+    run("skep stack rm").refused();
+    run("skep stack rm --yes").ok();
 }
 
 #[test]

@@ -269,7 +269,15 @@ fn check_previous_version(state: &State, name: &Name, previous: &PreviousVersion
 
 /// The default of a rollback is no version that has failed, and none that equals the current one.
 fn is_excluded(service: &Service, previous: &PreviousVersion) -> bool {
-    previous.has_failed || previous.spec.equals_except_mode(&service.spec)
+    let current = without_restarts(&service.spec);
+    previous.has_failed || without_restarts(&previous.spec).equals_except_mode(&current)
+}
+
+/// Returns the spec as it was before `skep restart` or `--force`, which change no setting.
+pub(super) fn without_restarts(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    std::sync::Arc::make_mut(&mut spec.task).force = 0;
+    spec
 }
 
 pub fn remove_services(state: &State, given: &[String]) -> Answer<Vec<Change>> {

@@ -13,6 +13,7 @@
 
 use super::plan::{StackPlan, resolve_configs};
 use super::{history, migrations, no_such_stack, removal, services};
+use crate::requests::services::without_restarts;
 use crate::requests::{Answer, conflict, invalid, risks};
 use crate::state::change::Change;
 use crate::state::deployments::{
@@ -379,7 +380,8 @@ fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
             && !service.author.is_empty()
             && !service.spec.is_update_hook()
     });
-    has_newer_service && state.stack_specs(stack) != last.services
+    let settings = |specs: &[ServiceSpec]| Vec::from_iter(specs.iter().map(without_restarts));
+    has_newer_service && settings(&state.stack_specs(stack)) != settings(&last.services)
 }
 
 /// Returns the jobs that earlier deployments have left in the stack.
