@@ -95,6 +95,9 @@ string_enum! {
         Webhook = "webhook",
         Gotify = "gotify",
         Email = "email",
+        /// It gets no alerts. The leader requests its URL regularly, so that a service outside the
+        /// cluster notices when that ends.
+        Heartbeat = "heartbeat",
     }
 }
 

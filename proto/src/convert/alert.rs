@@ -6,7 +6,7 @@ use common::cluster::alert::{Problem, ReceiverKind};
 use std::fmt;
 
 enums! {
-    "receiver.kind": v1::ReceiverKind = ReceiverKind { Ntfy Webhook Gotify Email }
+    "receiver.kind": v1::ReceiverKind = ReceiverKind { Ntfy Webhook Gotify Email Heartbeat }
 }
 
 impl From<Problem> for v1::Problem {

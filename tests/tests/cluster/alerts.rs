@@ -170,3 +170,26 @@ async fn each_kind_of_receiver_gets_its_format() {
     Receiver::add(&cluster, "plain", Email, "smtp://a:b@HOST?to=a@c.test").await;
     assert!(test("plain").await.contains("does not send the password"));
 }
+
+#[tokio::test]
+async fn each_leader_requests_the_heartbeat_url_but_sends_it_no_alert() {
+    let mut cluster = Cluster::formed(3, 0).await;
+    let url = "http://HOST/ping?id=1";
+    let receiver = Receiver::add(&cluster, "outside", ReceiverKind::Heartbeat, url).await;
+    cluster
+        .wait_for("a request", async |_| !receiver.messages().is_empty())
+        .await;
+
+    let leader = cluster.wait_leader().await;
+    cluster.node(leader).kill();
+    let before = receiver.messages().len();
+    cluster
+        .wait_for("the next leader", async |_| {
+            receiver.messages().len() > before
+        })
+        .await;
+
+    let messages = receiver.messages();
+    let is_heartbeat = |it: &String| it.starts_with("GET /ping?id=1 ");
+    assert!(messages.iter().all(is_heartbeat), "{messages:?}");
+}

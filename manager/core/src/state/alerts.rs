@@ -3,7 +3,7 @@
 
 use super::State;
 use super::outcome::{Conflict, Event, Outcome};
-use common::cluster::alert::{AlertStatus, Notification, ProblemKind, Receiver};
+use common::cluster::alert::{AlertStatus, Notification, ProblemKind, Receiver, ReceiverKind};
 use common::service::Service;
 use common::{Name, Stamp};
 use serde::{Deserialize, Serialize};
@@ -103,6 +103,17 @@ impl State {
 }
 
 impl Alerts {
+    /// The names of the receivers that get notifications, which are all but heartbeats.
+    pub fn recipients(&self) -> impl Iterator<Item = &Name> {
+        let all = self.receivers.iter();
+        all.filter(|(_, it)| it.kind != ReceiverKind::Heartbeat)
+            .map(|(name, _)| name)
+    }
+
+    pub fn has_recipients(&self) -> bool {
+        self.recipients().next().is_some()
+    }
+
     /// The notifications that a receiver has not accepted yet, oldest first.
     pub fn pending<'a>(&'a self, receiver: &'a Name) -> impl Iterator<Item = &'a Notification> {
         self.outbox
@@ -128,7 +139,7 @@ impl Alerts {
         }
 
         self.acknowledge(name, |_| true);
-        if self.receivers.is_empty() {
+        if !self.has_recipients() {
             self.firing.clear();
         }
         Ok(())
@@ -175,7 +186,7 @@ impl Alerts {
 
     /// Queues a notification for all current receivers.
     fn notify(&mut self, message: &Message<'_>, now: Stamp) {
-        if self.receivers.is_empty() {
+        if !self.has_recipients() {
             return;
         }
 
@@ -188,7 +199,7 @@ impl Alerts {
             subject: message.subject.to_owned(),
             text: message.text.to_owned(),
             command: message.command.to_owned(),
-            pending: self.receivers.keys().cloned().collect(),
+            pending: self.recipients().cloned().collect(),
         });
 
         let surplus = self.outbox.len().saturating_sub(OUTBOX_MAX);

@@ -29,7 +29,12 @@ impl DeliveryFailures {
         self.0.borrow().get(receiver).cloned()
     }
 
-    fn record(&self, receiver: &Name, error: &DeliveryError) {
+    pub(super) fn clear(&self, receiver: &Name) {
+        self.0
+            .send_modify(|failures| drop(failures.remove(receiver)));
+    }
+
+    pub(super) fn record(&self, receiver: &Name, error: &DeliveryError) {
         self.0.send_modify(|failures| {
             failures.insert(receiver.clone(), error.to_string());
         });
@@ -137,19 +142,33 @@ pub(super) async fn send(
     cluster: ClusterId,
     notification: &Notification,
 ) -> Result<(), DeliveryError> {
-    let url = Url::parse(&String::from_utf8_lossy(receiver.url.reveal()))?;
+    let url = url_of(receiver)?;
     let id = format!("{cluster}-{}", notification.number);
 
     let sending = async {
         let format = match receiver.kind {
             ReceiverKind::Email => return smtp::send(&url, &id, notification).await,
+            ReceiverKind::Heartbeat => return http::get(&url).await,
             ReceiverKind::Ntfy => http::Format::Ntfy,
             ReceiverKind::Gotify => http::Format::Gotify,
             ReceiverKind::Webhook => http::Format::Webhook,
         };
         http::send(format, &url, &id, notification).await
     };
+    within_limit(sending).await
+}
 
+pub(super) async fn send_heartbeat(receiver: &Receiver) -> Result<(), DeliveryError> {
+    within_limit(http::get(&url_of(receiver)?)).await
+}
+
+fn url_of(receiver: &Receiver) -> Result<Url, DeliveryError> {
+    Ok(Url::parse(&String::from_utf8_lossy(receiver.url.reveal()))?)
+}
+
+async fn within_limit(
+    sending: impl Future<Output = Result<(), DeliveryError>>,
+) -> Result<(), DeliveryError> {
     match tokio::time::timeout(SEND_LIMIT, Box::pin(sending)).await {
         Ok(result) => result,
         Err(_) => Err(DeliveryError::NoAnswer { limit: SEND_LIMIT }),

@@ -1,4 +1,4 @@
-//! Posts a notification to ntfy, Gotify or a webhook.
+//! Posts a notification to ntfy, Gotify or a webhook, and requests a heartbeat URL.
 
 use super::error::DeliveryError;
 use crate::features::connection::{Login, exchange};
@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use common::cluster::alert::{AlertStatus, Notification};
 use common::time::calendar::rfc3339;
 use http::request::Builder;
-use http::{Request, header};
+use http::{Method, Request, header};
 use serde_json::{Value, json};
 use url::{Position, Url};
 
@@ -25,22 +25,28 @@ pub(super) async fn send(
     id: &str,
     notification: &Notification,
 ) -> Result<(), DeliveryError> {
-    let head = request_head(url, id);
+    let head = request_head(Method::POST, url).header("idempotency-key", id);
     let request = match format {
         Format::Ntfy => ntfy_request(head, notification)?,
         Format::Gotify => json_request(head, &gotify_body(notification))?,
         Format::Webhook => json_request(head, &webhook_body(id, notification))?,
     };
-    post(url, request).await
+    submit(url, request).await
 }
 
-fn request_head(url: &Url, id: &str) -> Builder {
+pub(super) async fn get(url: &Url) -> Result<(), DeliveryError> {
+    let request = request_head(Method::GET, url).body(String::new())?;
+    submit(url, request).await
+}
+
+fn request_head(method: Method, url: &Url) -> Builder {
     let path = &url[Position::BeforePath..Position::AfterQuery];
     let host = &url[Position::BeforeHost..Position::AfterPort];
-    let head = Request::post(path)
+    let head = Request::builder()
+        .method(method)
+        .uri(path)
         .header(header::HOST, host)
-        .header(header::USER_AGENT, USER_AGENT)
-        .header("idempotency-key", id);
+        .header(header::USER_AGENT, USER_AGENT);
 
     let Some(Login { user, password }) = Login::of(url) else {
         return head;
@@ -88,7 +94,7 @@ fn webhook_body(id: &str, notification: &Notification) -> Value {
     })
 }
 
-async fn post(url: &Url, request: Request<String>) -> Result<(), DeliveryError> {
+async fn submit(url: &Url, request: Request<String>) -> Result<(), DeliveryError> {
     let status = exchange(url, "", request, |it| std::future::ready(it.status())).await?;
     if !status.is_success() {
         return Err(DeliveryError::HttpStatus(status));

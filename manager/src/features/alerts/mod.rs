@@ -5,6 +5,7 @@
 
 mod delivery;
 mod error;
+mod heartbeat;
 mod http;
 mod monitor;
 pub(crate) mod receivers;
@@ -20,5 +21,6 @@ pub(crate) async fn run(cluster: ClusterHandle, leader: LeaderHandle, failures: 
     tokio::select! {
         () = monitor::run(&cluster, &leader) => {}
         () = delivery::run(&cluster, &failures) => {}
+        () = heartbeat::run(&cluster, &failures) => {}
     }
 }

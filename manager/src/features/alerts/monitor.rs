@@ -15,7 +15,7 @@ const CHECK_PERIOD: Duration = Duration::from_secs(2);
 pub(super) async fn run(cluster: &ClusterHandle, leader: &LeaderHandle) {
     let mut monitor = AlertMonitor::default();
     let mut states = cluster.states();
-    let has_receivers = |state: &Arc<State>| !state.alerts().receivers.is_empty();
+    let has_receivers = |state: &Arc<State>| state.alerts().has_recipients();
 
     while states.wait_for(has_receivers).await.is_ok() {
         tokio::time::sleep(CHECK_PERIOD).await;

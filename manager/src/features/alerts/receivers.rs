@@ -75,7 +75,7 @@ pub(crate) fn list(state: &State, failures: &DeliveryFailures) -> Vec<ReceiverSt
         status.pending = state.alerts().pending(name).count();
 
         // If nothing is pending, a later delivery has succeeded.
-        if status.pending > 0 {
+        if status.pending > 0 || receiver.kind == ReceiverKind::Heartbeat {
             status.failure = failures.last(name);
         }
         listed.push(status);
@@ -145,7 +145,7 @@ fn is_complete(kind: ReceiverKind, url: &Url) -> bool {
     let is_smtp = matches!(url.scheme(), "smtp" | "smtps");
     match kind {
         ReceiverKind::Ntfy => is_http && url.path().len() > 1,
-        ReceiverKind::Webhook => is_http,
+        ReceiverKind::Webhook | ReceiverKind::Heartbeat => is_http,
         ReceiverKind::Gotify => is_http && url.path().ends_with("/message"),
         ReceiverKind::Email => is_smtp && Envelope::of(url).is_some(),
     }
@@ -155,6 +155,7 @@ fn example_url(kind: ReceiverKind) -> &'static str {
     match kind {
         ReceiverKind::Ntfy => "https://ntfy.sh/TOPIC",
         ReceiverKind::Webhook => "https://example.com/hook",
+        ReceiverKind::Heartbeat => "https://hc-ping.com/UUID",
         ReceiverKind::Gotify => "https://HOST/message?token=TOKEN",
         ReceiverKind::Email => "smtp://USER:PASSWORD@HOST?to=me@example.com",
     }
