@@ -6,6 +6,7 @@ pub mod image_updates;
 pub mod placeholder;
 pub mod rebalancing;
 pub mod schedule;
+pub mod stop;
 pub mod update;
 
 use crate::backup::BackupPolicy;
@@ -22,6 +23,7 @@ use crate::service::image_updates::{AutoUpdate, ImageUpdateState};
 use crate::service::placeholder::depends_on_slot;
 use crate::service::rebalancing::RebalancingState;
 use crate::service::schedule::{Schedule, ScheduleState};
+use crate::service::stop::StopState;
 use crate::service::update::{Update, UpdateOrder, UpdatePolicy};
 use crate::time::Stamp;
 use crate::time::cron::TimeZone;
@@ -477,6 +479,8 @@ pub struct Service {
     pub image_updates: ImageUpdateState,
     #[serde(default, skip_serializing_if = "RebalancingState::is_unused")]
     pub rebalancing: RebalancingState,
+    #[serde(default, skip_serializing_if = "StopState::is_unused")]
+    pub stop: StopState,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -521,6 +525,7 @@ impl Service {
             schedule: ScheduleState::default(),
             image_updates: ImageUpdateState::default(),
             rebalancing: RebalancingState::default(),
+            stop: StopState::default(),
         }
     }
 

@@ -23,6 +23,7 @@ pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 use crate::connection::{Client, Risks};
 use crate::error::Error;
 use crate::views::ServiceView;
+use crate::watch::Watched;
 use common::Name;
 use proto::v1;
 
@@ -71,6 +72,35 @@ impl Client {
         let response = self.control().await?.roll_back_stack(request).await?;
 
         Accepted::read(self.read(response))
+    }
+
+    /// Ends the tasks of a stack. Its services, addresses and data stay.
+    pub async fn stop_stack(&self, stack: &Name) -> Result<Watched, Error> {
+        let request = deployment::request(stack);
+        self.read(self.control().await?.stop_stack(request).await?);
+
+        self.watched_stack(stack).await
+    }
+
+    pub async fn start_stack(&self, stack: &Name) -> Result<Watched, Error> {
+        let request = deployment::request(stack);
+        self.read(self.control().await?.start_stack(request).await?);
+
+        self.watched_stack(stack).await
+    }
+
+    async fn watched_stack(&self, stack: &Name) -> Result<Watched, Error> {
+        let mut services = self.stack_services(stack).await?;
+
+        // The job of a failed migration never converges.
+        if !services.iter().all(|it| it.service.spec.is_update_hook()) {
+            services.retain(|it| !it.service.spec.is_update_hook());
+        }
+        let ids: Vec<String> = services
+            .iter()
+            .map(|it| it.service.id.to_string())
+            .collect();
+        Ok(Watched::replicas_of(&ids))
     }
 
     /// Removes stacks, but keeps their volumes. Their tasks may still be stopping afterwards.

@@ -45,7 +45,7 @@ use crate::state::change::{Change, ConfigChange, NetworkChange};
 use crate::state::homes;
 use crate::state::outcome::Event;
 use common::node::NodeState;
-use common::service::{Service, ServicePhase};
+use common::service::Service;
 use common::task::Task;
 use common::volume::VolumeName;
 use common::{NodeId, ServiceId, TaskId, Timestamp};
@@ -236,19 +236,19 @@ impl Planner {
         }
     }
 
-    /// Marks the service. If it is being removed, the services on which it depends may be next.
+    /// Marks the service. If it is ending, the services on which it depends may be next.
     fn mark_changed(&mut self, state: &State, service: ServiceId) {
         self.dirty.insert(service);
 
         match state.service(service) {
-            Some(service) if service.phase == ServicePhase::Removing => {
+            Some(service) if dependencies::is_ending(service) => {
                 self.dirty
-                    .extend(dependencies::removing_dependencies(state, service));
+                    .extend(dependencies::ending_dependencies(state, service));
             }
             Some(_) => {}
             None => {
                 self.dirty
-                    .extend(dependencies::removing_services(state).map(|it| it.id));
+                    .extend(dependencies::ending_services(state).map(|it| it.id));
             }
         }
     }

@@ -212,6 +212,16 @@ pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<
     })
 }
 
+pub(crate) async fn stop(cluster: &ClusterHandle, stack: &Name) -> OperationResult {
+    let changes = stacks::stop_services(&cluster.state(), stack)?;
+    Ok(cluster.commit(changes).await?)
+}
+
+pub(crate) async fn start(cluster: &ClusterHandle, stack: &Name) -> OperationResult {
+    let changes = stacks::start_services(&cluster.state(), stack)?;
+    Ok(cluster.commit(changes).await?)
+}
+
 /// Returns the removed services.
 pub(crate) async fn remove(
     cluster: &ClusterHandle,

@@ -280,6 +280,10 @@ fn services() {
                 trouble: None,
             }),
             phase: ServicePhase::Active,
+            stop: common::service::stop::StopState {
+                is_stopped: true,
+                started_at: common::Timestamp(7),
+            },
             endpoint: ServiceEndpoint {
                 virtual_ips: addresses(),
                 ports: [((Protocol::Udp, 53), 30_000)].into(),

@@ -6,6 +6,7 @@ use crate::v1::update_failure::TasksFailed;
 use crate::v1::{self, Global, GlobalJob, Replicated, ReplicatedJob};
 use crate::v1::{service_spec, update_failure, update_policy};
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol};
+use common::service::stop::StopState;
 use common::service::update::{
     FailureAction, Update, UpdateFailure, UpdateOrder, UpdatePolicy, UpdateState,
 };
@@ -30,9 +31,13 @@ same_messages! {
 messages! {
     "service": v1::Service = Service {
         id version created updated spec template number renewed author history update endpoint
-        autoscaling schedule image_updates rebalancing;
+        autoscaling schedule image_updates rebalancing stop;
         // Managers send only active services.
         phase: ServicePhase::Active
+    }
+    default "stop": v1::StopState = StopState {
+        is_stopped,
+        started_at = started_at_millis
     }
     default "restart": v1::RestartPolicy = RestartPolicy {
         condition attempts_max,

@@ -97,6 +97,17 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     run("skep node drain rasp3").ok();
     assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
 
+    run("skep stack stop").ok();
+    assert!(
+        lab.hosts()
+            .all(|it| it.docker(&["ps", "-q"]).ok().is_empty())
+    );
+    assert!(run("skep stack ls").ok().ends_with("stopped"));
+    assert!(run("skep status").ok().contains("Nothing needs attention"));
+    assert!(run("skep restart web").refused().contains("is stopped"));
+    run("skep stack start").ok();
+    assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
+
     // Elsewhere, a short name is good enough to look, but not to remove.
     assert_eq!(host.shell("skep exec web /busybox cat /page").ok(), "two");
     let refusal = host.shell("skep service rm web").refused();

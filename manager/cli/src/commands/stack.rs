@@ -8,7 +8,7 @@ mod watch;
 
 use super::confirmation::ConfirmFlag;
 use super::tasks::TaskListFlags;
-use super::waiting::WaitFlags;
+use super::waiting::{WaitFlags, WaitTarget};
 use super::{service, service_logs};
 use crate::args::filter::ServiceFilter;
 use crate::args::format::ListFormat;
@@ -17,7 +17,7 @@ use crate::error::CliError;
 use crate::render::{history, stacks};
 use crate::terminal::out;
 use clap::{Args, Subcommand, ValueEnum};
-use client::Client;
+use client::{Client, Watched};
 use common::Name;
 pub(super) use compose_files::project_name;
 use compose_files::{ProjectFlags, StackArgument, StackName};
@@ -100,6 +100,20 @@ Examples:
         #[command(flatten)]
         stack: StackName,
     },
+    /// Stop all tasks of a stack, but keep its services and their data
+    Stop {
+        #[command(flatten)]
+        waiting: WaitFlags,
+        #[command(flatten)]
+        stack: StackName,
+    },
+    /// Start a stopped stack, in the order of `depends_on`
+    Start {
+        #[command(flatten)]
+        waiting: WaitFlags,
+        #[command(flatten)]
+        stack: StackName,
+    },
     /// Remove stacks, but keep their volumes
     #[command(aliases = ["remove", "down"])]
     Rm {
@@ -175,6 +189,20 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
             let services = service_ids(client, &stack.get(client)?).await?;
             service_logs::print(client, services, &flags).await
         }
+        StackCommand::Stop { waiting, stack } => {
+            let stack = stack.get(client)?;
+            let watched = client.stop_stack(&stack).await?;
+            waiting
+                .wait(client, &wait_target("Stop", &stack, watched))
+                .await
+        }
+        StackCommand::Start { waiting, stack } => {
+            let stack = stack.get(client)?;
+            let watched = client.start_stack(&stack).await?;
+            waiting
+                .wait(client, &wait_target("Start", &stack, watched))
+                .await
+        }
         StackCommand::Rm {
             waiting,
             yes,
@@ -189,6 +217,14 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
             }
             removal::remove(client, &stacks, &waiting).await
         }
+    }
+}
+
+fn wait_target(change: &str, stack: &Name, watched: Watched) -> WaitTarget {
+    WaitTarget {
+        what: format!("{change} of {stack}"),
+        command: format!("skep stack ps {stack}"),
+        watched,
     }
 }
 

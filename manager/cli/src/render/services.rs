@@ -52,7 +52,9 @@ pub(crate) fn list(services: &[ServiceView]) -> List {
 /// Returns a remark about what waits for the user. Scripts get Docker's text without it.
 fn pause(view: &ServiceView) -> &'static str {
     let service = &view.service;
-    if service
+    if service.stop.is_stopped {
+        " (stopped)"
+    } else if service
         .update
         .as_ref()
         .is_some_and(|it| it.state.is_paused())

@@ -27,6 +27,8 @@ pub(crate) fn list(stacks: &[v1::StackView], services: &[ServiceView]) -> List {
 fn status(stack: &str, services: &[ServiceView]) -> String {
     let mut failed = Vec::new();
     let mut incomplete = Vec::new();
+    let mut stopped = Vec::new();
+    let mut count = 0;
 
     for view in services {
         let spec = &view.service.spec;
@@ -34,7 +36,9 @@ fn status(stack: &str, services: &[ServiceView]) -> String {
             continue;
         }
 
+        count += 1;
         match view.status.progress {
+            Progress::Converged if view.service.stop.is_stopped => stopped.push(spec.name.as_str()),
             Progress::Converged => {}
             Progress::Progressing { .. } => incomplete.push(spec.name.as_str()),
             Progress::Failed { .. } => failed.push(spec.name.as_str()),
@@ -45,8 +49,12 @@ fn status(stack: &str, services: &[ServiceView]) -> String {
         format!("failed: {}", failed.join(", "))
     } else if !incomplete.is_empty() {
         format!("waiting for {}", incomplete.join(", "))
-    } else {
+    } else if stopped.is_empty() {
         "converged".to_owned()
+    } else if stopped.len() == count {
+        "stopped".to_owned()
+    } else {
+        format!("stopped: {}", stopped.join(", "))
     }
 }
 

@@ -88,7 +88,7 @@ impl Client {
     }
 }
 
-fn request(stack: &Name) -> v1::DeploymentRequest {
+pub(super) fn request(stack: &Name) -> v1::DeploymentRequest {
     v1::DeploymentRequest {
         stack: stack.to_string(),
     }

@@ -49,6 +49,7 @@ pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, ImageUpdateChange
 pub fn may_update(service: &Service, now: WallTime) -> bool {
     let update = service.update.as_ref().map(|it| it.state);
     service.image_updates.next_check.is_some_and(|it| it <= now)
+        && !service.stop.is_stopped
         && !update.is_some_and(|it| it.is_under_way() || it.is_paused())
 }
 

@@ -70,7 +70,9 @@ impl Autoscaler {
 
     pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
         for id in std::mem::take(&mut self.due) {
-            let service = draft.service(id).filter(|it| !it.autoscaling.is_paused);
+            let service = draft
+                .service(id)
+                .filter(|it| !it.autoscaling.is_paused && !it.stop.is_stopped);
             let scaled = service.and_then(|it| Some((it, it.spec.autoscale.as_ref()?)));
             let Some((service, policy)) = scaled else {
                 self.needed.remove(&id);

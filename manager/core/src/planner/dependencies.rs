@@ -1,5 +1,5 @@
 //! Dependencies between services (`depends_on`). A service starts after its dependencies. Services
-//! that are removed together stop in reverse order.
+//! that are removed or stopped together end in reverse order.
 
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;
@@ -14,8 +14,8 @@ use std::time::Duration;
 /// How long a task waits for dependencies with `required: false`.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Keeps the tasks that need not wait for other services. Only slots that never had a task on a
-/// node wait. So a service keeps running and restarting when its database fails.
+/// Keeps the tasks that need not wait for other services. Only the first task of a slot waits, and
+/// the first one after a stop. So a service keeps running and restarting when its database fails.
 pub(crate) fn hold_back(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -27,7 +27,9 @@ pub(crate) fn hold_back(
         return;
     }
 
-    let was_assigned = |it: &&Task| it.status.state >= TaskState::Assigned;
+    let was_assigned = |it: &&Task| {
+        it.status.state >= TaskState::Assigned && it.created.at >= service.stop.started_at
+    };
     let started: BTreeSet<Slot> = draft
         .tasks_of(service.id)
         .filter(was_assigned)
@@ -86,7 +88,8 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
     let is_met = match condition {
         // A short task may end before it is reported as running.
         DependencyCondition::Started => {
-            tasks.any(|it| it.ran.is_some() || it.status.state == TaskState::Complete)
+            let has_run = |task: &Task| task.ran >= Some(found.stop.started_at);
+            tasks.any(|it| has_run(it) || it.status.state == TaskState::Complete)
         }
         DependencyCondition::Healthy => {
             tasks.any(|it| it.is_live() && it.status.state == TaskState::Running)
@@ -114,11 +117,16 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
     Some(format!("{service} to {what}{detail}"))
 }
 
-/// Whether another service that is being removed still needs this one.
+/// Whether the service is being removed, or is stopped.
+pub(crate) fn is_ending(service: &Service) -> bool {
+    service.phase == ServicePhase::Removing || service.stop.is_stopped
+}
+
+/// Whether another service that is ending still needs this one.
 pub(crate) fn is_needed(draft: &Draft<'_>, service: &Service) -> bool {
-    removing_services(draft.state)
+    ending_services(draft.state)
         .filter(|it| depends(it, &service.spec.name))
-        // Services that depend on each other are removed at the same time.
+        // Services that depend on each other end at the same time.
         .filter(|it| !depends_transitively(draft.state, service, it.id))
         .any(|it| draft.tasks_of(it.id).any(|task| draft.may_run(task)))
 }
@@ -134,18 +142,22 @@ fn depends_transitively(state: &State, from: &Service, to: ServiceId) -> bool {
         if seen.insert(id)
             && let Some(service) = state.service(id)
         {
-            next.extend(removing_dependencies(state, service));
+            next.extend(ending_dependencies(state, service));
         }
     }
     seen.contains(&to)
 }
 
-/// Returns the dependencies of the service that are being removed, too.
-pub(crate) fn removing_dependencies(state: &State, service: &Service) -> Vec<ServiceId> {
-    removing_services(state)
+/// Returns the dependencies of the service that are ending, too.
+pub(crate) fn ending_dependencies(state: &State, service: &Service) -> Vec<ServiceId> {
+    ending_services(state)
         .filter(|it| depends(service, &it.spec.name))
         .map(|it| it.id)
         .collect()
+}
+
+pub(super) fn ending_services(state: &State) -> impl Iterator<Item = &Service> {
+    state.services().map(|it| &**it).filter(|it| is_ending(it))
 }
 
 pub(super) fn removing_services(state: &State) -> impl Iterator<Item = &Service> {

@@ -23,11 +23,8 @@ pub(crate) fn orchestrate(
     service: &Service,
     budget: usize,
 ) -> ReconcileOutcome {
-    if service.phase == ServicePhase::Removing {
-        // Services being removed stop in dependency order: first those on which no other depends.
-        if !dependencies::is_needed(draft, service) {
-            draft.raise_all(service, DesiredState::Remove, |_| true);
-        }
+    if dependencies::is_ending(service) {
+        end_tasks(draft, service);
         return ReconcileOutcome::Done;
     }
 
@@ -60,6 +57,19 @@ pub(crate) fn orchestrate(
             };
             orchestrate_job(draft, service, job, budget)
         }
+    }
+}
+
+/// Services end in dependency order: first those on which no other depends.
+fn end_tasks(draft: &mut Draft<'_>, service: &Service) {
+    if dependencies::is_needed(draft, service) {
+        return;
+    }
+
+    match service.phase {
+        ServicePhase::Removing => draft.raise_all(service, DesiredState::Remove, |_| true),
+        // The containers of a stopped service stay, with their logs and anonymous volumes.
+        ServicePhase::Active => draft.raise_all(service, DesiredState::Shutdown, Task::is_live),
     }
 }
 

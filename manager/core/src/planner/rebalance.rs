@@ -113,7 +113,7 @@ impl Rebalancer {
             self.timers.remove(&id);
 
             if let Some(service) = draft.service(id)
-                && service.phase == ServicePhase::Active
+                && !super::dependencies::is_ending(service)
             {
                 checked += draft.state.task_count_of(id);
 

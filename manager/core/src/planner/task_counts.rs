@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 /// How many tasks the service should have now. For global services, that depends on the nodes.
 pub fn desired_tasks(state: &State, service: &Service) -> usize {
-    if service.spec.schedule.is_some() && !service.schedule.is_running() {
+    let is_between_runs = service.spec.schedule.is_some() && !service.schedule.is_running();
+    if is_between_runs || service.stop.is_stopped {
         return 0;
     }
 

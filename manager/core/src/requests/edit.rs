@@ -17,6 +17,7 @@ pub fn edit_service(
     new: &ServiceSpec,
 ) -> Answer<(Vec<Change>, Vec<String>)> {
     let service = lookup::service(state, &id.to_string())?;
+    super::services::check_not_stopped(service)?;
     if service.version != base {
         return conflict(format!(
             "{} was changed by another user in the meantime; check it and try again",

@@ -7,6 +7,8 @@ use crate::state::{State, lookup};
 
 pub fn request(state: &State, given: &str) -> Answer<Change> {
     let service = lookup::service(state, given)?;
+    super::services::check_not_stopped(service)?;
+
     Ok(Change::Rebalancing {
         service: service.id,
         change: RebalancingChange::Request,

@@ -9,6 +9,7 @@ use common::service::schedule::{Overlap, Schedule};
 
 pub fn run_now(state: &State, given: &str) -> Answer<Change> {
     let (job, schedule) = scheduled_job(state, given)?;
+    super::services::check_not_stopped(job)?;
     if schedule.overlap == Overlap::Skip && job.schedule.is_running() {
         let name = &job.spec.name;
         return conflict(format!(

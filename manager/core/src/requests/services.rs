@@ -111,6 +111,8 @@ pub fn scale(state: &State, scales: &[(String, u32)]) -> Answer<Vec<Change>> {
             return invalid(format!("{given} is named twice"));
         }
 
+        check_not_stopped(service)?;
+
         let mut spec = service.spec.clone();
         match &mut spec.mode {
             Mode::Replicated { replicas: current } => *current = *replicas,
@@ -197,6 +199,8 @@ fn lost_logins(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
 /// Rolls back to the version `to`, or else to the last one that has worked.
 pub fn roll_back(state: &State, given: &str, to: Option<u32>) -> Answer<Rollback> {
     let service = lookup::service(state, given)?;
+    check_not_stopped(service)?;
+
     let previous = rollback_target(service, to)?;
     check_previous_version(state, &service.spec.name, previous)?;
 
@@ -278,6 +282,17 @@ pub(super) fn without_restarts(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     std::sync::Arc::make_mut(&mut spec.task).force = 0;
     spec
+}
+
+/// A change of a stopped service would seem to succeed, although no task has tried it.
+pub(super) fn check_not_stopped(service: &Service) -> Answer<()> {
+    match &service.spec.stack {
+        Some(stack) if service.stop.is_stopped => conflict(format!(
+            "{} is stopped: run `skep stack start {stack}` first",
+            service.spec.name
+        )),
+        Some(_) | None => Ok(()),
+    }
 }
 
 pub fn remove_services(state: &State, given: &[String]) -> Answer<Vec<Change>> {

@@ -1,4 +1,4 @@
-//! Requests for stacks: list, deploy, roll back and remove.
+//! Requests for stacks: list, deploy, roll back, stop, start and remove.
 
 mod deployment;
 mod migrations;
@@ -68,6 +68,38 @@ pub fn remove(state: &State, given: &[String]) -> Answer<Vec<Change>> {
         changes.extend(found.into_iter().map(|it| removal(it)));
     }
     Ok(changes)
+}
+
+/// Stops the services of a stack. A migration that an earlier deployment has left is not disturbed.
+pub fn stop_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
+    history(state, stack)?;
+    deployment::check_not_migrating(state, stack)?;
+
+    let mut running = services(state, stack);
+    running.retain(|it| !it.stop.is_stopped && !it.spec.is_update_hook());
+
+    let stop = |service: &Arc<Service>| Change::SetStopped {
+        service: service.id,
+        is_stopped: true,
+    };
+    Ok(running.into_iter().map(stop).collect())
+}
+
+pub fn start_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
+    history(state, stack)?;
+
+    let all = services(state, stack);
+    Ok(all
+        .into_iter()
+        .filter_map(|it| start_if_stopped(it))
+        .collect())
+}
+
+fn start_if_stopped(service: &Service) -> Option<Change> {
+    service.stop.is_stopped.then_some(Change::SetStopped {
+        service: service.id,
+        is_stopped: false,
+    })
 }
 
 /// A stack exists as long as it has a service.

@@ -163,6 +163,10 @@ impl State {
                 state,
                 trouble,
             } => self.set_update_state(*service, *number, *state, trouble.as_ref()),
+            Change::SetStopped {
+                service,
+                is_stopped,
+            } => self.set_stopped(*service, *is_stopped),
             Change::RemoveService { service, base } => self.remove_service(*service, *base),
             Change::DropService { service } => self.drop_service(*service),
             Change::CreateTask(task) => self.create_task(task),

@@ -128,6 +128,11 @@ pub enum Change {
         state: UpdateState,
         trouble: Option<UpdateFailure>,
     },
+    /// A user stops the service, or starts it again.
+    SetStopped {
+        service: ServiceId,
+        is_stopped: bool,
+    },
     /// A user removes the service. Its record stays until its last task is gone.
     RemoveService {
         service: ServiceId,

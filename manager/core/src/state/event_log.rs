@@ -227,6 +227,13 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
             *new,
             trouble.as_ref(),
         )?,
+        Change::SetStopped {
+            service,
+            is_stopped,
+        } => {
+            let action = if *is_stopped { "stop" } else { "start" };
+            entry(Service, action, lookup::service_name(state, *service))
+        }
         Change::RemoveService { service, .. } => {
             entry(Service, "remove", lookup::service_name(state, *service))
         }

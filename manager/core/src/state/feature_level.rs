@@ -57,6 +57,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::SetServiceSpec { .. }
         | Change::RollBackService { .. }
         | Change::SetUpdateState { .. }
+        | Change::SetStopped { .. }
         | Change::RemoveService { .. }
         | Change::DropService { .. }
         | Change::CreateTask(_)

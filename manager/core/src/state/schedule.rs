@@ -54,7 +54,8 @@ impl State {
                 missed,
                 run,
             } => {
-                if service.schedule.next_run != *from || service.schedule.is_paused {
+                let is_idle = service.schedule.is_paused || service.stop.is_stopped;
+                if service.schedule.next_run != *from || is_idle {
                     return Err(Conflict::Outdated);
                 }
 
@@ -91,6 +92,19 @@ impl State {
         trim_runs(&mut service);
         self.put_service(Arc::new(service));
         Ok(Event::ServiceChanged(id))
+    }
+}
+
+/// Ends the runs of a job that a user stops. The times until its start do not count as missed.
+pub(super) fn stop(schedule: &mut ScheduleState, now: Stamp) {
+    schedule.next_run = None;
+
+    for run in &mut schedule.runs {
+        if matches!(run.state, RunState::Running | RunState::Queued) {
+            run.state = RunState::Stopped;
+            run.ended = run.started.map(|_| now);
+            "its stack was stopped".clone_into(&mut run.detail);
+        }
     }
 }
 

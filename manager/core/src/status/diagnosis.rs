@@ -50,7 +50,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
     let recovered_at = recoveries(view, service);
     let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
     for (task, is_converged) in shown_tasks(view, service) {
-        if slot.is_some_and(|it| it != task.slot) {
+        if slot.is_some_and(|it| it != task.slot) || service.stop.is_stopped {
             continue;
         }
 
@@ -133,6 +133,14 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
         status,
         ..
     } = *remedies;
+    if service.stop.is_stopped {
+        return Some(Finding {
+            cause: "its stack is stopped".to_owned(),
+            remedies: remedies.start_stack().into_iter().collect(),
+            ..Finding::default()
+        });
+    }
+
     let is_paused = service
         .update
         .as_ref()

@@ -253,6 +253,9 @@ fn progress(
     slots: &Slots<'_>,
     desired: usize,
 ) -> Progress {
+    if service.stop.is_stopped {
+        return progress_of_stop(view, service, goal);
+    }
     if let Some(reason) = failed_update(service, goal) {
         return Progress::Failed {
             reason,
@@ -283,6 +286,23 @@ fn progress(
     let reason = stall_reason(view, service)
         .unwrap_or_else(|| current_activity(view, slots, update, desired));
     Progress::Progressing { reason }
+}
+
+fn progress_of_stop(view: ClusterView<'_>, service: &Service, goal: Goal) -> Progress {
+    if let Goal::Revision { .. } = goal {
+        return Progress::Failed {
+            reason: "another command has stopped its stack".to_owned(),
+            exit_code: None,
+        };
+    }
+
+    let mut tasks = view.state.tasks_of(service.id);
+    match tasks.find(|task| view.with_draft(|draft| draft.may_run(task))) {
+        Some(task) => Progress::Progressing {
+            reason: format!("{} is stopping", task_view(view, task).name()),
+        },
+        None => Progress::Converged,
+    }
 }
 
 /// Describes what a service that has not converged is waiting for.

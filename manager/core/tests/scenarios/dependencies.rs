@@ -154,3 +154,42 @@ fn circular_dependencies_are_removed_together() {
         "#]],
     );
 }
+
+#[test]
+fn a_stack_stops_in_reverse_order_and_starts_in_order() {
+    check(
+        "node a
+         service web replicas=1 needs=db stack=app
+         service db replicas=1 stack=app
+         settle
+         stack stop
+         plan
+         web.1 shutdown
+         plan
+         db.1 shutdown
+         plan
+         stack start
+         plan
+         db.1 running
+         plan",
+        expect![[r#"
+            db.1 on a new
+            web.1 new
+            web.1 waits: waits for db to run
+            --
+            web.1 on a placed
+            --
+            --
+            web.1 on a shutdown
+            --
+            db.1 on a shutdown
+            --
+            --
+            db.1 on a new
+            web.1 new
+            web.1 waits: waits for db to run
+            --
+            web.1 on a placed
+        "#]],
+    );
+}

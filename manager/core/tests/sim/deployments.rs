@@ -143,6 +143,28 @@ fn a_stack_can_be_deployed_again_after_a_cancelled_deployment() {
     assert_eq!(case.outcome(), Outcome::RolledOut);
 }
 
+#[test]
+fn a_stopped_stack_stays_stopped_through_failures_until_it_is_deployed() {
+    for seed in 0..10 {
+        let mut case = Case::migrating(seed);
+        assert!(stacks::stop_services(case.state(), &name("shop")).is_err());
+        case.run_until_rollout();
+
+        let stop = stacks::stop_services(case.state(), &name("shop")).unwrap();
+        case.world.commit_unconditionally(stop);
+        faults::lose_leader(&mut case.world);
+        case.recover();
+        assert_eq!(case.running_tasks(), 0, "seed {seed}");
+
+        // The next version has a migration, which needs the database.
+        case.started_jobs.clear();
+        case.deploy(3);
+        case.recover();
+        assert_eq!(case.version(), Some(3), "seed {seed}");
+        assert_eq!(case.running_tasks(), 2, "seed {seed}");
+    }
+}
+
 struct Case {
     world: World,
     seed: u64,
@@ -220,6 +242,14 @@ impl Case {
         let plan = stacks::deploy(self.state(), self.stack(version), false, &mut ids);
         self.world
             .commit_unconditionally(plan.expect("the stack is valid").changes);
+    }
+
+    fn running_tasks(&self) -> usize {
+        let services = stacks::services(self.state(), &name("shop"));
+        let tasks = services.iter().flat_map(|it| self.state().tasks_of(it.id));
+        tasks
+            .filter(|it| it.status.state == TaskState::Running)
+            .count()
     }
 
     fn disturb(&mut self) {

@@ -70,6 +70,10 @@ table::calls! {
             = stacks::read_deployment, Users, Leader, OnlyReads;
         cancel_deployment(DeploymentRequest) -> Deployment
             = stacks::cancel_deployment, Users, Leader, Privileged;
+        stop_stack(DeploymentRequest) -> Empty
+            = stacks::stop, Users, Leader, Privileged;
+        start_stack(DeploymentRequest) -> Empty
+            = stacks::start, Users, Leader, Privileged;
         remove_stacks(RemoveStacksRequest) -> RemoveServicesResponse
             = stacks::remove, Users, Leader, Privileged;
         list_stacks(Empty) -> ListStacksResponse

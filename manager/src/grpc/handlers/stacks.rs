@@ -60,6 +60,16 @@ pub(crate) async fn cancel_deployment(
     Ok(write_deployment(deployment))
 }
 
+pub(crate) async fn stop(call: &Context, request: v1::DeploymentRequest) -> Reply<v1::Empty> {
+    stacks::stop(call.cluster(), &read_name(&request.stack)?).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn start(call: &Context, request: v1::DeploymentRequest) -> Reply<v1::Empty> {
+    stacks::start(call.cluster(), &read_name(&request.stack)?).await?;
+    Ok(v1::Empty {})
+}
+
 pub(crate) async fn remove(
     call: &Context,
     request: v1::RemoveStacksRequest,

@@ -176,7 +176,7 @@ pub fn remove_jobs(state: &State, deployment: &Deployment) -> Vec<Change> {
     jobs.into_iter().map(|job| removal(job)).collect()
 }
 
-fn check_not_migrating(state: &State, stack: &Name) -> Answer<()> {
+pub(super) fn check_not_migrating(state: &State, stack: &Name) -> Answer<()> {
     match state.deployment(stack) {
         Some(deployment) if deployment.is_migrating() => conflict(format!(
             "another deployment of {stack} is running its migration: wait for it with `skep stack \
@@ -197,6 +197,7 @@ fn check_not_rolling_out(state: &State, stack: &Name) -> Answer<()> {
     for revision in revisions {
         if let Some(service) = state.service(revision.service)
             && service.phase == ServicePhase::Active
+            && !service.stop.is_stopped
             && service
                 .update
                 .as_ref()
@@ -236,6 +237,13 @@ fn start_migration(
         }
         changes.push(removal(job));
     }
+
+    // The migration needs its database.
+    changes.extend(
+        services(state, &stack)
+            .into_iter()
+            .filter_map(|it| super::start_if_stopped(it)),
+    );
 
     let without_earlier_jobs = state.dry_run(changes.clone())?;
     changes.extend(StackPlan::of_spec(&without_earlier_jobs, first_step, ids)?.changes);

@@ -179,6 +179,14 @@ impl StackPlan {
         requests::autoscaling::keep_replicas(&known.spec, &mut spec);
         let spec = networks::resolve_networks(state, Some(&known.spec), spec)?;
 
+        if let Some(start) = super::start_if_stopped(known) {
+            self.warn(
+                &spec.name,
+                vec!["it is stopped, and starts again".to_owned()],
+            );
+            self.changes.push(start);
+        }
+
         if known.spec == spec {
             let is_paused = known.update.as_ref().is_some_and(|it| it.state.is_paused());
             if is_paused {

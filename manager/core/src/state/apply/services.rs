@@ -232,6 +232,23 @@ impl State {
         Ok(Event::ServiceChanged(id))
     }
 
+    /// This does not raise the service's version, so a deployment can start and update it at once.
+    pub(super) fn set_stopped(&mut self, id: ServiceId, is_stopped: bool) -> Outcome {
+        let mut service = self.active_service(id, None)?;
+        let now = self.clock();
+
+        if is_stopped {
+            service.rebalancing = Default::default();
+            schedule::stop(&mut service.schedule, now);
+        } else if service.stop.is_stopped {
+            service.stop.started_at = now.at;
+        }
+        service.stop.is_stopped = is_stopped;
+
+        self.put_service(Arc::new(service));
+        Ok(Event::ServiceChanged(id))
+    }
+
     pub(super) fn remove_service(&mut self, id: ServiceId, base: Version) -> Outcome {
         let mut service = self.active_service(id, Some(base))?;
         service.phase = ServicePhase::Removing;

@@ -146,6 +146,11 @@ impl Remedies<'_> {
         scale("start it", self.service, 1)
     }
 
+    pub(super) fn start_stack(&self) -> Option<Remedy> {
+        let stack = self.service.spec.stack.as_ref()?;
+        Some(remedy("start it", format!("skep stack start {stack}")))
+    }
+
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
         self.rollback()
             .into_iter()

@@ -49,6 +49,14 @@ impl World {
                         .collect::<Vec<_>>(),
                 );
             }
+            ["stack", action] => {
+                let request = match *action {
+                    "stop" => stacks::stop_services,
+                    _ => stacks::start_services,
+                };
+                let changes = request(&self.state, &"app".parse().expect("a name"));
+                self.commit(changes.expect("the stack exists"));
+            }
             ["copies"] => self.show_copies(),
             _ => return false,
         }

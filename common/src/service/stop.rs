@@ -1,0 +1,18 @@
+//! A stopped service keeps its spec, its addresses and its data, but has no running tasks.
+
+use crate::Timestamp;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StopState {
+    pub is_stopped: bool,
+    /// When the last stop has ended. For `depends_on`, earlier tasks do not count.
+    pub started_at: Timestamp,
+}
+
+impl StopState {
+    pub fn is_unused(&self) -> bool {
+        *self == StopState::default()
+    }
+}
