@@ -28,6 +28,8 @@ pub struct StackSpec {
     /// The node that has the files to which relative paths refer, or `None` if they are on a
     /// machine outside the cluster.
     pub node: Option<NodeId>,
+    /// The Compose file, without the content of secrets. The managers only keep it for users.
+    pub file: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

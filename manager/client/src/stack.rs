@@ -57,6 +57,14 @@ impl Client {
         Ok(self.read(response))
     }
 
+    /// Returns the Compose file of the stack's current version.
+    pub async fn stack_file(&self, stack: &Name) -> Result<v1::StackFile, Error> {
+        let request = deployment::request(stack);
+        let response = self.control().await?.read_stack_file(request).await?;
+
+        Ok(self.read(response))
+    }
+
     /// Restores a version of a stack. `None` means the previous version.
     pub async fn roll_back_stack(
         &self,

@@ -35,6 +35,29 @@ impl Loaded {
         render::yaml(&self.resolved)
     }
 
+    /// Like [`Loaded::render`], but a secret whose content is in the files becomes an external one.
+    pub fn render_without_secrets(&self) -> String {
+        let mut tree = self.resolved.clone();
+
+        let secrets = tree.get_mut("secrets").and_then(|it| it.node.as_map_mut());
+        for (key, entry) in secrets.into_iter().flatten() {
+            if entry.node.get("content").is_some() {
+                let at = entry.at;
+                let name = self
+                    .project
+                    .secrets
+                    .get(key)
+                    .map_or("", |it| it.owner.name());
+                let fields = vec![
+                    ("external", YamlNode::plain(at, "true")),
+                    ("name", YamlNode::quoted(at, name)),
+                ];
+                entry.node = YamlNode::map_of(at, fields);
+            }
+        }
+        render::yaml(&tree)
+    }
+
     /// Returns the same as [`Loaded::render`], but as JSON.
     pub fn render_json(&self) -> String {
         render::json(&self.resolved)

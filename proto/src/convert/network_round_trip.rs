@@ -113,6 +113,7 @@ fn stacks() {
         migrations: Default::default(),
         prune: true,
         is_partial: true,
+        file: String::new(),
         node: Some(common::NodeId(3)),
     });
 }

@@ -8,7 +8,10 @@ services:
   web:
     build: web
     stop_grace_period: 1s
+    secrets: [key]
     deploy: {replicas: 3, update_config: {monitor: 2s, parallelism: 0}}
+secrets:
+  key: {content: swordfish}
 ";
 
 /// The image prints its page, or crashes if there is none.
@@ -107,6 +110,10 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     assert!(run("skep restart web").refused().contains("is stopped"));
     run("skep stack start").ok();
     assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
+
+    let deployed = host.shell("skep stack config notes").ok();
+    assert!(deployed.contains("context: "), "{deployed}");
+    assert!(deployed.contains("notes_key") && !deployed.contains("swordfish"));
 
     // Elsewhere, a short name is good enough to look, but not to remove.
     assert_eq!(host.shell("skep exec web /busybox cat /page").ok(), "two");

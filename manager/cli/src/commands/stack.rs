@@ -52,7 +52,12 @@ Examples:
         #[command(flatten)]
         stack: StackName,
     },
-    /// Print the merged Compose files with all variables filled in
+    /// Print the merged Compose files with all variables filled in, or the deployed ones
+    #[command(after_help = "\
+Examples:
+  skep stack config                        # compose.yml in this directory
+  skep stack config -c compose.yml shop
+  skep stack config shop                   # what is deployed as `shop`")]
     Config(Box<Config>),
     /// List stacks
     #[command(alias = "list")]
@@ -138,8 +143,8 @@ pub(super) struct Config {
     /// Only merge the files, and leave variables as they are
     #[arg(long, conflicts_with = "services")]
     skip_interpolation: bool,
-    /// Name of the stack, or the URL of a Compose file [default: `name` in the Compose file, or the
-    /// name of its directory]
+    /// Name of the stack, or the URL of a Compose file. A name without any option means the
+    /// deployed stack
     #[arg(value_name = "STACK|URL")]
     stack: Option<StackArgument>,
     /// Only print these services and their dependencies
@@ -147,7 +152,7 @@ pub(super) struct Config {
     services: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum FileFormat {
     Yaml,
     Json,
@@ -161,7 +166,7 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
             watch::watch(client, &stack.get(client)?, &waiting).await
         }
         StackCommand::Cancel { stack } => watch::cancel(client, &stack.get(client)?).await,
-        StackCommand::Config(given) => config(client, &given),
+        StackCommand::Config(given) => config(client, &given).await,
         StackCommand::Ls { format } => {
             let found = client.stacks().await?;
             let services = client.silent().services().await?.value;
@@ -228,7 +233,30 @@ fn wait_target(change: &str, stack: &Name, watched: Watched) -> WaitTarget {
     }
 }
 
-fn config(client: &Client, given: &Config) -> Result<(), CliError> {
+impl Config {
+    /// All options concern local files, so any of them selects those.
+    fn deployed_stack(&self) -> Option<&Name> {
+        let Some(StackArgument::Name(name)) = &self.stack else {
+            return None;
+        };
+
+        let has_options = self.project != ProjectFlags::default()
+            || self.format != FileFormat::Yaml
+            || self.skip_interpolation
+            || !self.services.is_empty();
+        (!has_options).then_some(name)
+    }
+}
+
+async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
+    if let Some(stack) = given.deployed_stack() {
+        let file = client.stack_file(stack).await?;
+        if file.is_outdated {
+            out::warning("a service was changed since the deployment: this file lacks that change");
+        }
+        return out::write(file.text);
+    }
+
     let files = given.project.files(given.stack.as_ref(), &given.services);
 
     let text = match (given.format, given.skip_interpolation) {

@@ -99,6 +99,14 @@ impl Client {
         }
         configs.extend(self.seal_files(specs.files).await?);
 
+        let mut file = loaded.render_without_secrets();
+        if options.is_partial {
+            file.insert_str(
+                0,
+                "# This deployment had only some services of the stack.\n",
+            );
+        }
+
         let name = loaded.project.name.parse();
         let spec = StackSpec {
             name: name.expect("the loader has checked the name"),
@@ -109,6 +117,7 @@ impl Client {
             prune: options.prune,
             is_partial: options.is_partial,
             node: specs.node,
+            file,
         };
         Ok(PreparedStack {
             client: self.clone(),

@@ -4,10 +4,10 @@ mod deployment;
 mod migrations;
 mod plan;
 
-pub use deployment::{cancel, deploy, remove_jobs, roll_back, roll_out, stop};
+pub use deployment::{cancel, deploy, is_changed_by_hand, remove_jobs, roll_back, roll_out, stop};
 pub use plan::StackPlan;
 
-use crate::requests::Answer;
+use crate::requests::{Answer, conflict};
 use crate::state::State;
 use crate::state::change::Change;
 use crate::state::lookup::NotFound;
@@ -44,6 +44,17 @@ pub fn history<'a>(state: &'a State, stack: &Name) -> Answer<&'a [Arc<StackVersi
         return Err(no_such_stack(stack.as_str()).into());
     }
     Ok(state.stack_history(stack))
+}
+
+/// Returns the Compose file of the stack's current version.
+pub fn file<'a>(state: &'a State, stack: &Name) -> Answer<&'a str> {
+    match history(state, stack)?.last() {
+        Some(version) if !version.file.is_empty() => Ok(&version.file),
+        Some(_) | None => conflict(format!(
+            "the cluster has no Compose file of {stack}: it keeps those of up to 64 KiB that `skep \
+             stack deploy` has sent"
+        )),
+    }
 }
 
 /// Removes all services of the stacks. The planner removes configs, secrets and networks when they

@@ -180,7 +180,11 @@ impl State {
             Change::OrphanTask { task } => self.orphan_task(*task),
             Change::RemoveTask { task } => self.drop_task(*task),
             Change::SetLogin { registry, login } => self.set_login(registry, login.as_ref()),
-            Change::RecordStack { stack, restored } => self.record_stack(stack, *restored, author),
+            Change::RecordStack {
+                stack,
+                restored,
+                file,
+            } => self.record_stack(stack, *restored, file, author),
             Change::Deployment {
                 stack,
                 number,

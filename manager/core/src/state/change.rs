@@ -198,6 +198,7 @@ pub enum Change {
     RecordStack {
         stack: Name,
         restored: Option<u32>,
+        file: String,
     },
     /// Starts the stack's deployment with this number, or takes it to its next step.
     Deployment {

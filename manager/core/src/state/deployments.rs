@@ -49,6 +49,8 @@ pub struct PendingRollout {
     pub node: Option<NodeId>,
     /// Whether the user has accepted risks to data.
     pub is_confirmed: bool,
+    /// The Compose file.
+    pub file: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

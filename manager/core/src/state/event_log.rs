@@ -240,10 +240,12 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         Change::RecordStack {
             stack,
             restored: None,
+            ..
         } => entry(Stack, "deploy", stack),
         Change::RecordStack {
             stack,
             restored: Some(to),
+            ..
         } => entry(Stack, "rollback", stack).with(format!("to version {to}")),
         Change::Autoscaling { service, change } => of_autoscaling(state.service(*service)?, change),
         Change::Schedule { service, change } => of_schedule(state.service(*service)?, change)?,

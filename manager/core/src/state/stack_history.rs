@@ -20,6 +20,8 @@ pub struct StackVersion {
     pub restored: Option<u32>,
     /// Sorted by name.
     pub services: Vec<ServiceSpec>,
+    /// The Compose file. It is empty if it was too large to keep.
+    pub file: String,
 }
 
 impl State {
@@ -50,6 +52,7 @@ impl State {
         &mut self,
         stack: &Name,
         restored: Option<u32>,
+        file: &str,
         author: &str,
     ) -> Outcome {
         let number = self
@@ -62,6 +65,7 @@ impl State {
             author: author.to_owned(),
             restored,
             services: self.stack_specs(stack),
+            file: file.to_owned(),
         };
 
         let versions = self.tables.stacks.entry(stack.clone()).or_default();

@@ -106,6 +106,7 @@ impl World {
             migrations: Default::default(),
             prune: true,
             is_partial: false,
+            file: String::new(),
             node: None,
         };
         let deployment = stacks::deploy(&self.state, spec, false, &mut self.ids);

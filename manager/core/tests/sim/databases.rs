@@ -136,6 +136,7 @@ pub(crate) fn deployment(world: &mut World, kind: Kind, manager: NodeId) -> Vec<
         migrations: Default::default(),
         prune: false,
         is_partial: false,
+        file: String::new(),
         node: Some(manager),
     };
     let mut ids = IdGen::from_seed(world.rng.next_u64());

@@ -233,6 +233,7 @@ impl Case {
             networks: Vec::new(),
             prune: false,
             is_partial: false,
+            file: String::new(),
             node: None,
         }
     }

@@ -76,6 +76,9 @@ table::calls! {
             = stacks::start, Users, Leader, Privileged;
         remove_stacks(RemoveStacksRequest) -> RemoveServicesResponse
             = stacks::remove, Users, Leader, Privileged;
+        // The file may have passwords in the options of volumes.
+        read_stack_file(DeploymentRequest) -> StackFile
+            = stacks::read_file, Users, LeaderOrStale, Privileged;
         list_stacks(Empty) -> ListStacksResponse
             = stacks::list, Users, LeaderOrStale, OnlyReads;
         list_stack_versions(ListStackVersionsRequest) -> ListStackVersionsResponse

@@ -119,6 +119,20 @@ pub(crate) async fn history(
     Ok(response)
 }
 
+pub(crate) async fn read_file(
+    call: &Context,
+    request: v1::DeploymentRequest,
+) -> Reply<v1::StackFile> {
+    let stack = read_name(&request.stack)?;
+    let state = call.cluster().state();
+
+    let text = requests::stacks::file(&state, &stack).map_err(refused)?;
+    Ok(v1::StackFile {
+        text: text.to_owned(),
+        is_outdated: requests::stacks::is_changed_by_hand(&state, &stack),
+    })
+}
+
 fn write_deployed(deployed: Deployed) -> v1::DeployStackResponse {
     v1::DeployStackResponse {
         deployment: Some(write_deployment(deployed.deployment)),

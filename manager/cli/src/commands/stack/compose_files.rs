@@ -9,7 +9,7 @@ use common::name::BadName;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct ProjectFlags {
     /// Compose file, its URL, or - for standard input; if there are several, later ones override
     /// earlier ones [default: compose.yml]

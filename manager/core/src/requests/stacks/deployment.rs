@@ -25,6 +25,9 @@ use common::stack::{ServiceRevision, StackSpec};
 use common::{IdGen, Name, NodeId, ServiceId};
 use std::collections::BTreeMap;
 
+/// Each manager has the Compose files of all versions in memory.
+const FILE_BYTES_MAX: usize = 64 << 10;
+
 impl StackPlan {
     /// Returns everything that a deployment would change, once its migrations have succeeded.
     pub fn preview(state: &State, spec: &StackSpec, ids: &mut IdGen) -> Answer<StackPlan> {
@@ -56,10 +59,14 @@ impl StackPlan {
 /// [`StackPlan::preview`] before, unless the user has confirmed them.
 pub fn deploy(
     state: &State,
-    spec: StackSpec,
+    mut spec: StackSpec,
     is_confirmed: bool,
     ids: &mut IdGen,
 ) -> Answer<StackPlan> {
+    if spec.file.len() > FILE_BYTES_MAX {
+        spec.file = String::new();
+    }
+
     check_not_migrating(state, &spec.name)?;
     let mut plan = StackPlan::preview(state, &spec, ids)?;
 
@@ -68,7 +75,7 @@ pub fn deploy(
             plan.changes = start_migration(state, spec, first_step, is_confirmed, ids)?;
         }
         None => {
-            record_version(state, &spec.name, &mut plan)?;
+            record_version(state, &spec.name, &spec.file, &mut plan)?;
             start_rollout(state, &spec.name, &mut plan)?;
         }
     }
@@ -102,6 +109,7 @@ pub fn roll_back(
     plan.changes.push(Change::RecordStack {
         stack: stack.clone(),
         restored: Some(version.number),
+        file: version.file.clone(),
     });
     start_rollout(state, stack, &mut plan)?;
     Ok(plan)
@@ -256,6 +264,7 @@ fn start_migration(
         is_partial: spec.is_partial,
         node: spec.node,
         is_confirmed,
+        file: spec.file,
     };
     for service in &mut rollout.services {
         resolve_configs(&after, service)?;
@@ -316,6 +325,7 @@ fn plan_rollout(
         prune: rollout.prune,
         is_partial: rollout.is_partial,
         node: rollout.node,
+        file: String::new(),
     };
     let mut plan = StackPlan::of_spec(state, spec, ids)?;
 
@@ -326,7 +336,7 @@ fn plan_rollout(
         return conflict(format!("{risk}; deploy again to confirm that"));
     }
 
-    record_version(state, stack, &mut plan)?;
+    record_version(state, stack, &rollout.file, &mut plan)?;
     let revisions = plan.revisions(state)?;
     plan.changes.push(Change::Deployment {
         stack: stack.clone(),
@@ -337,7 +347,7 @@ fn plan_rollout(
 }
 
 /// Adds the stack to its history, if the plan makes it differ from the last version.
-fn record_version(state: &State, stack: &Name, plan: &mut StackPlan) -> Answer<()> {
+fn record_version(state: &State, stack: &Name, file: &str, plan: &mut StackPlan) -> Answer<()> {
     let specs = state.dry_run(plan.changes.clone())?.stack_specs(stack);
     let is_new = match state.stack_history(stack).last() {
         Some(last) => last.services != specs,
@@ -348,6 +358,7 @@ fn record_version(state: &State, stack: &Name, plan: &mut StackPlan) -> Answer<(
         plan.changes.push(Change::RecordStack {
             stack: stack.clone(),
             restored: None,
+            file: file.to_owned(),
         });
     }
     Ok(())
@@ -378,7 +389,7 @@ fn has_stopped(state: &State, stack: &Name) -> bool {
 }
 
 /// Whether a user has updated one of the services since the last version of the stack.
-fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
+pub fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
     let Some(last) = state.stack_history(stack).last() else {
         return false;
     };

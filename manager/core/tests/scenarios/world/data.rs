@@ -113,6 +113,7 @@ impl World {
             migrations: Default::default(),
             prune: false,
             is_partial: false,
+            file: String::new(),
             node: Some(self.node(node).id),
         };
 
