@@ -97,6 +97,9 @@ impl TaskView {
 
         if self.node_name.is_empty() {
             format!("{name}: {state}")
+        } else if self.node_is_down && !self.state.is_terminal() {
+            // Its state is only the last one that the node has reported.
+            format!("{name}: on {}, which is down", self.node_name)
         } else {
             format!("{name}: {state} on {}", self.node_name)
         }

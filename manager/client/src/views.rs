@@ -19,6 +19,12 @@ pub struct ServiceView {
 }
 
 impl ServiceView {
+    /// Whether its tasks have ended successfully, and are not meant to run again.
+    pub fn has_completed(&self) -> bool {
+        let status = &self.status;
+        status.progress == Progress::Converged && status.running == 0 && status.desired > 0
+    }
+
     /// Returns why the update has failed, or what it waits for.
     pub fn update_problem(&self) -> Option<String> {
         let update = self.service.update.as_ref()?;

@@ -49,7 +49,7 @@ pub(crate) fn list(services: &[ServiceView]) -> List {
     List::new(services, columns)
 }
 
-/// Returns a remark about what waits for the user. Scripts get Docker's text without it.
+/// Returns a remark about why tasks do not run. Scripts get Docker's text without it.
 fn pause(view: &ServiceView) -> &'static str {
     let service = &view.service;
     if service.stop.is_stopped {
@@ -62,6 +62,8 @@ fn pause(view: &ServiceView) -> &'static str {
         " (update failed)"
     } else if service.schedule.is_paused {
         " (paused)"
+    } else if view.has_completed() && !service.spec.mode.is_job() {
+        " (completed)"
     } else {
         ""
     }

@@ -66,12 +66,14 @@ pub fn service(view: ClusterView<'_>, service: &Service, goal: Goal) -> ServiceS
     };
 
     let desired = desired_tasks(view.state, service) + slots.ended_on_down_nodes;
+    let converged = slots.count(SlotState::Converged) + slots.count(SlotState::JustStarted);
     let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
     ServiceStatus {
         running: count(view.state.tasks_of(service.id).filter(runs).count()),
         desired: count(desired),
         completed: count(completed_slots(view.state, service)),
-        converged: count(slots.count(SlotState::Converged) + slots.count(SlotState::JustStarted)),
+        // Between its runs, a scheduled job has completed tasks, but wants none.
+        converged: count(converged.min(desired)),
         stopping: count(slots.stopping),
         progress: progress(view, service, goal, &slots, desired),
     }

@@ -169,8 +169,8 @@ fn tasks_on_nodes_that_are_down_do_not_count() {
         expect![[r#"
             1 of 1, converged
               web.1: running on a ()
-            0 of 1, progressing: web.1: running on a: waits for its node, which holds its volume data: no heartbeat for 2.0 s
-              web.1: running on a (waits for its node, which holds its volume data: no heartbeat for 2.0 s)
+            0 of 1, progressing: web.1: on a, which is down: waits for its node, which holds its volume data: no heartbeat for 2.0 s
+              web.1: on a, which is down (waits for its node, which holds its volume data: no heartbeat for 2.0 s)
         "#]],
     );
 }
