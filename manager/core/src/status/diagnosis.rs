@@ -1,26 +1,30 @@
 //! Finds the causes that keep a service from its desired state, for `skep why`.
 //!
-//! There is at most one finding about the service as a whole, and one for each cause that affects
+//! Findings about the service as a whole come first. Then there is one for each cause that affects
 //! its slots. `remedies` adds the commands that may help.
 
 mod remedies;
 
 use super::ClusterView;
+use super::problems::recent_rollback;
 use super::service::{Goal, paused_update, shown_tasks};
 use super::task::task as task_view;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::scheduler::filter;
+use crate::state::deployments::{DeploymentStep, StopReason};
 use crate::state::{homes, lookup};
 use common::formats::units::display_bytes;
 use common::node::resources::{Resources, display_cpus};
 use common::node::{Node, NodeState};
-use common::service::{Mode, Service};
+use common::service::update::UpdateFailure;
+use common::service::{Mode, Service, UPDATE_HOOK_LABEL};
 use common::status::{Diagnosis, Finding, Progress};
 use common::task::{Slot, Task, TaskState};
 use common::{NodeId, Timestamp};
 use remedies::Remedies;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 const FAILURES_MAX: usize = 5;
@@ -49,6 +53,9 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
 
     let recovered_at = recoveries(view, service);
     let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
+    findings.extend(of_rollback(view, &remedies));
+    findings.extend(of_migration(view, &remedies));
+
     for (task, is_converged) in shown_tasks(view, service) {
         if slot.is_some_and(|it| it != task.slot) || service.stop.is_stopped {
             continue;
@@ -183,6 +190,46 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     };
     let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
     Some(without_node(remedies, &refusals))
+}
+
+/// After an automatic rollback, the service is as desired, but the user wants to know what failed.
+fn of_rollback(view: ClusterView<'_>, remedies: &Remedies<'_>) -> Option<Finding> {
+    let trouble = recent_rollback(view, remedies.service)?;
+
+    let failed = match trouble {
+        UpdateFailure::TasksFailed { task, .. } => view.state.task(*task),
+        UpdateFailure::ImageUnavailable { .. }
+        | UpdateFailure::NoProgress { .. }
+        | UpdateFailure::ServerErrors { .. } => None,
+    };
+    Some(Finding {
+        cause: format!("its last update was rolled back: {trouble}"),
+        failures: failed.map(|it| task_view(view, it)).into_iter().collect(),
+        remedies: vec![remedies.logs()],
+        ..Finding::default()
+    })
+}
+
+fn of_migration(view: ClusterView<'_>, remedies: &Remedies<'_>) -> Option<Finding> {
+    let spec = &remedies.service.spec;
+    let deployment = view.state.deployment(spec.stack.as_ref()?)?;
+    let DeploymentStep::Stopped(reason @ StopReason::MigrationFailed(_)) = &deployment.step else {
+        return None;
+    };
+
+    let jobs = view.state.jobs_of(deployment);
+    let is_for_service = |job: &&Arc<Service>| {
+        job.spec.labels.get(UPDATE_HOOK_LABEL).map(String::as_str) == Some(spec.name.as_str())
+    };
+    let job = jobs.into_iter().find(is_for_service)?;
+
+    Some(Finding {
+        cause: format!(
+            "it still has its previous version, because a migration has failed: {reason}"
+        ),
+        remedies: vec![remedies::explain(&job.spec.name)],
+        ..Finding::default()
+    })
 }
 
 /// Returns the finding about a slot. `failures` are its failed tasks, the newest first.

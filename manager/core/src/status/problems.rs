@@ -11,6 +11,7 @@ use common::node::load::{NodeLoad, is_clock_wrong, is_disk_almost_full};
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
 use common::service::schedule::RunState;
+use common::service::update::UpdateFailure;
 use common::status::{Progress, ServiceStatus};
 use common::task::{Slot, Task};
 use std::collections::{BTreeMap, BTreeSet};
@@ -276,12 +277,7 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
 
     problems.extend(rebalancing::problem(view, service));
 
-    let rollback = update.filter(|it| {
-        it.state.is_rollback()
-            && !it.state.is_paused()
-            && it.since.age(view.now) < ROLLBACK_SHOWN_FOR
-    });
-    if let Some(reason) = rollback.and_then(|it| it.trouble.as_ref()) {
+    if let Some(reason) = recent_rollback(view, service) {
         let text = format!("the update of service {name} was rolled back");
         let command = format!("skep service history {name}");
         problems.push(Problem {
@@ -301,6 +297,19 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
     }
 
     problems
+}
+
+/// Returns why the last update was rolled back automatically, for as long as that is news.
+pub(super) fn recent_rollback<'a>(
+    view: ClusterView<'_>,
+    service: &'a Service,
+) -> Option<&'a UpdateFailure> {
+    let rollback = service.update.as_ref().filter(|it| {
+        it.state.is_rollback()
+            && !it.state.is_paused()
+            && it.since.age(view.now) < ROLLBACK_SHOWN_FOR
+    });
+    rollback?.trouble.as_ref()
 }
 
 /// Returns a problem if the last run has failed, or takes so long that the next one was skipped.

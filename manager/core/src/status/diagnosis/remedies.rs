@@ -15,7 +15,7 @@ use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
-use common::{NodeId, Stamp};
+use common::{Name, NodeId, Stamp};
 use std::time::Duration;
 
 /// A node that has been down for less time is most likely restarting, and has its data.
@@ -102,6 +102,13 @@ fn inspect(node: &Node) -> Remedy {
     remedy(purpose, format!("skep node inspect --pretty {}", node.name))
 }
 
+pub(super) fn explain(service: &Name) -> Remedy {
+    remedy(
+        format!("see the state of {service}"),
+        format!("skep why {service}"),
+    )
+}
+
 fn scale(purpose: &str, service: &Service, replicas: u32) -> Remedy {
     remedy(
         purpose,
@@ -117,7 +124,7 @@ impl Remedies<'_> {
         )
     }
 
-    fn logs(&self) -> Remedy {
+    pub(super) fn logs(&self) -> Remedy {
         remedy(
             "read the logs",
             format!("skep service logs --tail 50 {}", self.service.spec.name),
@@ -164,10 +171,7 @@ impl Remedies<'_> {
             Some(it) if it.spec.mode == (Mode::Replicated { replicas: 0 }) => {
                 scale(&format!("start {name}"), it, 1)
             }
-            Some(_) => remedy(
-                format!("see the state of {name}"),
-                format!("skep why {name}"),
-            ),
+            Some(it) => explain(&it.spec.name),
         };
 
         self.service
