@@ -458,6 +458,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         desired,
         target_ports: Vec::new(),
         was_running: false,
+        is_job: false,
         keeps_anonymous_volumes: false,
         network_container: None,
         addresses: [].into(),

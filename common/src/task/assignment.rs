@@ -24,6 +24,8 @@ pub struct Assignment {
     pub target_ports: Vec<u16>,
     /// The node has reported the task as running, perhaps before a restart of its agent.
     pub was_running: bool,
+    /// The task runs to completion, so its agent waits for no port.
+    pub is_job: bool,
     /// The container gets the anonymous volumes of the slot's previous container on the node.
     pub keeps_anonymous_volumes: bool,
     /// The name of the container whose network a sidecar uses.

@@ -282,7 +282,7 @@ fn services() {
             phase: ServicePhase::Active,
             stop: common::service::stop::StopState {
                 is_stopped: true,
-                started_at: common::Timestamp(7),
+                started_at: Timestamp(7),
             },
             endpoint: ServiceEndpoint {
                 virtual_ips: addresses(),
@@ -489,6 +489,7 @@ fn assignments() {
         spec: Arc::new(full_task_spec()),
         target_ports: vec![80],
         was_running: true,
+        is_job: true,
         keeps_anonymous_volumes: true,
         network_container: Some("vpn.1.abc".to_owned()),
         addresses: addresses(),

@@ -380,7 +380,7 @@ impl Entry {
 
         let assignment = self.assignment.as_ref()?;
         let is_reachable = !assignment.target_ports.is_empty() || !assignment.addresses.is_empty();
-        if assignment.was_running || !is_reachable {
+        if assignment.was_running || assignment.is_job || !is_reachable {
             return None;
         }
 

@@ -36,6 +36,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         desired: DesiredState::Running,
         target_ports: Vec::new(),
         was_running: false,
+        is_job: false,
         keeps_anonymous_volumes: false,
         network_container: None,
         addresses: [].into(),

@@ -21,6 +21,7 @@ fn assignment() -> Assignment {
         desired: DesiredState::Running,
         target_ports: Vec::new(),
         was_running: false,
+        is_job: false,
         keeps_anonymous_volumes: false,
         network_container: None,
         addresses: [].into(),

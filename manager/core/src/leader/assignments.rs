@@ -83,6 +83,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         addresses: task.addresses.clone(),
         target_ports: ports.map(|it| it.target).chain(of_domains).collect(),
         was_running: task.ran.is_some(),
+        is_job: service.spec.mode.is_job(),
         keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
         network_container: state.network_container(task),
     })

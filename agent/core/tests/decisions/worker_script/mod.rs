@@ -183,6 +183,7 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         desired,
         target_ports: Vec::new(),
         was_running: false,
+        is_job: false,
         keeps_anonymous_volumes: false,
         network_container: None,
         addresses: [].into(),

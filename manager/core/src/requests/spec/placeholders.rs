@@ -27,6 +27,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         spec: Arc::clone(&spec.task),
         target_ports: Vec::new(),
         was_running: false,
+        is_job: false,
         keeps_anonymous_volumes: false,
         network_container: None,
         addresses: BTreeMap::new(),
