@@ -54,7 +54,7 @@ string_enum! {
         /// A part of the last backup has failed, or a backup is late.
         Backup = "backup",
         VolumeMoving = "volume-moving",
-        /// A job runs, or a service changes although it has its replicas.
+        /// A job runs, a service starts, or it changes although it has its replicas.
         Progressing = "progressing",
         Unbalanced = "unbalanced",
         NoRoom = "no-room",

@@ -2,6 +2,7 @@
 
 use super::{ClusterView, Goal, backups, deployment, domains, failover, rebalancing, replications};
 use crate::planner::crash_loop;
+use crate::planner::pending_reason::PendingReason;
 use common::Version;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::cluster::event::ObjectKind;
@@ -21,6 +22,8 @@ use std::time::Duration;
 const CERTIFICATE_DAYS_MIN: i64 = 14;
 /// A Raspberry Pi slows down from here on.
 const TEMPERATURE_CELSIUS_MAX: u32 = 80;
+/// For so long after a change, missing tasks are no problem yet.
+const START_EXPECTED_WITHIN: Duration = Duration::from_secs(60);
 /// An automatic rollback is news for so long.
 const ROLLBACK_SHOWN_FOR: Duration = Duration::from_secs(12 * 3600);
 
@@ -252,7 +255,9 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
             _ if update.is_some_and(|it| it.state.is_paused()) => ProblemKind::UpdateFailed,
             Progress::Failed { .. } if is_job => ProblemKind::JobFailed,
             _ if is_in_crash_loop(view, service) => ProblemKind::CrashLoop,
-            _ if running < desired && !is_job => ProblemKind::ReplicasMissing,
+            _ if running < desired && !is_job && !is_starting(view, service) => {
+                ProblemKind::ReplicasMissing
+            }
             Progress::Progressing { .. } | Progress::Failed { .. } | Progress::Converged => {
                 ProblemKind::Progressing
             }
@@ -332,6 +337,29 @@ fn of_schedule(service: &Service) -> Option<Problem> {
         reason: Some(run.detail.to_string()),
         ..problem(ProblemKind::JobFailed, name, text, command)
     })
+}
+
+/// Whether a user has just changed the service, and nothing has gone wrong since.
+fn is_starting(view: ClusterView<'_>, service: &Service) -> bool {
+    let changed_at = service.updated.at.max(service.stop.started_at);
+    if view.now.at.since(changed_at) > START_EXPECTED_WITHIN {
+        return false;
+    }
+
+    let has_trouble = |task: &Task| {
+        let has_failed = task.status.failure.is_some() && task.status.since.at >= changed_at;
+        let has_lost_node = task
+            .placement
+            .node()
+            .is_some_and(|it| !view.state.is_up(it));
+        let finds_no_node = matches!(
+            view.waiting.get(&task.id),
+            Some(PendingReason::NoSuitableNode { .. })
+        );
+
+        has_failed || finds_no_node || task.is_live() && has_lost_node
+    };
+    !view.state.tasks_of(service.id).any(|it| has_trouble(it))
 }
 
 fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
