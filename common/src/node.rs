@@ -261,7 +261,7 @@ pub enum DownReason {
     #[error("it left the cluster")]
     Left,
     /// The agent runs, but its engine does not respond.
-    #[error("its Docker Engine does not answer: {detail}")]
+    #[error("it cannot run containers: {detail}")]
     EngineUnavailable { detail: String },
     /// The network has probably failed, not the node. So its tasks are not replaced at once.
     #[error("no heartbeat, and {0}")]

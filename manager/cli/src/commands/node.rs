@@ -243,11 +243,20 @@ async fn set_role(client: &Client, given: RoleChange, role: Role) -> Result<(), 
         ..NodeChange::default()
     };
 
+    let last = given.nodes.names.last().cloned();
     let change_node = async |node: String| {
         let found = client.nodes(slice::from_ref(&node)).await?.value;
         if found.iter().all(|it| it.spec.role == role) {
             return out::line(&nodes::role_unchanged(&node, role));
         }
+
+        // A promotion warns about an even number of managers, which only matters at the end.
+        let is_intermediate = role == Role::Manager && last.as_ref() != Some(&node);
+        let client = if is_intermediate {
+            &client.silent()
+        } else {
+            client
+        };
 
         let send = async |risks| client.update_node(&node, &change, risks).await;
         given.confirm.send(send).await?;

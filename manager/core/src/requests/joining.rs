@@ -93,7 +93,8 @@ pub fn check_offline(node: &Node) -> Answer<()> {
 
     let name = &node.name;
     conflict(format!(
-        "{name} is running: stop it, or choose a node with --name"
+        "{name} still counts as running: if this machine is {name}, try again in half a minute; \
+         otherwise stop {name}, or choose another node with --name"
     ))
 }
 
