@@ -72,6 +72,19 @@ pub struct ImageView {
     pub rollbacks: Vec<String>,
 }
 
+impl ImageView {
+    /// Whether its tag means a newer version by now. Nodes that have not run that one keep the tag.
+    pub fn is_outdated_among(&self, all: &[ImageView]) -> bool {
+        let own = &self.image;
+        let replaces = |other: &NodeImage| {
+            other.platform == own.platform
+                && other.chosen_at() > own.chosen_at()
+                && own.tags().any(|it| other.references.contains(it))
+        };
+        all.iter().any(|it| replaces(&it.image))
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct NodeView {
     pub id: NodeId,

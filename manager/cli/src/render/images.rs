@@ -52,7 +52,15 @@ pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width) -> List {
     };
 
     let columns: &[Column<'_, ImageView>] = &[
-        ("IMAGE", "Image", &|it| names(it).into()),
+        ("IMAGE", "", &|it| {
+            let remark = if it.is_outdated_among(images) {
+                " (outdated)"
+            } else {
+                ""
+            };
+            (names(it) + remark).into()
+        }),
+        ("", "Image", &|it| names(it).into()),
         ("", "Repository", &|it| first_name(it).repository.into()),
         ("", "Tag", &|it| first_name(it).tag.into()),
         ("IMAGE ID", "ID", &|it| version(it, width).into()),
