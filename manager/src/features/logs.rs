@@ -50,6 +50,12 @@ pub(crate) fn target(state: &State, given: &str) -> Result<Target, NotFound> {
     };
 
     match lookup::task(state, given) {
+        // Only a name has a dot, and a name outlasts its task.
+        Ok(task) if given.contains('.') => Ok(Target::Slot {
+            service: task.service,
+            slot: task.slot,
+            first_created: task.created.at,
+        }),
         Ok(task) => Ok(Target::Task(task.id)),
         Err(_) => Err(no_service),
     }

@@ -62,6 +62,8 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     let pages = "for n in 1 2 3; do skep logs --raw web.$n; done";
     assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
 
+    assert_eq!(run("skep logs --raw -n 5 web").ok(), "two\ntwo\ntwo");
+
     let failed = run("mv web/site/page web/site/other; skep stack deploy").refused();
     assert!(failed.contains("can't open '/page'"), "{failed}");
     assert!(run("skep stack ls").ok().ends_with("failed: notes_web"));
@@ -140,6 +142,11 @@ fn watch_deploys_each_edit_and_outlasts_a_wrong_one() {
         });
     };
     wait_for_deployments(1);
+    in_project(
+        host,
+        "setsid skep logs --raw -f web.1 >../slot 2>&1 </dev/null &",
+    )
+    .ok();
 
     in_project(host, "echo '    imgae: a' >> compose.yml").ok();
     wait_for_deployments(2);
@@ -150,7 +157,7 @@ fn watch_deploys_each_edit_and_outlasts_a_wrong_one() {
     .ok();
 
     lab.wait_for("the new page", WAIT_LIMIT, || {
-        in_project(host, "skep logs --raw web.1").stdout.trim() == "two"
+        host.shell("cat /root/slot").ok() == "one\ntwo"
     });
     assert!(host.shell("cat /root/log").ok().contains("`imgae`"));
 }

@@ -27,7 +27,8 @@ pub(super) struct LogFlags {
     /// Keep printing new lines
     #[arg(long, short)]
     follow: bool,
-    /// Number of lines to print from the end of each task's log, or `all`
+    /// Number of lines to print from the end of each task's log, or `all`. A number leaves out the
+    /// tasks that an update has replaced
     #[arg(long, short = 'n', value_name = "LINES", default_value = "all")]
     #[arg(allow_negative_numbers = true, value_parser = parse_tail)]
     tail: Tail,

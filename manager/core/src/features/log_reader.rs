@@ -6,10 +6,10 @@
 use crate::state::State;
 use crate::state::lookup;
 use common::service::ServicePhase;
-use common::task::{Task, TaskState};
+use common::task::{DesiredState, Slot, Task, TaskState};
 use common::time::calendar::parse_rfc3339;
-use common::{NodeId, ServiceId, TaskId};
-use std::collections::BTreeMap;
+use common::{NodeId, ServiceId, TaskId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A stream with the logs of tasks on one node.
@@ -29,6 +29,12 @@ pub struct Query {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
     Service(ServiceId),
+    /// A task, and those that replace it in its slot.
+    Slot {
+        service: ServiceId,
+        slot: Slot,
+        first_created: Timestamp,
+    },
     Task(TaskId),
 }
 
@@ -137,6 +143,9 @@ impl LogReader {
         let tasks = self.targets.iter().flat_map(|it| tasks_of(state, *it));
         let tasks: BTreeMap<TaskId, &Arc<Task>> = tasks.map(|it| (it.id, it)).collect();
         self.forget_removed_tasks(tasks.len(), state);
+        if !self.is_started {
+            self.skip_replaced_tasks(state);
+        }
 
         for task in tasks.into_values() {
             let Some(node) = task.placement.node() else {
@@ -173,6 +182,34 @@ impl LogReader {
 
         self.is_started = true;
         out
+    }
+
+    /// The last lines of a service are not those of its earlier versions. A task that has failed is
+    /// not skipped, because its last lines say why.
+    fn skip_replaced_tasks(&mut self, state: &State) {
+        let has_period = self.query.since_seconds != 0 || self.query.until_seconds != 0;
+        if self.query.tail.is_none() || has_period {
+            return;
+        }
+
+        for target in &self.targets {
+            let Target::Service(service) = *target else {
+                continue;
+            };
+
+            let is_running = |task: &&Arc<Task>| task.status.state == TaskState::Running;
+            let running = state.tasks_of(service).filter(is_running);
+            let busy: BTreeSet<Slot> = running.map(|it| it.slot).collect();
+
+            for task in state.tasks_of(service) {
+                let was_replaced = task.desired > DesiredState::Running
+                    && task.status.state == TaskState::Shutdown
+                    && busy.contains(&task.slot);
+                if was_replaced && !self.targets.contains(&Target::Task(task.id)) {
+                    self.progress.insert(task.id, TaskLogState::Complete);
+                }
+            }
+        }
     }
 
     fn query_for(&self, task: TaskId) -> Query {
@@ -286,7 +323,7 @@ impl LogReader {
     pub fn is_complete(&self, state: &State) -> bool {
         let has_ended = |target: &Target| match target {
             // The remaining tasks of a removed service have subscriptions.
-            Target::Service(service) => state
+            Target::Service(service) | Target::Slot { service, .. } => state
                 .service(*service)
                 .is_none_or(|it| it.phase == ServicePhase::Removing),
             Target::Task(task) => {
@@ -312,6 +349,14 @@ impl LogReader {
 fn tasks_of(state: &State, target: Target) -> Vec<&Arc<Task>> {
     match target {
         Target::Service(service) => state.tasks_of(service).collect(),
+        Target::Slot {
+            service,
+            slot,
+            first_created,
+        } => state
+            .tasks_of(service)
+            .filter(|it| it.slot == slot && it.created.at >= first_created)
+            .collect(),
         Target::Task(task) => state.task(task).into_iter().collect(),
     }
 }
