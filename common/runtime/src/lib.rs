@@ -18,4 +18,5 @@ pub mod store;
 pub mod supervisor;
 pub mod telemetry;
 pub mod threads;
+pub mod time_zone;
 pub mod tls;

@@ -4,6 +4,7 @@ use super::Invalid;
 use common::WallTime;
 use common::formats::units::parse_duration;
 use common::time::calendar;
+use common::time::cron::{Cron, TimeZone};
 use std::{str::FromStr, time::Duration};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,6 +12,11 @@ pub(crate) enum Moment {
     Ago(Duration),
     /// Unix timestamp in seconds.
     At(i64),
+    /// The last time at which the local clock has shown this.
+    TimeOfDay {
+        hour: u8,
+        minute: u8,
+    },
 }
 
 impl FromStr for Moment {
@@ -27,13 +33,18 @@ impl FromStr for Moment {
         if let Some(seconds) = calendar::parse_rfc3339(text) {
             return Ok(Moment::At(seconds));
         }
+        if let Some((hour, minute)) = text.split_once(':')
+            && let (Ok(hour @ 0..24), Ok(minute @ 0..60)) = (hour.parse(), minute.parse())
+        {
+            return Ok(Moment::TimeOfDay { hour, minute });
+        }
         if let Ok(age) = parse_duration(text) {
             return Ok(Moment::Ago(age));
         }
 
         Err(Invalid::malformed(
             text,
-            "a time: expected 10m (10 minutes ago), 2026-03-01T12:00:00Z or a Unix timestamp",
+            "a time: expected 10m (10 minutes ago), 21:50, 2026-03-01T12:00:00Z or a Unix timestamp",
         ))
     }
 }
@@ -43,6 +54,9 @@ impl Moment {
     pub(crate) fn seconds(self, now: WallTime) -> i64 {
         match self {
             Moment::At(seconds) => seconds,
+            Moment::TimeOfDay { hour, minute } => {
+                last_time(hour, minute, &runtime::time_zone::local(), now)
+            }
             Moment::Ago(age) => {
                 let then = now.0.saturating_sub(common::time::millis(age)) / 1000;
                 i64::try_from(then).unwrap_or(i64::MAX)
@@ -51,9 +65,38 @@ impl Moment {
     }
 }
 
+fn last_time(hour: u8, minute: u8, zone: &TimeZone, now: WallTime) -> i64 {
+    let daily: Cron = format!("{minute} {hour} * * *")
+        .parse()
+        .expect("both numbers were checked");
+
+    // With daylight saving, a day can have 25 hours.
+    let two_days_ago = WallTime(now.0.saturating_sub(2 * 86_400_000));
+    let times = std::iter::successors(Some(two_days_ago), |it| daily.next(zone, *it));
+    let last = times.take_while(|it| *it <= now).last().unwrap_or(now);
+    (last.0 / 1000).cast_signed()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_of_day_is_local_and_in_the_past() {
+        let zone = TimeZone {
+            name: String::new(),
+            rule: "CET-1".to_owned(),
+        };
+        let at = |text| calendar::parse_rfc3339(text).unwrap();
+        let now = WallTime(1000 * at("2026-03-02T12:00:00+01:00").unsigned_abs());
+
+        assert_eq!(last_time(9, 5, &zone, now), at("2026-03-02T09:05:00+01:00"));
+        assert_eq!(
+            last_time(21, 50, &zone, now),
+            at("2026-03-01T21:50:00+01:00")
+        );
+        assert!("21:50".parse::<Moment>().is_ok() && "24:00".parse::<Moment>().is_err());
+    }
 
     #[test]
     fn moments() {
