@@ -61,10 +61,11 @@ pub(super) async fn run(client: &Client) -> Result<(), CliError> {
             action = show(client, &mut screen, &mut updated_at) => action?,
             _ = terminate.recv() => Action::Quit,
         };
-        let Action::Run(arguments) = action else {
-            return Ok(());
-        };
-        run_command(client, &arguments).await?;
+        match action {
+            Action::Run(arguments) => run_command(client, &arguments).await?,
+            Action::Follow(arguments) => follow_command(client, &arguments).await?,
+            Action::Quit | Action::Redraw => return Ok(()),
+        }
     }
 }
 
@@ -153,15 +154,7 @@ fn parse_keys(mut bytes: &[u8]) -> Vec<Key> {
 
 async fn run_command(client: &Client, arguments: &[String]) -> Result<(), CliError> {
     out::line(&format!("$ skep {}", arguments.join(" ")))?;
-
-    let failed = |error| CliError::Failed(format!("cannot run skep: {error}"));
-    let skep = std::env::current_exe().map_err(failed)?;
-    tokio::process::Command::new(skep)
-        .args(["--host", &client.address().to_string()])
-        .args(arguments)
-        .status()
-        .await
-        .map_err(failed)?;
+    start(client, arguments)?.wait().await.map_err(cannot_run)?;
 
     out::line("Press a key to return to skep top.")?;
     let _raw_mode = RawMode::enter();
@@ -169,4 +162,39 @@ async fn run_command(client: &Client, arguments: &[String]) -> Result<(), CliErr
         tokio::time::sleep(KEY_POLL_PERIOD).await;
     }
     Ok(())
+}
+
+async fn follow_command(client: &Client, arguments: &[String]) -> Result<(), CliError> {
+    // Over SSH, the command may first ask for a password, and must get those keys itself.
+    if matches!(client.address(), client::Address::Ssh(_)) {
+        return run_command(client, arguments).await;
+    }
+    out::line(&format!(
+        "$ skep {}    # q returns to skep top",
+        arguments.join(" ")
+    ))?;
+
+    let _raw_mode = RawMode::enter_for_input();
+    let _command = start(client, arguments)?;
+
+    let ends = |key: &Key| matches!(key, Key::Char('q' | '\x03' | '\x1b'));
+    while !pressed_keys().iter().any(ends) {
+        tokio::time::sleep(KEY_POLL_PERIOD).await;
+    }
+    Ok(())
+}
+
+/// The command ends when the result is dropped.
+fn start(client: &Client, arguments: &[String]) -> Result<tokio::process::Child, CliError> {
+    let skep = std::env::current_exe().map_err(cannot_run)?;
+    tokio::process::Command::new(skep)
+        .args(["--host", &client.address().to_string()])
+        .args(arguments)
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(cannot_run)
+}
+
+fn cannot_run(error: io::Error) -> CliError {
+    CliError::Failed(format!("cannot run skep: {error}"))
 }

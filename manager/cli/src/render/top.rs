@@ -30,6 +30,8 @@ pub(crate) enum Action {
     Quit,
     /// The arguments of a skep command.
     Run(Vec<String>),
+    /// Like `Run`, for a command that reads no input, and runs until the user ends it.
+    Follow(Vec<String>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,9 +126,11 @@ impl Screen {
             Key::Char(CTRL_C) => return Action::Quit,
             Key::Char(typed) if self.is_typing => self.edit_filter(typed),
             Key::Char('q') => return Action::Quit,
-            Key::Char('l') => return self.run_for_selected(&["logs", "--follow", "--tail", "50"]),
-            Key::Char('s') => return self.run_for_selected(&["exec"]),
-            Key::Char('w') => return self.run_for_selected(&["why"]),
+            Key::Char('l') => {
+                return self.run_for_selected(Action::Follow, &["logs", "--follow", "--tail", "50"]);
+            }
+            Key::Char('s') => return self.run_for_selected(Action::Run, &["exec"]),
+            Key::Char('w') => return self.run_for_selected(Action::Run, &["why"]),
             Key::Up | Key::Char('k') => self.move_selection(-1),
             Key::Down | Key::Char('j') => self.move_selection(1),
             Key::Char('\t') => {
@@ -149,7 +153,7 @@ impl Screen {
     }
 
     /// Appends the selected task or service to the command. The commands do not accept nodes.
-    fn run_for_selected(&self, command: &[&str]) -> Action {
+    fn run_for_selected(&self, action: fn(Vec<String>) -> Action, command: &[&str]) -> Action {
         if self.level == Level::Node {
             return Action::Redraw;
         }
@@ -160,7 +164,7 @@ impl Screen {
 
         let mut words: Vec<String> = command.iter().map(|it| (*it).to_owned()).collect();
         words.push(row.target.clone());
-        Action::Run(words)
+        action(words)
     }
 
     /// The selection stops at the first and at the last row.
