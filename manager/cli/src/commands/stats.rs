@@ -30,7 +30,8 @@ pub(super) async fn run(client: &Client, given: Stats) -> Result<(), CliError> {
 
     let mut rows = usage::rows(&nodes, given.by);
     if !given.names.is_empty() {
-        rows.retain(|row| given.names.iter().any(|it| row.name.starts_with(it)));
+        let names = super::short_names::expand_all(client, &given.names).await?;
+        rows.retain(|row| names.iter().any(|it| row.name.starts_with(it)));
     }
     out::write(usage::list(&rows, given.by).render(&given.format)?)
 }

@@ -127,7 +127,8 @@ impl Screen {
             Key::Char(typed) if self.is_typing => self.edit_filter(typed),
             Key::Char('q') => return Action::Quit,
             Key::Char('l') => {
-                return self.run_for_selected(Action::Follow, &["logs", "--follow", "--tail", "50"]);
+                return self
+                    .run_for_selected(Action::Follow, &["logs", "--follow", "--tail", "50"]);
             }
             Key::Char('s') => return self.run_for_selected(Action::Run, &["exec"]),
             Key::Char('w') => return self.run_for_selected(Action::Run, &["why"]),
