@@ -22,7 +22,7 @@ pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 
 use crate::connection::{Client, Risks};
 use crate::error::Error;
-use crate::views::ServiceView;
+use crate::views::{NodeView, ServiceView};
 use crate::watch::Watched;
 use common::Name;
 use proto::v1;
@@ -42,6 +42,38 @@ impl Client {
             return Err(Error::NoSuchStack(stack.clone()));
         }
         Ok(services)
+    }
+
+    /// Describes the published ports that other programs use. A node checks only those of existing
+    /// services, so a plan cannot show them.
+    pub async fn port_conflicts(&self, stack: &Name) -> Result<Vec<String>, Error> {
+        let services = self.stack_services(stack).await?;
+        let nodes = self.nodes(&[]).await?.value;
+
+        let mut conflicts = Vec::new();
+        for ServiceView { service, .. } in &services {
+            for (number, port) in service.ingress_ports() {
+                let is_taken = |node: &&NodeView| {
+                    node.description
+                        .foreign_ports
+                        .contains(&(port.protocol, number))
+                };
+                let names: Vec<&str> = nodes
+                    .iter()
+                    .filter(is_taken)
+                    .map(|it| it.name.as_str())
+                    .collect();
+
+                if !names.is_empty() {
+                    conflicts.push(format!(
+                        "{} is not reachable at port {number} of {}, because another program uses it (see `ss -lnp` there)",
+                        service.spec.name,
+                        names.join(", ")
+                    ));
+                }
+            }
+        }
+        Ok(conflicts)
     }
 
     /// Lists the versions of a stack, the oldest first.

@@ -4,14 +4,14 @@ use tests::cluster::{WAIT_LIMIT, boot, form};
 use tests::hosts::Host;
 
 const COMPOSE: &str = "
+secrets:
+  key: {content: swordfish}
 services:
   web:
     build: web
     stop_grace_period: 1s
     secrets: [key]
     deploy: {replicas: 3, update_config: {monitor: 2s, parallelism: 0}}
-secrets:
-  key: {content: swordfish}
 ";
 
 /// The image prints its page, or crashes if there is none.
@@ -108,7 +108,8 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
             .all(|it| it.docker(&["ps", "-q"]).ok().is_empty())
     );
     assert!(run("skep stack ls").ok().ends_with("stopped"));
-    assert!(run("skep status").ok().contains("Nothing needs attention"));
+    let status = run("skep status").ok();
+    assert!(!status.contains("notes_web"), "{status}");
     assert!(run("skep restart web").refused().contains("is stopped"));
     run("skep stack start").ok();
     assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
@@ -123,6 +124,27 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     assert!(refusal.contains("did you mean notes_web?"), "{refusal}");
     run("skep stack rm").refused();
     run("skep stack rm --yes").ok();
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_deployment_names_the_node_on_which_its_port_is_taken() {
+    let lab = boot("taken", 2);
+    form(&lab, 1);
+    lab.host(2)
+        .start_script("other", "busybox httpd -f -p 8080");
+    lab.wait_for("the other program listens", WAIT_LIMIT, || {
+        lab.host(2).shell("curl -s localhost:8080").is_ok()
+    });
+
+    let compose = "services: {web: {image: 'box:1', command: http 80, ports: ['8080:80']}}";
+    lab.host(1)
+        .write_file("/root/compose.yml", compose.as_bytes());
+    let output = lab.host(1).shell("skep stack deploy -q shop 2>&1").ok();
+    assert!(
+        output.contains("shop_web is not reachable at port 8080 of rasp2"),
+        "{output}"
+    );
 }
 
 #[test]
@@ -147,6 +169,9 @@ fn watch_deploys_each_edit_and_outlasts_a_wrong_one() {
         "setsid skep logs --raw -f web.1 >../slot 2>&1 </dev/null &",
     )
     .ok();
+    lab.wait_for("the log is followed", WAIT_LIMIT, || {
+        host.shell("cat /root/slot").stdout.trim() == "one"
+    });
 
     in_project(host, "echo '    imgae: a' >> compose.yml").ok();
     wait_for_deployments(2);

@@ -284,6 +284,10 @@ async fn follow(
     }
     watch::follow(client, stack, &accepted.deployment, waiting).await?;
 
+    // The stack runs, even if the managers cannot answer this now.
+    let conflicts = client.port_conflicts(stack).await;
+    out::warnings(conflicts.unwrap_or_default());
+
     if waiting.verbosity() == Verbosity::Progress {
         print_domains(client, &accepted.plan).await?;
     }
