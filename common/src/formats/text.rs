@@ -44,3 +44,24 @@ pub fn quoted(word: impl ToString) -> String {
         format!("'{}'", word.replace('\'', r"'\''"))
     }
 }
+
+/// Removes sequences such as `ESC [ 33 m`, each of which ends with its first letter.
+pub fn without_colors(line: &str) -> String {
+    let mut parts = line.split("\x1b[");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+
+    for part in parts {
+        let after_sequence = part.split_once(|it: char| it.is_ascii_alphabetic());
+        text += after_sequence.map_or("", |(_, rest)| rest);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn colors_are_removed() {
+        let line = "at \x1b[1;33mWARN\x1b[0m [main] slow";
+        assert_eq!(super::without_colors(line), "at WARN [main] slow");
+    }
+}

@@ -19,6 +19,17 @@ pub fn build_digest(seed: u64) -> String {
     format!("sha256:{seed:0DIGITS$x}")
 }
 
+/// Shortens the digest at the end of an image reference. Any other text stays as it is.
+pub fn short_digest(text: &str) -> String {
+    match text.split_once("@sha256:") {
+        // Digests of builds for several platforms begin with zeros.
+        Some((name, digits)) if digits.bytes().all(|it| it.is_ascii_hexdigit()) => {
+            format!("{name}@{:.12}", digits.trim_start_matches("000000000000"))
+        }
+        Some(_) | None => text.to_owned(),
+    }
+}
+
 impl ImageRef {
     /// Whether its digest is from [`build_digest`].
     pub fn is_build_for_several_platforms(&self) -> bool {

@@ -2,10 +2,21 @@
 
 use crate::connection::Client;
 use crate::error::Error;
+use common::formats::text::without_colors;
+use common::status::Diagnosis;
+use common::task::TaskState;
 use common::{NodeId, ServiceId, TaskId};
 use proto::v1::{self, log_chunk};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tonic::Streaming;
+
+const LAST_LINES: u32 = 5;
+/// A diagnosis is useful without the log.
+const LAST_LINES_LIMIT: Duration = Duration::from_secs(1);
+
+/// The last lines of the logs of failed tasks.
+pub type LastLines = BTreeMap<TaskId, Vec<String>>;
 
 /// Which lines to read. The default is all lines so far.
 #[derive(Debug, Clone, Default)]
@@ -68,6 +79,42 @@ impl Client {
         let response = self.control().await?.service_logs(request).await?;
 
         Ok(Logs(self.read(response)))
+    }
+
+    /// Returns what the latest failed task of each finding has printed last, as far as its node
+    /// answers soon.
+    pub async fn last_lines(&self, services: &[Diagnosis]) -> LastLines {
+        let failed: Vec<String> = services
+            .iter()
+            .flat_map(|service| &service.findings)
+            .filter_map(|finding| finding.failures.first())
+            .filter(|task| task.state == TaskState::Failed)
+            .map(|task| task.id.to_string())
+            .collect();
+
+        let mut found = LastLines::new();
+        if !failed.is_empty() {
+            let reading = self.read_last_lines(&failed, &mut found);
+            drop(tokio::time::timeout(LAST_LINES_LIMIT, reading).await);
+        }
+        found
+    }
+
+    /// Adds each line as it arrives, so that a timeout keeps the earlier ones.
+    async fn read_last_lines(&self, tasks: &[String], found: &mut LastLines) -> Result<(), Error> {
+        let options = LogOptions {
+            tail: Some(LAST_LINES),
+            ..Default::default()
+        };
+        let mut lines = self.silent().logs(tasks, &options).await?;
+
+        while let Some(line) = lines.next().await? {
+            if line.source != LogSource::Notice {
+                let text = without_colors(&String::from_utf8_lossy(&line.text));
+                found.entry(line.task).or_default().push(text);
+            }
+        }
+        Ok(())
     }
 }
 

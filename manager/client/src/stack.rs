@@ -13,12 +13,14 @@ mod changes;
 mod compose_files;
 mod deployment;
 mod prepared;
+mod versions;
 
 pub use builds::StackBuildOptions;
 pub use changes::FilesSnapshot;
 pub use compose_files::{ComposeFiles, is_url};
 pub use deployment::Deployment;
 pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
+pub use versions::failed_services;
 
 use crate::connection::{Client, Risks};
 use crate::error::Error;

@@ -108,36 +108,8 @@ pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse, services: &[Serv
     List::new(&rows, columns)
 }
 
-/// Names the services whose update to this version has failed.
 fn failure(row: &StackRow<'_>, services: &[ServiceView]) -> String {
-    let mut failed = Vec::new();
-
-    for ServiceView { service, .. } in services {
-        let template = |version: &v1::StackVersion| {
-            let mut specs = version.services.iter();
-            specs
-                .find(|it| it.name == service.spec.name.as_str())?
-                .task
-                .clone()
-        };
-        let deployed = template(row.version);
-        if deployed.is_none() || deployed == row.previous.and_then(template) {
-            continue;
-        }
-
-        let is_paused = service
-            .update
-            .as_ref()
-            .is_some_and(|it| it.state.is_paused());
-        let earlier = service.history.iter().filter(|it| it.has_failed);
-        let mut specs = earlier
-            .map(|it| &*it.spec)
-            .chain(is_paused.then_some(&service.spec));
-        if specs.any(|it| v1::ServiceSpec::from(it).task == deployed) {
-            failed.push(service.spec.name.as_str());
-        }
-    }
-
+    let failed = client::stack::failed_services(row.version, row.previous, services);
     if failed.is_empty() {
         return String::new();
     }

@@ -27,7 +27,6 @@ pub(super) mod schedule;
 pub(super) mod service_json;
 pub(super) mod service_page;
 pub(super) mod services;
-mod spec_diff;
 pub(super) mod stacks;
 pub(super) mod status;
 pub(super) mod tasks;
@@ -42,7 +41,7 @@ pub(super) mod samples;
 pub(super) use common::formats::text::one_line;
 use common::formats::text::wrapped;
 use common::formats::units::display_age;
-use common::image::ImageRef;
+use common::image::{ImageRef, short_digest};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -138,17 +137,6 @@ fn display_version(given: &str) -> String {
     match given.split_once("@sha256:") {
         Some((_, digits)) => short_digest(&format!("{name}@sha256:{digits}")),
         None => name,
-    }
-}
-
-/// Shortens the digest at the end of an image reference. Any other text stays as it is.
-fn short_digest(text: &str) -> String {
-    match text.split_once("@sha256:") {
-        // Digests of builds for several platforms begin with zeros.
-        Some((name, digits)) if digits.bytes().all(|it| it.is_ascii_hexdigit()) => {
-            format!("{name}@{:.12}", digits.trim_start_matches("000000000000"))
-        }
-        Some(_) | None => text.to_owned(),
     }
 }
 

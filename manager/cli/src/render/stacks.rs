@@ -2,9 +2,9 @@
 
 use super::output::{Column, List};
 use super::ports::format_ports;
-use super::spec_diff::{Difference, differences};
 use super::{json_lines, short_digest};
 use crate::args::format::Format;
+use client::spec_diff::{Difference, differences};
 use client::views::ServiceView;
 use common::image::ImageRef;
 use common::network::PortMode;
@@ -304,9 +304,12 @@ fn network_as_json(plan: &NetworkPlan) -> Value {
 mod tests {
     use super::*;
     use crate::render::samples::full_service;
-    use common::TaskId;
+    use common::config::{ConfigKind, ConfigRef};
     use common::network::NetworkSpec;
+    use common::service::Mode;
+    use common::service::update::Ratio;
     use common::status::VolumeLocation;
+    use common::{ConfigId, TaskId};
     use expect_test::expect;
     use std::sync::Arc;
     use std::time::Duration;
@@ -388,6 +391,48 @@ mod tests {
             plan("side", PlannedNetwork::Update { old, new }),
             plan("deep", PlannedNetwork::Keep),
         ]
+    }
+
+    #[test]
+    fn fields_have_the_names_of_compose_keys() {
+        let mut old = full_service().service.spec;
+        let password = |id| {
+            ConfigRef::of(
+                ConfigId(id),
+                ConfigKind::Secret,
+                "password".parse().expect("a name"),
+            )
+        };
+        Arc::make_mut(&mut old.task).container.config_refs = vec![password(1)];
+        let mut new = old.clone();
+        new.mode = Mode::Replicated { replicas: 5 };
+        new.labels
+            .insert("c".to_owned(), "of the service".to_owned());
+        new.update.failure_ratio_max = Ratio(250_000);
+        new.ports[0].allowed_sources = vec!["10.0.0.0/8".parse().expect("a subnet")];
+        let task = Arc::make_mut(&mut new.task);
+        task.limits.cpu_nanos *= 2;
+        task.limits.memory_bytes *= 2;
+        task.container.config_refs = vec![password(2)];
+        task.container.kernel.privileged = true;
+        task.container
+            .labels
+            .insert("c".to_owned(), "of containers".to_owned());
+        let lines: Vec<String> = differences(&old, &new)
+            .iter()
+            .map(|it| format!("{}: {}", it.compose_key(), it.change()))
+            .collect();
+        expect![[r#"
+            privileged: false -> true
+            labels.c: d -> of containers
+            deploy.labels.c: (none) -> of the service
+            deploy.resources.limits.cpus: 0.5 -> 1
+            deploy.resources.limits.memory: 64MiB -> 128MiB
+            deploy.replicas: 3 -> 5
+            ports[0].x-allow-from[0]: (none) -> 10.0.0.0/8
+            secrets[password]: content -> new content
+            deploy.update_config.max_failure_ratio: 0 -> 0.25"#]]
+        .assert_eq(&lines.join("\n"));
     }
 
     #[test]

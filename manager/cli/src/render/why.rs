@@ -1,19 +1,17 @@
 //! Output of `skep why`.
 
 use super::{json_lines, one_line, wrapped};
+use client::LastLines;
+use common::Stamp;
 use common::formats::units::display_age;
 use common::status::{Diagnosis, Finding, Progress, Remedy, TaskView};
 use common::task::Failure;
 use common::time::calendar::rfc3339;
-use common::{Stamp, TaskId};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// A finding about more tasks names only the first one.
 const TASK_NAMES_MAX: usize = 4;
-
-/// The last lines of the logs of failed tasks.
-pub(crate) type LastLines = BTreeMap<TaskId, Vec<String>>;
 
 pub(crate) fn text(
     services: &[Diagnosis],

@@ -1,9 +1,10 @@
-//! The differences between two versions of a spec, for `stack plan`.
+//! The differences between two versions of a spec, for plans and histories.
 //!
 //! Both specs are serialized and flattened to maps from paths to values, which are then compared.
 
-use super::one_line;
+use common::formats::text::one_line;
 use common::formats::units::{display_bytes, display_duration};
+use common::image::short_digest;
 use common::node::resources::display_cpus;
 use common::service::update::Ratio;
 use serde::Serialize;
@@ -106,22 +107,22 @@ const MOUNT_KEYS: &[(&str, &str)] = &[
 ];
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Difference {
+pub struct Difference {
     /// The field's path in the serialized spec, such as `task.container.image`.
     path: String,
-    pub(super) old: Option<Value>,
-    pub(super) new: Option<Value>,
+    pub old: Option<Value>,
+    pub new: Option<Value>,
 }
 
 impl Difference {
     /// Returns the field's path without the structs around it, such as `image`.
-    pub(super) fn field(&self) -> &str {
+    pub fn field(&self) -> &str {
         let path = self.path.strip_prefix("task.").unwrap_or(&self.path);
         path.strip_prefix("container.").unwrap_or(path)
     }
 
     /// Returns the key of a service's field in Compose files.
-    pub(super) fn compose_key(&self) -> String {
+    pub fn compose_key(&self) -> String {
         if self.path.starts_with("ports[") {
             return self.path.replace("allowed_sources", "x-allow-from");
         }
@@ -142,7 +143,7 @@ impl Difference {
     }
 
     /// Formats the values as `OLD -> NEW`.
-    pub(super) fn change(&self) -> String {
+    pub fn change(&self) -> String {
         let old = self.display(self.old.as_ref());
         let new = self.display(self.new.as_ref());
         format!("{old} -> {new}")
@@ -166,7 +167,7 @@ impl Difference {
                 let condition = name.replace("Successfully", "_successfully").to_lowercase();
                 format!("service_{condition}")
             }
-            (Some(Value::String(text)), _) => super::short_digest(text),
+            (Some(Value::String(text)), _) => short_digest(text),
             (Some(other), _) => other.to_string(),
         };
         one_line(&text)
@@ -174,7 +175,7 @@ impl Difference {
 }
 
 /// Returns the differences in the order of their fields' names.
-pub(super) fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
+pub fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
     let mut new_fields = fields(new);
 
     let mut compared = Vec::new();
@@ -311,57 +312,4 @@ fn as_duration(value: &Value) -> Option<Duration> {
     let map = value.as_object().filter(|it| it.len() == 2)?;
     let nanos = u32::try_from(map.get("nanos")?.as_u64()?).ok()?;
     Some(Duration::new(map.get("secs")?.as_u64()?, nanos))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::render::samples::full_service;
-    use common::ConfigId;
-    use common::config::{ConfigKind, ConfigRef};
-    use common::service::Mode;
-    use expect_test::expect;
-    use std::sync::Arc;
-
-    #[test]
-    fn fields_have_the_names_of_compose_keys() {
-        let mut old = full_service().service.spec;
-        let password = |id| {
-            ConfigRef::of(
-                ConfigId(id),
-                ConfigKind::Secret,
-                "password".parse().expect("a name"),
-            )
-        };
-        Arc::make_mut(&mut old.task).container.config_refs = vec![password(1)];
-        let mut new = old.clone();
-        new.mode = Mode::Replicated { replicas: 5 };
-        new.labels
-            .insert("c".to_owned(), "of the service".to_owned());
-        new.update.failure_ratio_max = Ratio(250_000);
-        new.ports[0].allowed_sources = vec!["10.0.0.0/8".parse().expect("a subnet")];
-        let task = Arc::make_mut(&mut new.task);
-        task.limits.cpu_nanos *= 2;
-        task.limits.memory_bytes *= 2;
-        task.container.config_refs = vec![password(2)];
-        task.container.kernel.privileged = true;
-        task.container
-            .labels
-            .insert("c".to_owned(), "of containers".to_owned());
-        let lines: Vec<String> = differences(&old, &new)
-            .iter()
-            .map(|it| format!("{}: {}", it.compose_key(), it.change()))
-            .collect();
-        expect![[r#"
-            privileged: false -> true
-            labels.c: d -> of containers
-            deploy.labels.c: (none) -> of the service
-            deploy.resources.limits.cpus: 0.5 -> 1
-            deploy.resources.limits.memory: 64MiB -> 128MiB
-            deploy.replicas: 3 -> 5
-            ports[0].x-allow-from[0]: (none) -> 10.0.0.0/8
-            secrets[password]: content -> new content
-            deploy.update_config.max_failure_ratio: 0 -> 0.25"#]]
-        .assert_eq(&lines.join("\n"));
-    }
 }
