@@ -533,9 +533,7 @@ impl<C: ContainerEngine> Agent<C> {
                 }
             }
             Some(Request::Usage(request)) => Answer::Usage(self.usage.clone(), request.clone()),
-            Some(Request::LoadHistory(service)) => {
-                Answer::LoadHistory(self.usage.history(common::ServiceId(*service)))
-            }
+            Some(Request::LoadHistory(request)) => Answer::LoadHistory(self.usage.history(request)),
             Some(Request::RequestLog(_)) => Answer::RequestLog(self.usage.request_log()),
             Some(Request::CreateVolume(request)) => match self.containers.docker() {
                 Some(docker) => Answer::CreateVolume(docker.clone(), Box::new(request.clone())),

@@ -77,10 +77,16 @@ impl Usage {
         self.0.borrow().tasks.values().cloned().collect()
     }
 
-    pub(crate) fn history(&self, service: ServiceId) -> v1::LoadHistory {
-        let sampled = self.0.borrow();
+    pub(crate) fn history(&self, request: &v1::NodeHistoryRequest) -> v1::LoadHistory {
+        let period = request.period().try_into().unwrap_or_default();
+        let loads = self
+            .0
+            .borrow()
+            .history
+            .of(ServiceId(request.service), period);
+
         v1::LoadHistory {
-            loads: sampled.history.of(service).map(|it| (&it).into()).collect(),
+            loads: loads.iter().map(Into::into).collect(),
         }
     }
 

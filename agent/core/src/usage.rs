@@ -1,12 +1,15 @@
-//! Resource usage: parses the kernel's counters, computes loads, and keeps those of the last hour.
+//! Resource usage: parses the kernel's counters, computes loads, and keeps those of the last day.
 
 use common::ServiceId;
-use common::node::load::{HISTORY_POINTS, Load};
+use common::node::load::{HistoryPeriod, Load};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// This many series need at most 550 KiB.
+/// This many series need at most 1 MiB.
 const SERIES_MAX: usize = 128;
+/// A point of the day is the mean of so many points of the hour.
+const STEPS_PER_DAY_POINT: usize =
+    (HistoryPeriod::Day.step().as_secs() / HistoryPeriod::Hour.step().as_secs()) as usize;
 /// The key of the whole machine in the history.
 pub const MACHINE: ServiceId = ServiceId(0);
 
@@ -155,7 +158,18 @@ impl Sample {
 
 /// The load of each service on this node, so that it outlasts tasks and leaders.
 #[derive(Debug, Default)]
-pub struct History(BTreeMap<ServiceId, VecDeque<Point>>);
+pub struct History {
+    series: BTreeMap<ServiceId, Series>,
+    /// The points of the hour since the last point of the day.
+    steps: usize,
+}
+
+/// The newest point of each list comes first.
+#[derive(Debug, Default)]
+struct Series {
+    hour: VecDeque<Point>,
+    day: VecDeque<Point>,
+}
 
 /// A `Load` in half of its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -189,34 +203,101 @@ impl Point {
     }
 }
 
+impl Series {
+    fn push(&mut self, period: HistoryPeriod, point: Point) {
+        let points = match period {
+            HistoryPeriod::Hour => &mut self.hour,
+            HistoryPeriod::Day => &mut self.day,
+        };
+
+        // The oldest point goes first, so that the list never grows beyond its capacity.
+        points.truncate(period.points() - 1);
+        points.reserve_exact(period.points() - points.len());
+        points.push_front(point);
+    }
+
+    /// Returns the mean of the newest points of the hour. There must be one.
+    fn mean(&self, count: usize) -> Point {
+        let count = count.min(self.hour.len());
+        let mean = |read: fn(&Point) -> u32| {
+            let sum: u64 = self
+                .hour
+                .iter()
+                .take(count)
+                .map(|it| u64::from(read(it)))
+                .sum();
+            (sum as f64 / count as f64).round() as u32
+        };
+
+        Point {
+            millicores: mean(|it| it.millicores),
+            memory_kib: mean(|it| it.memory_kib),
+            requests: mean(|it| it.requests),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        let mut points = self.hour.iter().chain(&self.day);
+        points.all(|it| *it == Point::default())
+    }
+}
+
 impl History {
-    /// Call this every [`common::node::load::HISTORY_STEP`].
+    /// Call this at each step of [`HistoryPeriod::Hour`].
     pub fn push(&mut self, loads: &BTreeMap<ServiceId, Load>) {
         for service in loads.keys() {
-            if self.0.len() < SERIES_MAX {
-                self.0
-                    .entry(*service)
-                    .or_insert_with(|| VecDeque::with_capacity(HISTORY_POINTS));
+            self.add_series(*service, loads);
+        }
+
+        self.steps = (self.steps + 1) % STEPS_PER_DAY_POINT;
+        for (service, series) in &mut self.series {
+            let load = loads.get(service).copied().unwrap_or_default();
+            series.push(HistoryPeriod::Hour, Point::of(load));
+
+            if self.steps == 0 {
+                series.push(HistoryPeriod::Day, series.mean(STEPS_PER_DAY_POINT));
             }
         }
 
-        for (service, points) in &mut self.0 {
-            let load = loads.get(service).copied().unwrap_or_default();
-            // The oldest point goes first, so that the list never grows beyond its capacity.
-            points.truncate(HISTORY_POINTS - 1);
-            points.push_front(Point::of(load));
+        // A service without tasks stays until its last load has left the history.
+        self.series
+            .retain(|service, series| loads.contains_key(service) || !series.is_empty());
+    }
+
+    /// If there is no room, a service without tasks makes way.
+    fn add_series(&mut self, service: ServiceId, loads: &BTreeMap<ServiceId, Load>) {
+        if self.series.contains_key(&service) {
+            return;
         }
 
-        // A service without tasks stays until its last load has left the history.
-        self.0.retain(|service, points| {
-            loads.contains_key(service) || points.iter().any(|it| *it != Point::default())
-        });
+        if self.series.len() == SERIES_MAX {
+            let Some(idle) = self
+                .series
+                .keys()
+                .copied()
+                .find(|it| !loads.contains_key(it))
+            else {
+                return;
+            };
+            self.series.remove(&idle);
+        }
+        self.series.insert(service, Series::default());
     }
 
     /// Returns the loads of a service, the newest first.
-    pub fn of(&self, service: ServiceId) -> impl Iterator<Item = Load> {
-        let points = self.0.get(&service).into_iter().flatten();
-        points.map(|point| point.load())
+    pub fn of(&self, service: ServiceId, period: HistoryPeriod) -> Vec<Load> {
+        let Some(series) = self.series.get(&service) else {
+            return Vec::new();
+        };
+
+        match period {
+            HistoryPeriod::Hour => series.hour.iter().map(|it| it.load()).collect(),
+            HistoryPeriod::Day => {
+                let unfinished = (self.steps > 0).then(|| series.mean(self.steps));
+                let points = unfinished.iter().chain(&series.day);
+                points.take(period.points()).map(|it| it.load()).collect()
+            }
+        }
     }
 }
 
@@ -256,23 +337,44 @@ mod tests {
         assert_eq!(accepted_connections(snmp), Some(4));
     }
 
+    fn cpu(millicores: u32) -> Load {
+        Load {
+            millicores,
+            ..Load::default()
+        }
+    }
+
     #[test]
     fn the_history_has_a_fixed_size_and_forgets_removed_services() {
         let mut history = History::default();
-        let load = Load {
-            millicores: 5,
-            ..Load::default()
-        };
-        let many = (1..1_000).map(|it| (ServiceId(it), load)).collect();
-        (0..HISTORY_POINTS + 5).for_each(|_| history.push(&many));
-        assert_eq!(history.0.len(), SERIES_MAX);
-        assert!(history.0.values().all(|it| it.capacity() == HISTORY_POINTS));
-        history.push(&BTreeMap::new());
+        let many = (1..200).map(|it| (ServiceId(it), cpu(5))).collect();
+        (0..400).for_each(|_| history.push(&many));
+
+        assert_eq!(history.series.len(), SERIES_MAX);
+        let sizes = |it: &Series| [it.hour.capacity(), it.day.capacity()];
+        assert!(history.series.values().all(|it| sizes(it) == [360, 288]));
+
+        history.push(&BTreeMap::from([(ServiceId(500), cpu(7))]));
         assert_eq!(
-            history.of(ServiceId(1)).take(2).collect::<Vec<_>>(),
-            [Load::default(), load]
+            history.of(ServiceId(2), HistoryPeriod::Hour)[..2],
+            [cpu(0), cpu(5)]
         );
-        (1..HISTORY_POINTS).for_each(|_| history.push(&BTreeMap::new()));
-        assert!(history.0.is_empty());
+        assert_eq!(history.of(ServiceId(500), HistoryPeriod::Hour), [cpu(7)]);
+
+        (0..289 * STEPS_PER_DAY_POINT).for_each(|_| history.push(&BTreeMap::new()));
+        assert!(history.series.is_empty());
+    }
+
+    #[test]
+    fn the_day_has_the_mean_of_each_five_minutes() {
+        let mut history = History::default();
+        for (steps, millicores) in [(15, 100), (15, 300), (30, 50), (2, 9)] {
+            (0..steps).for_each(|_| history.push(&BTreeMap::from([(MACHINE, cpu(millicores))])));
+        }
+
+        assert_eq!(
+            history.of(MACHINE, HistoryPeriod::Day),
+            [9, 50, 200].map(cpu)
+        );
     }
 }

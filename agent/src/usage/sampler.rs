@@ -6,7 +6,7 @@ use crate::engine::docker::Docker;
 use crate::engine::host;
 use agent_core::container::ContainerId;
 use agent_core::usage::{MACHINE, Sample};
-use common::node::load::{HISTORY_STEP, Load, NodeLoad, ScalingMetrics};
+use common::node::load::{HistoryPeriod, Load, NodeLoad, ScalingMetrics};
 use common::task::assignment::Assignment;
 use common::{ServiceId, TaskId};
 use proto::v1;
@@ -85,7 +85,7 @@ impl Sampler {
                     }
                 }
                 () = sleep_until(nearest_timer_tick(history_at)) => {
-                    history_at = (history_at + HISTORY_STEP).max(Instant::now());
+                    history_at = (history_at + HistoryPeriod::Hour.step()).max(Instant::now());
                     Box::pin(self.sample_all()).await;
                 }
                 () = sleep_until(nearest_timer_tick(voltage_at)), if alarm.is_some() => {

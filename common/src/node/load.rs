@@ -2,15 +2,38 @@
 
 use std::time::Duration;
 
-/// Agents keep the load of the last hour.
-pub const HISTORY_STEP: Duration = Duration::from_secs(10);
-pub const HISTORY_POINTS: usize = 360;
-
 /// Certificates, schedules and the times of logs depend on the clocks.
 const CLOCK_OFFSET_MILLIS_MAX: u64 = 60_000;
 /// A disk is almost full if both limits are reached.
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 const DISK_FREE_BYTES_MIN: u64 = 10 << 30;
+
+string_enum! {
+    /// The periods for which agents keep the load in memory.
+    #[derive(Default)]
+    pub enum HistoryPeriod {
+        #[default]
+        Hour = "hour",
+        Day = "day",
+    }
+}
+
+impl HistoryPeriod {
+    /// Returns the time between two points.
+    pub const fn step(self) -> Duration {
+        match self {
+            HistoryPeriod::Hour => Duration::from_secs(10),
+            HistoryPeriod::Day => Duration::from_secs(300),
+        }
+    }
+
+    pub const fn points(self) -> usize {
+        match self {
+            HistoryPeriod::Hour => 360,
+            HistoryPeriod::Day => 288,
+        }
+    }
+}
 
 /// The load of a task during one sampling interval, or the sum of several tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -6,7 +6,7 @@ use crate::views::convert_all;
 use crate::watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT};
 use common::cluster::event::ClusterEvent;
 use common::doctor::{Depth, MachineReport};
-use common::node::load::Load;
+use common::node::load::{HistoryPeriod, Load};
 use common::status::Diagnosis;
 use proto::v1::{self, read_load_history_request::Of};
 use tokio::time::Instant;
@@ -114,12 +114,19 @@ impl Client {
     }
 
     /// Returns the recent load of a node or a service, the newest sample first.
-    pub async fn load_history(&self, subject: LoadOf<'_>) -> Result<Vec<Load>, Error> {
+    pub async fn load_history(
+        &self,
+        subject: LoadOf<'_>,
+        period: HistoryPeriod,
+    ) -> Result<Vec<Load>, Error> {
         let of = match subject {
             LoadOf::Node(name) => Of::Node(name.to_owned()),
             LoadOf::Service(name) => Of::Service(name.to_owned()),
         };
-        let request = v1::ReadLoadHistoryRequest { of: Some(of) };
+        let request = v1::ReadLoadHistoryRequest {
+            of: Some(of),
+            period: v1::HistoryPeriod::from(period).into(),
+        };
         let response = self.control().await?.read_load_history(request).await?;
 
         Ok(convert_all(self.read(response).loads)?)

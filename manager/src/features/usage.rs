@@ -2,7 +2,7 @@
 
 use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
-use common::node::load::{HISTORY_POINTS, Load};
+use common::node::load::{HistoryPeriod, Load};
 use common::task::TaskState;
 use common::{NodeId, ServiceId, TaskId};
 use futures_util::future::join_all;
@@ -100,16 +100,22 @@ async fn ask_node(
 pub(crate) async fn history(
     cluster: &ClusterHandle,
     of: HistoryOf,
+    period: HistoryPeriod,
 ) -> Result<Vec<Load>, Malformed> {
     let nodes = match of {
         HistoryOf::Node(node) => vec![node],
         HistoryOf::Service(_) => cluster.state().nodes().map(|it| it.id).collect(),
     };
-    let histories = join_all(nodes.iter().map(|node| history_on(cluster, *node, of))).await;
+    let histories = join_all(
+        nodes
+            .iter()
+            .map(|node| history_on(cluster, *node, of, period)),
+    )
+    .await;
 
     let mut sums: Vec<Load> = Vec::new();
     for loads in histories.into_iter().flatten() {
-        let points = loads.len().min(HISTORY_POINTS);
+        let points = loads.len().min(period.points());
         if sums.len() < points {
             sums.resize(points, Load::default());
         }
@@ -121,14 +127,22 @@ pub(crate) async fn history(
     Ok(sums)
 }
 
-async fn history_on(cluster: &ClusterHandle, node: NodeId, of: HistoryOf) -> Option<Vec<v1::Load>> {
+async fn history_on(
+    cluster: &ClusterHandle,
+    node: NodeId,
+    of: HistoryOf,
+    period: HistoryPeriod,
+) -> Option<Vec<v1::Load>> {
     // In the request, the service 0 stands for the whole node.
     let service = match of {
         HistoryOf::Node(_) => 0,
         HistoryOf::Service(service) => service.0,
     };
 
-    let asked = cluster.streams().ask(node, Request::LoadHistory(service));
+    let period = v1::HistoryPeriod::from(period).into();
+    let request = v1::NodeHistoryRequest { service, period };
+
+    let asked = cluster.streams().ask(node, Request::LoadHistory(request));
     let Ok(Ok(Some(frame::Of::LoadHistory(history)))) = timeout(LIMIT, asked).await else {
         return None;
     };

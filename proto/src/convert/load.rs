@@ -1,9 +1,9 @@
 //! The loads of tasks and nodes, and which of them the agents measure for autoscaling.
 
 use super::Malformed;
-use super::field::{Field, same_messages};
+use super::field::{Field, enums, same_messages};
 use crate::{limits, v1};
-use common::node::load::{Load, NodeLoad, ScalingMetrics};
+use common::node::load::{HistoryPeriod, Load, NodeLoad, ScalingMetrics};
 use common::node::overload::Overload;
 use common::{ServiceId, TaskId};
 use std::collections::BTreeMap;
@@ -12,6 +12,10 @@ same_messages! {
     "load": Load;
     "node_load": NodeLoad;
     "scaling_metrics": ScalingMetrics;
+}
+
+enums! {
+    "period": v1::HistoryPeriod = HistoryPeriod { Hour Day }
 }
 
 impl From<v1::Overload> for Overload {

@@ -34,7 +34,8 @@ pub(crate) async fn history(
         None => return Err(invalid("no service and no node")),
     };
 
-    let loads = usage::history(call.cluster(), of).await?;
+    let period = request.period().try_into()?;
+    let loads = usage::history(call.cluster(), of, period).await?;
     Ok(v1::LoadHistory {
         loads: loads.iter().map(v1::Load::from).collect(),
     })
