@@ -1,5 +1,6 @@
 //! The status of services and tasks, as shown to users. `manager_core::status` determines it.
 
+use crate::formats::text::quoted;
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId, Version};
 use crate::network::Port;
 use crate::task::{DesiredState, Failure, Slot, TaskState};
@@ -162,4 +163,53 @@ pub struct Remedy {
     /// What the remedy achieves, in words that continue "To …".
     pub purpose: String,
     pub command: String,
+    /// The same as the command, for programs. Only the usual remedies have one.
+    pub action: Option<RemedyAction>,
+}
+
+/// Services, stacks, nodes and volumes are given by their names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RemedyAction {
+    RollBack { service: String },
+    Restart { service: String },
+    Scale { service: String, replicas: u32 },
+    LimitMemory { service: String, mebibytes: u64 },
+    StartStack { stack: String },
+    ActivateNode { node: String },
+    FailOver { volume: String },
+    MoveVolume { volume: String, node: String },
+    ShowLogs { service: String },
+    ShowService { service: String },
+    ShowNode { node: String },
+}
+
+impl RemedyAction {
+    /// `purpose` continues "To …".
+    pub fn remedy(self, purpose: impl Into<String>) -> Remedy {
+        Remedy {
+            purpose: purpose.into(),
+            command: format!("skep {}", self.arguments()),
+            action: Some(self),
+        }
+    }
+
+    fn arguments(&self) -> String {
+        use RemedyAction as Action;
+
+        match self {
+            Action::RollBack { service } => format!("service rollback {service}"),
+            Action::Restart { service } => format!("service update --force {service}"),
+            Action::Scale { service, replicas } => format!("service scale {service}={replicas}"),
+            Action::LimitMemory { service, mebibytes } => {
+                format!("service update --limit-memory {mebibytes}M {service}")
+            }
+            Action::StartStack { stack } => format!("stack start {stack}"),
+            Action::ActivateNode { node } => format!("node update --availability active {node}"),
+            Action::FailOver { volume } => format!("volume failover {}", quoted(volume)),
+            Action::MoveVolume { volume, node } => format!("volume mv {} {node}", quoted(volume)),
+            Action::ShowLogs { service } => format!("service logs --tail 50 {service}"),
+            Action::ShowService { service } => format!("why {service}"),
+            Action::ShowNode { node } => format!("node inspect --pretty {node}"),
+        }
+    }
 }

@@ -14,6 +14,8 @@ impl From<Problem> for v1::Problem {
         v1::Problem {
             kind: problem.kind.to_string(),
             text: problem.text(),
+            summary: problem.summary,
+            reason: problem.reason.unwrap_or_default(),
             subject: problem.subject,
             command: problem.command,
             is_of_service: problem.kind.is_of_service(),

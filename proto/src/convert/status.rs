@@ -2,10 +2,11 @@
 
 use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::progress::Failed;
-use crate::v1::{self, Empty, progress};
+use crate::v1::remedy_action::{LimitMemory, MoveVolume, Scale};
+use crate::v1::{self, Empty, progress, remedy_action};
 use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::status::{
-    Diagnosis, Finding, Progress, Remedy, ServiceStatus, TaskView, VolumeLocation,
+    Diagnosis, Finding, Progress, Remedy, RemedyAction, ServiceStatus, TaskView, VolumeLocation,
 };
 
 same_messages! {
@@ -33,6 +34,7 @@ messages! {
 
 oneof_messages! {
     "progress": v1::Progress = Progress;
+    "remedy.action": v1::RemedyAction = RemedyAction;
 }
 
 oneofs! {
@@ -41,5 +43,19 @@ oneofs! {
         [Progressing(reason)] = [Progressing { reason }] reason;
         [Failed(Failed { reason, exit_code })]
             = [Failed { reason, exit_code }] reason exit_code;
+    }
+    remedy_action::Of = RemedyAction {
+        [RollBack(service)] = [RollBack { service }] service;
+        [Restart(service)] = [Restart { service }] service;
+        [Scale(Scale { service, replicas })] = [Scale { service, replicas }] service replicas;
+        [LimitMemory(LimitMemory { service, mebibytes })]
+            = [LimitMemory { service, mebibytes }] service mebibytes;
+        [StartStack(stack)] = [StartStack { stack }] stack;
+        [ActivateNode(node)] = [ActivateNode { node }] node;
+        [FailOver(volume)] = [FailOver { volume }] volume;
+        [MoveVolume(MoveVolume { volume, node })] = [MoveVolume { volume, node }] volume node;
+        [ShowLogs(service)] = [ShowLogs { service }] service;
+        [ShowService(service)] = [ShowService { service }] service;
+        [ShowNode(node)] = [ShowNode { node }] node;
     }
 }

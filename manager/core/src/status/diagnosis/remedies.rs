@@ -10,7 +10,7 @@ use common::node::Node;
 use common::node::resources::{Resources, display_cpus};
 use common::service::constraint::Constraint;
 use common::service::{Mode, RestartCondition, Service};
-use common::status::{Remedy, ServiceStatus};
+use common::status::{Remedy, RemedyAction, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
@@ -38,6 +38,7 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
     Remedy {
         purpose: purpose.into(),
         command,
+        action: None,
     }
 }
 
@@ -52,10 +53,8 @@ fn use_copy(state: &State, volume: &VolumeName) -> Option<Remedy> {
         .any(|it| it.step != ReplicationStep::Removing && it.restore.is_none())
     {
         let purpose = "use the standby, which lacks the last changes";
-        return Some(remedy(
-            purpose,
-            format!("skep volume failover {}", quoted(volume)),
-        ));
+        let volume = volume.to_string();
+        return Some(RemedyAction::FailOver { volume }.remedy(purpose));
     }
 
     let snapshot = state.backups().snapshots_of(volume).next()?;
@@ -86,8 +85,11 @@ fn other_home(state: &State, node: &Node, refusal: &Refusal) -> Option<Remedy> {
             .volume(volume)
             .is_some_and(|it| volume_groups::is_copyable(it));
     if is_movable {
-        let command = format!("skep volume mv {} {}", quoted(volume), node.name);
-        return Some(remedy(format!("move the data to {}", node.name), command));
+        let action = RemedyAction::MoveVolume {
+            volume: volume.to_string(),
+            node: node.name.to_string(),
+        };
+        return Some(action.remedy(format!("move the data to {}", node.name)));
     }
 
     let purpose = format!("use {}, after you have copied the data there", node.name);
@@ -99,21 +101,19 @@ fn other_home(state: &State, node: &Node, refusal: &Refusal) -> Option<Remedy> {
 
 fn inspect(node: &Node) -> Remedy {
     let purpose = format!("see the state of {}, which must run again", node.name);
-    remedy(purpose, format!("skep node inspect --pretty {}", node.name))
+    let node = node.name.to_string();
+    RemedyAction::ShowNode { node }.remedy(purpose)
 }
 
 pub(super) fn explain(service: &Name) -> Remedy {
-    remedy(
-        format!("see the state of {service}"),
-        format!("skep why {service}"),
-    )
+    let purpose = format!("see the state of {service}");
+    let service = service.to_string();
+    RemedyAction::ShowService { service }.remedy(purpose)
 }
 
 fn scale(purpose: &str, service: &Service, replicas: u32) -> Remedy {
-    remedy(
-        purpose,
-        format!("skep service scale {}={replicas}", service.spec.name),
-    )
+    let service = service.spec.name.to_string();
+    RemedyAction::Scale { service, replicas }.remedy(purpose)
 }
 
 impl Remedies<'_> {
@@ -125,19 +125,23 @@ impl Remedies<'_> {
     }
 
     pub(super) fn logs(&self) -> Remedy {
-        remedy(
-            "read the logs",
-            format!("skep service logs --tail 50 {}", self.service.spec.name),
-        )
+        let service = self.name();
+        RemedyAction::ShowLogs { service }.remedy("read the logs")
+    }
+
+    fn restart(&self, purpose: &str) -> Remedy {
+        let service = self.name();
+        RemedyAction::Restart { service }.remedy(purpose)
+    }
+
+    fn name(&self) -> String {
+        self.service.spec.name.to_string()
     }
 
     fn rollback(&self) -> Option<Remedy> {
-        let name = self.service.spec.name.as_str();
-        let to = requests::roll_back(self.state, name, None).ok()?.to;
-        Some(remedy(
-            format!("return to version {to}"),
-            format!("skep service rollback {name}"),
-        ))
+        let service = self.name();
+        let to = requests::roll_back(self.state, &service, None).ok()?.to;
+        Some(RemedyAction::RollBack { service }.remedy(format!("return to version {to}")))
     }
 
     fn scale_down(&self) -> Option<Remedy> {
@@ -154,14 +158,14 @@ impl Remedies<'_> {
     }
 
     pub(super) fn start_stack(&self) -> Option<Remedy> {
-        let stack = self.service.spec.stack.as_ref()?;
-        Some(remedy("start it", format!("skep stack start {stack}")))
+        let stack = self.service.spec.stack.as_ref()?.to_string();
+        Some(RemedyAction::StartStack { stack }.remedy("start it"))
     }
 
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
         self.rollback()
             .into_iter()
-            .chain([self.update("try again", "--force")])
+            .chain([self.restart("try again")])
             .collect()
     }
 
@@ -207,15 +211,18 @@ impl Remedies<'_> {
             common::status::Progress::Failed { .. }
         );
         let again = (has_given_up || spec.restart.condition == RestartCondition::Never)
-            .then(|| self.update("start it again", "--force"));
+            .then(|| self.restart("start it again"));
 
         let remedies = match failure {
             Failure::Exited {
                 out_of_memory: true,
                 ..
             } if spec.limits.memory_bytes > 0 => {
-                let doubled = 2 * spec.limits.memory_bytes.div_ceil(MEBIBYTE);
-                vec![self.update("double its memory", &format!("--limit-memory {doubled}M"))]
+                let action = RemedyAction::LimitMemory {
+                    service: self.name(),
+                    mebibytes: 2 * spec.limits.memory_bytes.div_ceil(MEBIBYTE),
+                };
+                vec![action.remedy("double its memory")]
             }
             Failure::Exited { .. } => vec![self.logs()],
             Failure::Unhealthy { .. } => {
@@ -262,7 +269,7 @@ impl Remedies<'_> {
                 "pull a private image",
                 format!("skep login {}", image.registry()),
             ),
-            self.update("try again", "--force"),
+            self.restart("try again"),
         ]
     }
 
@@ -351,8 +358,9 @@ impl Remedies<'_> {
         match refusal {
             Refusal::Down | Refusal::Joining => vec![inspect(node)],
             Refusal::Paused | Refusal::Draining => {
-                let command = format!("skep node update --availability active {}", node.name);
-                vec![remedy(format!("let {} run tasks", node.name), command)]
+                let purpose = format!("let {} run tasks", node.name);
+                let node = node.name.to_string();
+                vec![RemedyAction::ActivateNode { node }.remedy(purpose)]
             }
             Refusal::Constraint(constraint) => self.of_constraint(node, constraint),
             Refusal::Resources { shortage, free } => self
