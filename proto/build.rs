@@ -32,9 +32,10 @@ const FILES: [&str; 24] = [
 ];
 
 /// Messages with secrets or keys. They have their own `Debug`, which hides these fields.
-const HIDDEN: [&str; 14] = [
+const HIDDEN: [&str; 15] = [
     ".skep.v1.AddReceiverRequest",
     ".skep.v1.OpenDashboardResponse",
+    ".skep.v1.DashboardToken",
     ".skep.v1.Backup",
     ".skep.v1.CreateConfigRequest",
     ".skep.v1.ConfigView",

@@ -195,7 +195,8 @@ fn add_map(cluster: &mut Cluster, map: &NetworkMap) {
 
     // Behind a tunnel on the same machine, the ports may be closed on purpose.
     let settings = &map.proxy.settings;
-    let has_domain = map.services.values().any(|it| !it.routes.is_empty());
+    let has_routes = map.services.values().any(|it| !it.routes.is_empty());
+    let has_domain = has_routes || map.proxy.dashboard_domain().is_some();
     if has_domain && settings.trusted_proxies.is_empty() {
         cluster.proxy_ports = settings.ports().into();
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod address;
 mod bridges;
+mod dashboard_relay;
 mod dns_server;
 mod floating_addresses;
 mod handle;
@@ -119,6 +120,9 @@ pub(crate) fn start(
 
     let announce = local_names::announce(owner.node, networks.map.subscribe());
     scope.spawn_until_cancelled("local names", OnFailure::Log, announce);
+
+    let relay = dashboard_relay::run(scope.clone(), owner.node, networks.map.subscribe());
+    scope.spawn_until_cancelled("dashboard relay", OnFailure::Log, relay);
 
     let view = LocalView {
         own: owner.node,

@@ -16,6 +16,7 @@ use crate::network::Subnet;
 use crate::secret::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 pub const DNS_DELAY_DEFAULT: Duration = Duration::from_secs(30);
@@ -82,6 +83,32 @@ pub struct ProxyConfig {
     pub challenges: BTreeMap<DomainName, CertifiedKey>,
     /// The logins for basic auth, by the name of their secret.
     pub logins: BTreeMap<Name, Logins>,
+    /// `None` means that the dashboard is off, or only listens on loopback.
+    pub dashboard: Option<DashboardRelay>,
+}
+
+/// Where nodes pass the connections to the dashboard on. TLS ends on the managers, so the
+/// workers do not get the key of its domain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DashboardRelay {
+    pub domain: Option<DomainName>,
+    pub managers: Vec<IpAddr>,
+    pub port: u16,
+}
+
+impl DashboardRelay {
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.managers
+            .iter()
+            .map(|it| SocketAddr::new(*it, self.port))
+            .collect()
+    }
+}
+
+impl ProxyConfig {
+    pub fn dashboard_domain(&self) -> Option<&DomainName> {
+        self.dashboard.as_ref()?.domain.as_ref()
+    }
 }
 
 impl ProxySettings {

@@ -2,9 +2,10 @@
 
 use crate::cluster::ClusterHandle;
 use crate::features::{alerts, backups, domains, images, stacks};
+use crate::grpc::dashboard_server;
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
-use runtime::supervisor::Scope;
+use runtime::supervisor::{OnFailure, Scope};
 
 #[derive(Debug, Clone)]
 pub struct Manager {
@@ -35,10 +36,12 @@ impl Manager {
 
         let backend = Backend {
             cluster,
-            dashboard: dashboard::Dashboard::new(scope.clone()),
             delivery_failures,
             image_pulls: images::search::SharedPulls::default(),
         };
+
+        let dashboard = dashboard_server::run(backend.clone());
+        scope.spawn_until_cancelled("dashboard", OnFailure::Log, dashboard);
         Ok(Manager { backend })
     }
 

@@ -96,6 +96,16 @@ impl ProxyTable {
         }
 
         let config = Arc::clone(&view.map.proxy);
+        if let Some(name) = config.dashboard_domain() {
+            let site = Site {
+                tls: TlsMode::Auto,
+                allowed: Route::new(name.clone()).allowed_clients(),
+                redirect_to: None,
+                routes: Vec::new(),
+            };
+            sites.insert(name.clone(), site);
+        }
+
         (!sites.is_empty()).then_some(ProxyTable {
             config,
             sites,

@@ -57,6 +57,10 @@ impl ErrorPage {
                 StatusCode::SERVICE_UNAVAILABLE,
                 "This site has no certificate yet. If it is yours, `skep domain ls` says why.",
             ),
+            ErrorPage::Refused(Refusal::NeedsOwnConnection) => (
+                StatusCode::MISDIRECTED_REQUEST,
+                "This site needs a TLS connection of its own, which no other proxy ends.",
+            ),
             ErrorPage::Malformed => (
                 StatusCode::BAD_REQUEST,
                 "The request is malformed or ambiguous.",

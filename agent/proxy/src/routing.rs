@@ -1,7 +1,6 @@
 //! The current table, with its keys loaded and a [`Backend`] for each of its targets.
 
 use crate::backend::{Backend, BackendKey};
-use crate::tls;
 use agent_core::proxy::{ProxyTable, SiteRoute};
 use common::domains::route::IDLE_TIMEOUT_DEFAULT;
 use common::domains::{self, DomainName};
@@ -83,7 +82,7 @@ fn load(given: &BTreeMap<DomainName, domains::CertifiedKey>) -> Keys {
     let mut keys = Keys::new();
 
     for (name, key) in given {
-        match tls::load(key) {
+        match runtime::tls::load_site_certificate(key) {
             Some(key) => drop(keys.insert(name.clone(), Arc::new(key))),
             None => tracing::warn!(%name, "cannot load the certificate of a domain"),
         }

@@ -12,11 +12,12 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use runtime::net::http::Stream;
 use runtime::net::quota::{Permit, Quota};
+use runtime::net::relay::Relay;
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     connections_of_client: Quota<IpAddr>,
     requests: Quota<()>,
     requests_of_client: Quota<IpAddr>,
+    dashboard: Relay,
 }
 
 /// A request counts as open until this is dropped, with the end of its answer.
@@ -114,6 +116,7 @@ impl Server {
             connections_of_client: Quota::new(CONNECTIONS_PER_CLIENT_MAX),
             requests: Quota::new(REQUESTS_MAX),
             requests_of_client: Quota::new(REQUESTS_PER_CLIENT_MAX),
+            dashboard: Relay::default(),
         };
 
         Server {
@@ -301,8 +304,19 @@ async fn connect(
         client.permit = Some(permit.ok_or(io::ErrorKind::QuotaExceeded)?);
     }
 
+    let mut managers = None;
+    if client.has_tls
+        && routing.table.config.dashboard_domain().is_some()
+        && let Some(name) = timeout(HEAD_LIMIT, Box::pin(tls::peek_name(&stream))).await??
+    {
+        managers = routing.table.dashboard_for(&name, client.peer, client.own);
+    }
+
     let stream = LimitSilence::new(stream, routing.client_silence_max);
     drop(routing);
+    if let Some(managers) = managers {
+        return Box::pin(relay_to_dashboard(stream, &client, &managers)).await;
+    }
     let client = Arc::new(client);
 
     let Some(tls) = tls else {
@@ -315,6 +329,21 @@ async fn connect(
         // For the CA, the handshake was the answer.
         Some(tls::ACME) => Ok(()),
         _ => Box::pin(serve_http1(stream, client)).await,
+    }
+}
+
+async fn relay_to_dashboard(
+    stream: impl Stream,
+    client: &Client,
+    managers: &[SocketAddr],
+) -> io::Result<()> {
+    // The proxy cannot see whether the connection is idle.
+    client.slot.begin_request();
+
+    let relay = &client.shared.dashboard;
+    tokio::select! {
+        relayed = relay.pass_on(stream, network_of(client.peer), managers) => relayed,
+        () = client.wait_until_must_reconnect() => Ok(()),
     }
 }
 

@@ -3,12 +3,13 @@
 use crate::routing::Routing;
 use common::domains::name::find_covering;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{CipherSuite, ServerConfig};
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
@@ -16,6 +17,10 @@ use tokio_rustls::TlsAcceptor;
 pub(crate) const HTTP_2: &[u8] = b"h2";
 pub(crate) const ACME: &[u8] = b"acme-tls/1";
 const HTTP_1: [&[u8]; 2] = [b"http/1.1", b"http/1.0"];
+
+/// With a post-quantum key, the first message of a browser has about 2 KiB.
+const HELLO_BYTES_MAX: usize = 8 << 10;
+const PEEK_PAUSE_MIN: Duration = Duration::from_millis(2);
 
 const CHACHA: [CipherSuite; 3] = [
     CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
@@ -29,9 +34,8 @@ struct Resolver(watch::Receiver<Arc<Routing>>);
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let routing = self.0.borrow();
-        let is_challenge = hello.alpn().is_some_and(|it| it.eq([ACME]));
 
-        let keys = if is_challenge {
+        let keys = if is_challenge(&hello) {
             &routing.challenges
         } else {
             &routing.certificates
@@ -54,13 +58,43 @@ pub(crate) fn acceptor(routing: watch::Receiver<Arc<Routing>>) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-pub(crate) fn load(given: &common::domains::CertifiedKey) -> Option<CertifiedKey> {
-    let chain = CertificateDer::pem_slice_iter(given.chain_pem.as_bytes());
-    let chain = chain.collect::<Result<_, _>>().ok()?;
+/// Returns the name that a visitor asks for, and leaves its handshake unread. A CA is no visitor.
+pub(crate) async fn peek_name(stream: &TcpStream) -> io::Result<Option<String>> {
+    let mut buffer = vec![0; HELLO_BYTES_MAX];
+    let mut pause = PEEK_PAUSE_MIN;
 
-    let key = PrivateKeyDer::from_pem_slice(given.key_pem.reveal()).ok()?;
-    let key = ring::sign::any_supported_type(&key).ok()?;
-    Some(CertifiedKey::new(chain, key))
+    loop {
+        let count = stream.peek(&mut buffer).await?;
+        let mut unread = &buffer[..count];
+        let mut acceptor = Acceptor::default();
+
+        while !unread.is_empty() {
+            acceptor.read_tls(&mut unread)?;
+            match acceptor.accept() {
+                Ok(Some(accepted)) => {
+                    let hello = accepted.client_hello();
+                    let is_visitor = !is_challenge(&hello);
+                    return Ok(hello
+                        .server_name()
+                        .filter(|_| is_visitor)
+                        .map(str::to_owned));
+                }
+                Ok(None) => {}
+                Err(_) => return Ok(None),
+            }
+        }
+        if count == 0 || count == buffer.len() {
+            return Ok(None);
+        }
+
+        // The socket stays readable, so nothing signals that the rest has arrived.
+        tokio::time::sleep(pause).await;
+        pause *= 2;
+    }
+}
+
+fn is_challenge(hello: &ClientHello<'_>) -> bool {
+    hello.alpn().is_some_and(|it| it.eq([ACME]))
 }
 
 /// ChaCha20 is several times faster than AES on a Raspberry Pi before the model 5.

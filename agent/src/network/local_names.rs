@@ -40,7 +40,10 @@ pub(super) async fn announce(own: NodeId, mut map: watch::Receiver<NetworkMap>) 
 /// Without a floating address, each node answers with its own, and a client can use any of them.
 fn local_names(map: &NetworkMap, own: NodeId) -> Option<LocalNames> {
     let routes = map.services.values().flat_map(|it| &it.routes);
-    let all = routes.flat_map(|it| it.route.names()).map(|it| it.as_str());
+    let of_routes = routes.flat_map(|it| it.route.names());
+    let all = of_routes
+        .chain(map.proxy.dashboard_domain())
+        .map(|it| it.as_str());
     let names: BTreeSet<String> = all
         .filter(|it| it.ends_with(".local") && !it.starts_with('*'))
         .map(str::to_owned)

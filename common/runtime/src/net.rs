@@ -6,6 +6,7 @@ pub mod http;
 pub mod link;
 mod listen;
 pub mod quota;
+pub mod relay;
 mod users;
 
 pub use error::ConnectError;

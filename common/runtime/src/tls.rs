@@ -44,6 +44,16 @@ pub enum Caller {
     Operator(common::OperatorId),
 }
 
+/// Prepares the certificate of a site for a server.
+pub fn load_site_certificate(given: &common::domains::CertifiedKey) -> Option<CertifiedKey> {
+    let chain = CertificateDer::pem_slice_iter(given.chain_pem.as_bytes());
+    let chain = chain.collect::<Result<_, _>>().ok()?;
+
+    let key = PrivateKeyDer::from_pem_slice(given.key_pem.reveal()).ok()?;
+    let key = rustls::crypto::ring::sign::any_supported_type(&key).ok()?;
+    Some(CertifiedKey::new(chain, key))
+}
+
 impl Caller {
     /// Returns the node in the certificate, even if the certificate has expired.
     pub fn member(&self) -> Option<&Member> {

@@ -15,6 +15,8 @@ pub const TUNNEL: u16 = 7375;
 pub const WIREGUARD: u16 = 7376;
 /// This port carries the VXLAN traffic of encrypted networks, inside the WireGuard tunnel.
 pub const ENCRYPTED_TUNNEL: u16 = 7377;
+/// The managers serve the dashboard on this port, once a user has started it.
+pub const DASHBOARD: u16 = 7380;
 /// The agent serves DNS on this port, for the containers of its node.
 pub const DNS: u16 = 5399;
 

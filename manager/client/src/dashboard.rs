@@ -1,39 +1,52 @@
-//! Starts and stops the dashboard. It runs on the manager that the client is connected to.
+//! Starts and stops the dashboard, and logs its visitors in and out.
 
 use crate::connection::Client;
 use crate::error::Error;
 use crate::operators::Access;
+use common::domains::DomainName;
 use proto::v1;
 use std::net::SocketAddr;
 
-#[derive(Debug, Clone)]
-pub struct DashboardLogin {
-    /// The URL works only once.
-    pub url: String,
-    /// The SHA-256 digest of the certificate. On a loopback address, the dashboard has none.
-    pub fingerprint: Option<String>,
+/// What is `None` stays as it is.
+#[derive(Debug, Clone, Default)]
+pub struct DashboardOptions {
+    pub listen: Option<SocketAddr>,
+    pub domain: Option<DomainName>,
 }
 
 impl Client {
-    /// Starts the dashboard if necessary, and creates a login. Without `listen`, a running
-    /// dashboard keeps its address, and a new one uses that of the manager.
+    /// Starts the dashboard on all managers if necessary, and creates an invitation.
     pub async fn open_dashboard(
         &self,
         access: Access,
-        listen: Option<SocketAddr>,
-    ) -> Result<DashboardLogin, Error> {
+        options: &DashboardOptions,
+    ) -> Result<v1::OpenDashboardResponse, Error> {
         let request = v1::OpenDashboardRequest {
             is_read_only: access == Access::ReadOnly,
-            listen: listen.map(|it| it.to_string()).unwrap_or_default(),
+            listen: options.listen.map(|it| it.to_string()),
+            domain: options.domain.as_ref().map(ToString::to_string),
         };
         let response = self.control().await?.open_dashboard(request).await?;
 
-        let answer = self.read(response);
-        let has_certificate = !answer.fingerprint.is_empty();
-        Ok(DashboardLogin {
-            url: answer.login_url,
-            fingerprint: has_certificate.then_some(answer.fingerprint),
-        })
+        Ok(self.read(response))
+    }
+
+    /// Uses up an invitation, and returns the token of a session.
+    pub async fn log_in_to_dashboard(&self, invitation: &str) -> Result<String, Error> {
+        let token = invitation.to_owned();
+        let request = v1::DashboardToken { token };
+        let response = self.control().await?.log_in_to_dashboard(request).await?;
+
+        Ok(self.read(response).token)
+    }
+
+    pub async fn log_out_of_dashboard(&self, session: &str) -> Result<(), Error> {
+        let token = session.to_owned();
+        let request = v1::DashboardToken { token };
+        let response = self.control().await?.log_out_of_dashboard(request).await?;
+
+        self.read(response);
+        Ok(())
     }
 
     /// Stops the dashboard, and ends all logins.

@@ -74,7 +74,7 @@ pub use connection::operator::OperatorFile;
 pub use connection::passwords::{AskPassword, PasswordQuestion};
 pub use connection::ssh;
 pub use connection::{Answer, Calls, Client, Force, Risks};
-pub use dashboard::DashboardLogin;
+pub use dashboard::DashboardOptions;
 pub use domains::{RequestLog, ServedRequest};
 pub use error::{Error, ErrorKind};
 pub use event::Event;

@@ -6,6 +6,7 @@
 pub mod autoscaling;
 pub mod backups;
 pub mod configs;
+pub mod dashboard;
 pub mod domains;
 mod edit;
 pub mod floating_addresses;

@@ -8,6 +8,7 @@ pub mod backups;
 pub mod ca_rotation;
 pub mod change;
 pub mod configs;
+pub mod dashboard;
 pub mod deployments;
 pub mod domains;
 mod event_log;
@@ -104,6 +105,7 @@ pub struct Tables {
     pub(crate) alerts: Arc<alerts::Alerts>,
     pub(crate) domains: Arc<domains::Domains>,
     pub(crate) floating_addresses: BTreeMap<Ipv4Addr, FloatingAddress>,
+    pub(crate) dashboard: Option<Arc<dashboard::Dashboard>>,
 }
 
 /// Lookup tables derived from [`Tables`].

@@ -13,6 +13,7 @@ pub mod ca;
 pub mod certificates;
 pub(crate) mod configs;
 mod connection;
+pub(crate) mod dashboard;
 pub mod demotion;
 pub(crate) mod doctor;
 pub(crate) mod domains;

@@ -7,7 +7,9 @@ pub(super) const FORWARDED: &str = "skep-forwarded";
 pub(super) const CONTACTED_NODE: &str = "skep-asked";
 /// The user that has run the command, such as `pi@rasp1`.
 pub(super) const AUTHOR: &str = "skep-author";
-/// Marks the calls of a read-only operator.
+/// The ID of that user, if it is an operator.
+pub(super) const OPERATOR: &str = "skep-operator";
+/// Marks the calls of a read-only operator or login.
 pub(super) const READ_ONLY: &str = "skep-read-only";
 /// The node for which a manager forwards a call.
 pub(super) const ON_BEHALF: &str = "skep-on-behalf";

@@ -4,7 +4,6 @@
 use crate::cluster::ClusterHandle;
 use crate::features::alerts::DeliveryFailures;
 use crate::features::images::search::SharedPulls;
-use dashboard::Dashboard;
 
 #[derive(Debug, Clone, Default)]
 pub enum LocalRole {
@@ -30,7 +29,6 @@ pub enum LocalRole {
 #[derive(Debug, Clone)]
 pub struct Backend {
     pub cluster: ClusterHandle,
-    pub(crate) dashboard: Dashboard,
     pub(crate) delivery_failures: DeliveryFailures,
     pub(crate) image_pulls: SharedPulls,
 }

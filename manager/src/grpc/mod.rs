@@ -8,6 +8,7 @@
 mod access;
 mod calls;
 mod context;
+pub(crate) mod dashboard_server;
 mod errors;
 mod handlers;
 mod headers;

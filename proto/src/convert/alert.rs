@@ -38,3 +38,9 @@ impl fmt::Debug for v1::OpenDashboardResponse {
             .finish_non_exhaustive()
     }
 }
+
+impl fmt::Debug for v1::DashboardToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DashboardToken").finish_non_exhaustive()
+    }
+}

@@ -4,8 +4,8 @@ use super::field::{enums, oneofs, same_messages};
 use crate::v1;
 use common::domains::traffic::{Answers, LoggedRequest, ServiceTraffic, Traffic, TrafficReport};
 use common::domains::{
-    AcmeSettings, Auth, CertifiedKey, DomainSettingsUpdate, Logins, ProxyConfig, ProxySettings,
-    Route, RouteProtocol, TlsMode,
+    AcmeSettings, Auth, CertifiedKey, DashboardRelay, DomainSettingsUpdate, Logins, ProxyConfig,
+    ProxySettings, Route, RouteProtocol, TlsMode,
 };
 
 same_messages! {
@@ -15,6 +15,7 @@ same_messages! {
     "domain_settings": DomainSettingsUpdate;
     "certified_key": CertifiedKey;
     "proxy_config": ProxyConfig;
+    "dashboard_relay": DashboardRelay;
     "logins": Logins;
     "answers": Answers;
     "traffic": Traffic;

@@ -3,7 +3,7 @@
 use super::{ProxyTable, Site, SiteRoute};
 use common::domains::name::find_covering;
 use common::domains::{ACME_PATH, DomainName, TlsMode};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 const TOKEN_LENGTH_MAX: usize = 256;
 
@@ -40,6 +40,8 @@ pub enum Refusal {
     NotAllowed,
     UntrustedProxy,
     NoCertificate,
+    /// The request is for the dashboard, whose TLS only the managers end.
+    NeedsOwnConnection,
 }
 
 impl ProxyTable {
@@ -58,6 +60,14 @@ impl ProxyTable {
         }
         if let Err(refusal) = site.admit(request) {
             return Decision::Refuse(refusal);
+        }
+
+        if self.config.dashboard_domain() == Some(name) {
+            return if request.is_https {
+                Decision::Refuse(Refusal::NeedsOwnConnection)
+            } else {
+                Decision::Redirect(self.origin(&host, true, has_port))
+            };
         }
 
         let needs_https = site.tls == TlsMode::Auto && !request.is_https;
@@ -79,6 +89,31 @@ impl ProxyTable {
             Some(route) => Decision::Forward(route),
             None => Decision::Refuse(Refusal::UnknownPath),
         }
+    }
+
+    /// Returns the managers, if a TLS connection for this name belongs to the dashboard.
+    pub fn dashboard_for(
+        &self,
+        name: &str,
+        client: IpAddr,
+        own: IpAddr,
+    ) -> Option<Vec<SocketAddr>> {
+        let dashboard = self.config.dashboard.as_ref()?;
+        let domain = dashboard
+            .domain
+            .as_ref()
+            .filter(|it| it.matches_host(name))?;
+
+        let facts = RequestFacts {
+            host: name,
+            path: "/",
+            is_https: true,
+            client,
+            is_relayed: false,
+            own,
+        };
+        self.sites.get(domain)?.admit(facts).ok()?;
+        Some(dashboard.addresses())
     }
 
     /// Only the cluster's own account at the CA can use such an answer, so any token gets one.

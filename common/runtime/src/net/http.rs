@@ -12,11 +12,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 pub use tonic::body::Body;
 
+const BACKLOG: u32 = 128;
 const CONNECTIONS_MAX: usize = 64;
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 24;
 /// Connections and requests are throttled for each IP address, because the server shares a thread
@@ -45,9 +46,38 @@ pub fn serve(
     let listener = TcpListener::from_std(listener)?;
     let address = listener.local_addr()?;
 
-    let accepting = accept(scope.clone(), listener, tls, handler);
-    scope.spawn_until_cancelled("http listener", OnFailure::Log, accepting);
+    serve_on(scope, listener, tls, handler);
     Ok(address)
+}
+
+pub fn serve_on(scope: &Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
+    accept_on(scope, listener, move |stream, permit| {
+        connect(stream, tls.clone(), Arc::new(permit), Arc::clone(&handler))
+    });
+}
+
+/// Listens on an address that this machine may get only later, such as a floating one.
+pub fn listen_in_advance(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    socket.set_reuseaddr(true)?;
+    socket2::SockRef::from(&socket).set_freebind_v4(true)?;
+
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// Runs `handle` for each connection within the limits, until the scope is cancelled.
+pub fn accept_on<F: Future<Output = ()> + Send + 'static>(
+    scope: &Scope,
+    listener: TcpListener,
+    handle: impl Fn(TcpStream, Permit) -> F + Send + 'static,
+) {
+    let accepting = accept(scope.clone(), listener, handle);
+    scope.spawn_until_cancelled("http listener", OnFailure::Log, accepting);
 }
 
 pub fn response(status: StatusCode, content_type: &'static str, text: String) -> Response<Body> {
@@ -66,7 +96,11 @@ pub fn response(status: StatusCode, content_type: &'static str, text: String) ->
     response
 }
 
-async fn accept(scope: Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
+async fn accept<F: Future<Output = ()> + Send + 'static>(
+    scope: Scope,
+    listener: TcpListener,
+    handle: impl Fn(TcpStream, Permit) -> F,
+) {
     let all = Quota::new(CONNECTIONS_MAX);
     let of_address = Quota::new(CONNECTIONS_PER_ADDRESS_MAX);
 
@@ -79,7 +113,11 @@ async fn accept(scope: Scope, listener: TcpListener, tls: Option<TlsAcceptor>, h
             continue;
         };
 
-        let connection = connect(stream, tls.clone(), Arc::new(permit), Arc::clone(&handler));
+        // The connection also works without these options.
+        drop(stream.set_nodelay(true));
+        drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
+
+        let connection = handle(stream, permit);
         scope.spawn_until_cancelled("http connection", OnFailure::Log, async move {
             Box::pin(connection).await;
             drop(slot);
@@ -102,10 +140,6 @@ async fn connect(
             handler(request).await
         })
     });
-
-    // The connection also works without these options.
-    drop(stream.set_nodelay(true));
-    drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
 
     let Some(tls) = tls else {
         return answer(Box::new(stream), handler).await;
@@ -133,7 +167,7 @@ async fn answer(stream: Box<dyn Stream>, handler: Handler) {
         .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
 
-    if let Err(error) = served.await {
+    if let Err(error) = served.with_upgrades().await {
         tracing::debug!(%error, "an HTTP connection has failed");
     }
 }

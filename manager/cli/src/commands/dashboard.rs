@@ -4,7 +4,8 @@ use crate::args::format::Format;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
-use client::{Access, Client, DashboardLogin};
+use client::{Access, Client, DashboardOptions};
+use common::domains::DomainName;
 use std::net::SocketAddr;
 
 #[derive(Debug, Args)]
@@ -12,12 +13,15 @@ pub(super) struct Dashboard {
     /// Print a login link that gives read-only access
     #[arg(long)]
     read_only: bool,
-    /// Address on the manager where the dashboard listens. It uses HTTPS, except on 127.0.0.1
-    /// [default: the manager's IP address, port 7380]
+    /// Serve the dashboard under this name, with a certificate as for any other domain
+    #[arg(long, value_name = "NAME")]
+    domain: Option<DomainName>,
+    /// Address on which each manager listens: 0.0.0.0:PORT, or 127.0.0.1:PORT for plain HTTP
+    /// [default: its own and the floating addresses, port 7380]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// Stop the dashboard, and end all logins
-    #[arg(long, conflicts_with_all = ["read_only", "listen"])]
+    /// Stop the dashboard, end all logins, and forget its settings
+    #[arg(long, conflicts_with_all = ["read_only", "listen", "domain"])]
     stop: bool,
     /// Output format: table or json
     #[arg(long, default_value = "table")]
@@ -35,22 +39,35 @@ pub(super) async fn run(client: &Client, given: Dashboard) -> Result<(), CliErro
     } else {
         Access::Full
     };
-    let DashboardLogin { url, fingerprint } = client.open_dashboard(access, given.listen).await?;
+    let options = DashboardOptions {
+        listen: given.listen,
+        domain: given.domain,
+    };
+    let opened = client.open_dashboard(access, &options).await?;
+
+    let (best, others) = opened
+        .origins
+        .split_first()
+        .ok_or_else(|| CliError::failed("the dashboard has no address"))?;
+    let url = format!("{best}{}", opened.login_path);
+    let fingerprint = opened.fingerprint;
 
     if given.format == Format::Json {
-        let fingerprint = fingerprint.unwrap_or_default();
-        let json = serde_json::json!({"URL": url, "Fingerprint": fingerprint});
+        let json = serde_json::json!({"URL": url, "Addresses": opened.origins, "Fingerprint": fingerprint});
         return out::line(&json.to_string());
     }
 
     out::line(&format!(
         "Open this address within 10 minutes. It works once:\n\n    {url}\n"
     ))?;
-    if let Some(fingerprint) = fingerprint {
+    if !others.is_empty() {
+        out::line(&format!("It may also begin with {}.", others.join(" or ")))?;
+    }
+    if !fingerprint.is_empty() {
         out::line(&format!(
-            "The browser warns about the self-signed certificate. Its SHA-256 fingerprint is\n\
+            "Without a domain, the browser warns about the certificate. Its SHA-256 fingerprint is\n\
              {fingerprint}\n"
         ))?;
     }
-    out::line("The dashboard runs until `skep dashboard --stop`, or until this manager restarts.")
+    out::line("The dashboard runs on all managers, until `skep dashboard --stop`.")
 }

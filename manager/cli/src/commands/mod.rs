@@ -157,6 +157,11 @@ Examples:
   skep logs --tail 100 --since 10m web db")]
     Logs(service_logs::Logs),
     /// Start the web dashboard, and print an address to log in
+    #[command(after_help = "\
+Examples:
+  skep dashboard
+  skep dashboard --domain skep.local    # one address, whichever node fails
+  skep dashboard --read-only")]
     Dashboard(dashboard::Dashboard),
     /// Manage domains and their certificates
     ///

@@ -92,6 +92,7 @@ impl NetworkMapBuilder {
             }
             Event::NodeChanged(node) => {
                 self.peers.insert(node);
+                self.is_proxy_outdated |= state.dashboard().is_some();
                 self.services.extend(state.services_on(node));
                 // Attachable networks reserve addresses for every node of the cluster.
                 if state.node(node).is_some() != self.map.peers.contains_key(&node) {

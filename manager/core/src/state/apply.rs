@@ -198,6 +198,7 @@ impl State {
             Change::AddFloatingAddress(floating) => self.add_floating_address(*floating),
             Change::RemoveFloatingAddress(address) => self.remove_floating_address(*address),
             Change::Domain(change) => self.change_domains(change),
+            Change::Dashboard(change) => self.change_dashboard(change),
             Change::Alert(change) => self.change_alerts(change),
         }
     }

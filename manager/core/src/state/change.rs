@@ -3,6 +3,7 @@
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::BackupChange;
+use crate::state::dashboard::DashboardChange;
 use crate::state::deployments::DeploymentChange;
 use crate::state::domains::DomainChange;
 use crate::state::image_updates::ImageUpdateChange;
@@ -238,6 +239,7 @@ pub enum Change {
     Backup(BackupChange),
     /// Changes the certificates of domains, and the settings of the proxies.
     Domain(DomainChange),
+    Dashboard(DashboardChange),
     AddFloatingAddress(FloatingAddress),
     RemoveFloatingAddress(Ipv4Addr),
 }

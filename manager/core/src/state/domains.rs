@@ -281,7 +281,8 @@ impl State {
     pub fn names_with_tls(&self) -> BTreeSet<&DomainName> {
         let routes = self.routes().map(|(_, route)| route);
         let with_tls = routes.filter(|it| it.tls == TlsMode::Auto);
-        with_tls.flat_map(Route::names).collect()
+        let of_routes = with_tls.flat_map(Route::names);
+        of_routes.chain(self.dashboard_domain()).collect()
     }
 
     pub fn issuer_for(&self, name: &DomainName) -> Issuer {
@@ -320,13 +321,14 @@ impl State {
         Some(self.config_named(ConfigKind::Secret, name.as_str())?.id)
     }
 
-    /// The nodes get only the keys of names that are in use.
+    /// The nodes get only the keys of names that are in use, and not that of the dashboard.
     pub fn proxy_config(&self) -> ProxyConfig {
         let domains = self.domains();
         let mut config = ProxyConfig {
             settings: domains.proxy.clone(),
             account_thumbprint: domains.account.as_ref().map(|it| it.thumbprint.clone()),
             logins: domains.logins.clone(),
+            dashboard: self.dashboard_relay(),
             ..ProxyConfig::default()
         };
         if domains.certificates.is_empty() && domains.orders.is_empty() {
@@ -334,7 +336,9 @@ impl State {
         }
 
         for name in self.names_with_tls() {
-            if let Some(certificate) = domains.certificates.get(name) {
+            if let Some(certificate) = domains.certificates.get(name)
+                && Some(name) != self.dashboard_domain()
+            {
                 config
                     .certificates
                     .insert(name.clone(), certificate.key.clone());

@@ -5,6 +5,7 @@ use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::{BackupChange, BackupPart};
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
+use crate::state::dashboard::DashboardChange;
 use crate::state::deployments::DeploymentChange;
 use crate::state::domains::DomainChange;
 use crate::state::image_updates::ImageUpdateChange;
@@ -259,6 +260,7 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         Change::AddFloatingAddress(it) => entry(Cluster, "add-address", it.address.to_string()),
         Change::RemoveFloatingAddress(it) => entry(Cluster, "remove-address", it.to_string()),
         Change::Domain(change) => of_domain(change)?,
+        Change::Dashboard(change) => of_dashboard(change)?,
         Change::Alert(change) => of_alert(change)?,
         Change::ObserveTask {
             task,
@@ -274,6 +276,19 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         | Change::RemoveTask { .. }
         | Change::RevokeCertificates { .. }
         | Change::SetPeerKey { .. } => return None,
+    })
+}
+
+fn of_dashboard(change: &DashboardChange) -> Option<Entry> {
+    let event = |action| entry(ObjectKind::Cluster, action, "dashboard");
+
+    Some(match change {
+        DashboardChange::Start(_) => event("start"),
+        DashboardChange::Configure(_) => event("update"),
+        DashboardChange::Stop => event("stop"),
+        DashboardChange::Invite(login) if login.is_read_only => event("login").with("read-only"),
+        DashboardChange::Invite(_) => event("login"),
+        DashboardChange::LogIn { .. } | DashboardChange::LogOut { .. } => return None,
     })
 }
 

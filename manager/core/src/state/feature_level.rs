@@ -45,6 +45,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Replication(_)
         | Change::Backup(_)
         | Change::Domain(_)
+        | Change::Dashboard(_)
         | Change::AddFloatingAddress(_)
         | Change::RemoveFloatingAddress(_)
         | Change::Network(_)

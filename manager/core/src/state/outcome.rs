@@ -89,6 +89,8 @@ pub enum Conflict {
     Domain(#[from] crate::state::domains::DomainConflict),
     #[error(transparent)]
     Address(#[from] AllocationError),
+    #[error("this login address was used already, or has expired")]
+    InvitationInvalid,
     #[error("the cluster already exists")]
     ClusterExists,
     #[error("a rotation of the CA is in progress already")]

@@ -20,7 +20,8 @@ const OWN_CERTIFICATE_WARNING: Duration = Duration::from_secs(14 * 86_400);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainView {
     pub url: String,
-    pub service: Name,
+    /// `None` stands for the dashboard.
+    pub service: Option<Name>,
     pub target: String,
     /// Who has issued the certificate, and when it expires.
     pub certificate: Option<(String, WallTime)>,
@@ -39,7 +40,35 @@ pub fn domains(view: ClusterView<'_>) -> Vec<DomainView> {
                 .map(|name| of_name(view, service, route, name)),
         );
     }
+    views.extend(of_dashboard(view));
     views
+}
+
+fn of_dashboard(view: ClusterView<'_>) -> Option<DomainView> {
+    let name = view.state.dashboard_domain()?;
+    let certificate = view.state.domains().certificates.get(name);
+
+    Some(DomainView {
+        url: format!("https://{name}"),
+        service: None,
+        target: "the dashboard".to_owned(),
+        certificate: certificate.map(|it| (it.issuer.to_string(), it.expires)),
+        problem: of_proxy_ports(view).or_else(|| of_certificate(view, name)),
+    })
+}
+
+fn of_proxy_ports(view: ClusterView<'_>) -> Option<String> {
+    let ports = view
+        .state
+        .domains()
+        .proxy
+        .ports()
+        .map(|it| (Protocol::Tcp, it));
+
+    let obstacle = obstacles::of_ports(view.state, ports.into_iter()).pop()?;
+    Some(format!(
+        "{obstacle}: stop it, or move the proxy with `skep domain config`"
+    ))
 }
 
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
@@ -136,22 +165,14 @@ fn of_name(
         .certificates
         .get(name)
         .filter(|_| has_tls);
-    let ports = view
-        .state
-        .domains()
-        .proxy
-        .ports()
-        .map(|it| (Protocol::Tcp, it));
-    let problem = obstacles::of_ports(view.state, ports.into_iter())
-        .pop()
-        .map(|it| format!("{it}: stop it, or move the proxy with `skep domain config`"))
+    let problem = of_proxy_ports(view)
         .or_else(|| of_certificate(view, name).filter(|_| has_tls))
         .or_else(|| of_auth(view, route).filter(|_| !is_redirect))
         .or_else(|| of_tasks(view, service).filter(|_| !is_redirect));
 
     DomainView {
         url,
-        service: service.spec.name.clone(),
+        service: Some(service.spec.name.clone()),
         target,
         certificate: certificate.map(|it| (it.issuer.to_string(), it.expires)),
         problem,

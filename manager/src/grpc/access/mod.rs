@@ -15,6 +15,22 @@ use tonic::Status;
 
 pub(super) const OPERATOR_REMOVED: &str = "this operator was removed from the cluster";
 
+/// The dashboard of this manager attaches it to its calls. No other caller can.
+#[derive(Debug, Clone)]
+pub(super) struct Visitor {
+    /// The user that has created the login. `None` stands for the dashboard itself.
+    pub(super) user: Option<String>,
+    pub(super) is_read_only: bool,
+}
+
+/// Returns the name for the event log, if the visitor may make this call.
+pub(super) fn check_visitor(visitor: &Visitor, rule: &Rule) -> Reply<Option<String>> {
+    if visitor.is_read_only && !rule.only_reads() {
+        return Err(denied("this login may only read"));
+    }
+    Ok(visitor.user.as_ref().map(|it| format!("{it} (dashboard)")))
+}
+
 /// Returns the name of the operator, if it may make this call.
 pub(super) fn check_operator(state: &State, id: OperatorId, rule: &Rule) -> Reply<String> {
     let Some((name, operator)) = state.operator(id) else {

@@ -182,9 +182,13 @@ table::calls! {
         read_request_logs(Empty) -> ReadRequestLogsResponse
             = domains::read_logs, Users, Leader, OnlyReads;
         open_dashboard(OpenDashboardRequest) -> OpenDashboardResponse
-            = dashboard::open, Users, Local, Privileged;
+            = dashboard::open, Users, Leader, Privileged;
+        log_in_to_dashboard(DashboardToken) -> DashboardToken
+            = dashboard::log_in, Users, Leader, Privileged;
+        log_out_of_dashboard(DashboardToken) -> Empty
+            = dashboard::log_out, Users, Leader, Privileged;
         stop_dashboard(Empty) -> Empty
-            = dashboard::stop, Users, Local, Privileged;
+            = dashboard::stop, Users, Leader, Privileged;
 
         add_operator(AddOperatorRequest) -> AddOperatorResponse
             = operators::add, Users, Leader, Privileged;

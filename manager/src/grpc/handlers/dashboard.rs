@@ -1,62 +1,51 @@
-//! Starts the dashboard. It makes the same calls as the command line, through the same middleware,
-//! with the rights and the name of the user that has created the login.
+//! The calls of `skep dashboard`, and those with which its visitors log in and out.
 
+use crate::features::dashboard::{self, NewLogin};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid};
-use crate::grpc::server;
-use ::dashboard::{Calls, Login, Role};
-use http::Request;
+use crate::grpc::headers::{AUTHOR, OPERATOR};
+use manager_core::state::dashboard::DashboardSettings;
 use proto::v1;
-use std::net::SocketAddr;
-use tonic::service::Routes;
-use tonic::{Status, body::Body};
-use tower::{Layer as _, ServiceExt as _};
 
 pub(crate) async fn open(
     call: &Context,
     request: v1::OpenDashboardRequest,
 ) -> Reply<v1::OpenDashboardResponse> {
-    let listen = read_listen_address(&request.listen)?;
-    let role = if request.is_read_only {
-        Role::Viewer
-    } else {
-        Role::Admin
+    let listen = request.listen.map(|it| it.parse()).transpose();
+    let domain = request.domain.map(|it| it.parse()).transpose();
+    let settings = DashboardSettings {
+        listen: listen.map_err(invalid)?,
+        domain: domain.map_err(invalid)?,
     };
-    let login = Login {
-        role,
-        calls: calls_as_this_client(call),
+    let login = NewLogin {
+        user: call.header(AUTHOR).unwrap_or_default(),
+        operator: call.header(OPERATOR),
+        is_read_only: request.is_read_only,
+        contacted: call.contacted_node(),
     };
 
-    let own_address = call.cluster().address().ip();
-    let opened = call.backend.dashboard.open(own_address, listen, login);
-    opened
-        .await
-        .map_err(|error| Status::failed_precondition(error.to_string()))
+    let invitation = dashboard::invite(call.cluster(), settings, login).await?;
+    Ok(v1::OpenDashboardResponse {
+        origins: invitation.origins,
+        login_path: format!("{}{}", ::dashboard::LOGIN_PATH, invitation.token),
+        fingerprint: invitation.fingerprint.unwrap_or_default(),
+    })
 }
 
-pub(crate) async fn stop(call: &Context, _: v1::Empty) -> Reply<v1::Empty> {
-    call.backend.dashboard.stop().await;
+pub(crate) async fn log_in(
+    call: &Context,
+    request: v1::DashboardToken,
+) -> Reply<v1::DashboardToken> {
+    let token = dashboard::log_in(call.cluster(), &request.token).await?;
+    Ok(v1::DashboardToken { token })
+}
+
+pub(crate) async fn log_out(call: &Context, request: v1::DashboardToken) -> Reply<v1::Empty> {
+    dashboard::log_out(call.cluster(), &request.token).await?;
     Ok(v1::Empty {})
 }
 
-fn read_listen_address(given: &str) -> Reply<Option<SocketAddr>> {
-    if given.is_empty() {
-        return Ok(None);
-    }
-    match given.parse() {
-        Ok(address) => Ok(Some(address)),
-        Err(_) => Err(invalid("expected an address as IP:PORT")),
-    }
-}
-
-fn calls_as_this_client(call: &Context) -> Calls {
-    let roles = &call.services.roles;
-    let routes = server::user_routes(Routes::default(), roles.clone());
-    let service = server::middleware(roles.clone()).layer(routes);
-
-    let client = call.client().clone();
-    Calls::new(service.map_request(move |mut request: Request<Body>| {
-        request.extensions_mut().insert(client.clone());
-        request
-    }))
+pub(crate) async fn stop(call: &Context, _: v1::Empty) -> Reply<v1::Empty> {
+    dashboard::stop(call.cluster()).await?;
+    Ok(v1::Empty {})
 }

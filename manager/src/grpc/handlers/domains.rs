@@ -58,7 +58,7 @@ fn write_view(view: DomainView) -> v1::DomainView {
 
     v1::DomainView {
         url: view.url,
-        service: view.service.to_string(),
+        service: view.service.map(|it| it.to_string()).unwrap_or_default(),
         target: view.target,
         issuer: issuer.unwrap_or_default(),
         expires_millis: expires.map(|it| it.0),

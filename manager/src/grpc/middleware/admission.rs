@@ -3,9 +3,11 @@
 
 use super::forwarding::{Routed, forward_to_leader};
 use crate::cluster::{ClusterHandle, voters};
-use crate::grpc::access::{self, Access, CallTarget, Rule};
+use crate::grpc::access::{self, Access, CallTarget, Rule, Visitor};
 use crate::grpc::errors::Reply;
-use crate::grpc::headers::{AUTHOR, CONTACTED_NODE, FORWARDED, ON_BEHALF, READ_ONLY, SERIAL};
+use crate::grpc::headers::{
+    AUTHOR, CONTACTED_NODE, FORWARDED, ON_BEHALF, OPERATOR, READ_ONLY, SERIAL,
+};
 use crate::grpc::local_role::LocalRole;
 use common::NodeId;
 use common::node::Role;
@@ -54,7 +56,16 @@ pub(super) async fn admit(
     let cluster = local_manager(local_role)?;
     let state = cluster.state();
     let author = author(&state, cluster.node(), &client, rule)?;
-    let author = author.map(|it| with_caller(it, request.headers()));
+    let mut author = author.map(|it| with_caller(it, request.headers()));
+    let mut is_read_only = is_read_only(&state, caller);
+
+    if let Some(visitor) = request.extensions().get::<Visitor>() {
+        author = access::check_visitor(visitor, rule)?;
+        is_read_only |= visitor.is_read_only;
+        if author.is_some() && !rule.only_reads() {
+            tracing::info!(visitor = author, call, "audit");
+        }
+    }
 
     let mut target = rule.target;
     if matches!(caller, Caller::Operator(_)) && !rule.only_reads() {
@@ -74,13 +85,11 @@ pub(super) async fn admit(
         // A demoted manager may still have a manager certificate, so check its role in the state.
         access::check(Access::Managers, caller, &state, |_| false)?;
     } else {
-        set_headers(
-            request.headers_mut(),
-            &state,
-            cluster.node(),
-            caller,
-            author,
-        );
+        let headers = request.headers_mut();
+        set_headers(headers, cluster.node(), caller, author);
+        if is_read_only {
+            headers.insert(READ_ONLY, HeaderValue::from_static("true"));
+        }
     }
 
     let raft_node = cluster.raft_node();
@@ -144,14 +153,8 @@ fn with_caller(author: String, headers: &HeaderMap) -> String {
 }
 
 /// Replaces the internal headers, so that callers cannot forge them.
-fn set_headers(
-    headers: &mut HeaderMap,
-    state: &State,
-    me: NodeId,
-    caller: &Caller,
-    author: Option<String>,
-) {
-    for name in [AUTHOR, READ_ONLY, FORWARDED, ON_BEHALF, SERIAL] {
+fn set_headers(headers: &mut HeaderMap, me: NodeId, caller: &Caller, author: Option<String>) {
+    for name in [AUTHOR, OPERATOR, READ_ONLY, FORWARDED, ON_BEHALF, SERIAL] {
         headers.remove(name);
     }
 
@@ -165,8 +168,9 @@ fn set_headers(
         headers.insert(ON_BEHALF, node_value(member.node));
         headers.insert(SERIAL, member.serial.into());
     }
-    if is_read_only(state, caller) {
-        headers.insert(READ_ONLY, HeaderValue::from_static("true"));
+    if let Caller::Operator(operator) = caller {
+        let id = HeaderValue::from_str(&operator.to_string());
+        headers.insert(OPERATOR, id.expect("an ID is ASCII"));
     }
 }
 

@@ -32,6 +32,13 @@ pub enum DomainConflict {
         target: DomainName,
         service: Name,
     },
+    #[error("{name} would lead to both {service} and the dashboard: give each its own name")]
+    Dashboard { name: DomainName, service: Name },
+    #[error(
+        "{service} and the dashboard would both use port {port}: publish another one, or use \
+         `skep dashboard --listen 0.0.0.0:PORT`"
+    )]
+    DashboardPort { service: Name, port: u16 },
     #[error(
         "{service} publishes port {port}, but the proxy needs it for {name}: give {service} a \
          domain instead of the port, or move the proxy with `skep domain config`"
@@ -53,22 +60,37 @@ impl State {
                 return *event == Event::DomainsChanged;
             };
             self.service(*id).is_some_and(|service| {
-                !service.spec.domains.is_empty() || self.proxy_port_of(service).is_some()
+                !service.spec.domains.is_empty()
+                    || self.proxy_port_of(service).is_some()
+                    || self.dashboard_port_conflict(service).is_some()
             })
         };
         if !events.iter().any(is_relevant) {
             return None;
         }
 
-        let conflict = self.route_conflict().or_else(|| self.proxy_port_conflict());
+        let conflict = self
+            .route_conflict()
+            .or_else(|| self.proxy_port_conflict())
+            .or_else(|| {
+                self.active_services()
+                    .find_map(|it| self.dashboard_port_conflict(it))
+            });
         conflict.map(Conflict::Domain)
     }
 
     fn route_conflict(&self) -> Option<DomainConflict> {
         let mut by_name: BTreeMap<&DomainName, Vec<ServiceRoute<'_>>> = BTreeMap::new();
 
-        for this @ (_, route) in self.routes() {
+        for this @ (service, route) in self.routes() {
             for name in route.names() {
+                if Some(name) == self.dashboard_domain() {
+                    return Some(DomainConflict::Dashboard {
+                        name: name.clone(),
+                        service: service.spec.name.clone(),
+                    });
+                }
+
                 let earlier = by_name.entry(name).or_default();
                 if let Some(conflict) = earlier.iter().find_map(|it| between(name, *it, this)) {
                     return Some(conflict);
@@ -80,14 +102,24 @@ impl State {
     }
 
     fn proxy_port_conflict(&self) -> Option<DomainConflict> {
-        let (_, route) = self.routes().next()?;
+        let of_route = self.routes().next().map(|(_, route)| &route.name);
+        let name = of_route.or(self.dashboard_domain())?;
 
         self.active_services().find_map(|service| {
             Some(DomainConflict::ProxyPort {
                 port: self.proxy_port_of(service)?,
                 service: service.spec.name.clone(),
-                name: route.name.clone(),
+                name: name.clone(),
             })
+        })
+    }
+
+    fn dashboard_port_conflict(&self, service: &Service) -> Option<DomainConflict> {
+        let port = self.dashboard()?.settings.port();
+
+        ports::publishes(service, (port, Protocol::Tcp)).then(|| DomainConflict::DashboardPort {
+            service: service.spec.name.clone(),
+            port,
         })
     }
 
