@@ -16,6 +16,13 @@ use proto::v1::task_request::{Operation, Target};
 use proto::v1::{self, task_request};
 use stream::TaskStream;
 
+/// The command for an interactive shell: the best one that the image has.
+pub const SHELL: [&str; 3] = [
+    "sh",
+    "-c",
+    "command -v bash >/dev/null && exec bash; exec sh",
+];
+
 /// A command to run in the container of a task.
 #[derive(Debug, Clone, Default)]
 pub struct Exec {

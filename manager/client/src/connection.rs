@@ -157,6 +157,10 @@ impl Client {
         &self.route.address
     }
 
+    pub(crate) fn is_in_process(&self) -> bool {
+        self.route.in_process.is_some()
+    }
+
     /// Connects to the API of the managers.
     pub(crate) async fn control(&self) -> Result<ControlClient<Transport>, Error> {
         let bytes_max = match self.route.in_process {

@@ -9,6 +9,7 @@ use common::image::ResolveImage;
 use common::service::{Service, ServiceSpec};
 use common::status::TaskView;
 use proto::v1;
+use std::sync::Arc;
 
 /// The new number of replicas of a service.
 #[derive(Debug, Clone)]
@@ -108,6 +109,15 @@ impl Client {
             return Ok(Watched::replicas(service.id));
         }
         Ok(watched(service.id, updated.reached))
+    }
+
+    /// Replaces all tasks of a service, and changes no setting.
+    pub async fn restart_service(&self, service: &Service, risks: Risks) -> Result<Watched, Error> {
+        let mut spec = service.spec.clone();
+        Arc::make_mut(&mut spec.task).force += 1;
+
+        self.update_service(service, &spec, ResolveImage::Never, risks)
+            .await
     }
 
     /// Restores a version of a service. `None` means the previous version.

@@ -12,6 +12,7 @@ mod builds;
 mod changes;
 mod compose_files;
 mod deployment;
+mod pasted;
 mod prepared;
 mod versions;
 
@@ -19,6 +20,7 @@ pub use builds::StackBuildOptions;
 pub use changes::FilesSnapshot;
 pub use compose_files::{ComposeFiles, is_url};
 pub use deployment::Deployment;
+pub use pasted::PastedFile;
 pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 pub use versions::failed_services;
 

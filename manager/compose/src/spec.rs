@@ -13,7 +13,9 @@ mod tools;
 
 pub use builds::{BuildMode, Builds, DueBuild, builds};
 pub use configs::{DeclaredConfig, configs};
-pub use relative_paths::{PathRemark, SentFiles, Surroundings, has_relative_paths};
+pub use relative_paths::{
+    PathRemark, STACKS_DIRECTORY, SentFiles, Surroundings, has_relative_paths,
+};
 
 use crate::load::Loaded;
 use crate::problem::{Fault, Problem, Problems, Report};

@@ -20,8 +20,6 @@ use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::views::ServiceView;
 use client::{Client, Replicas, Watched};
-use common::image::ResolveImage;
-use std::sync::Arc;
 
 // clap can defer a struct, but not a nested enum. These subcommands have the most options.
 #[derive(Debug, Args)]
@@ -289,16 +287,10 @@ pub(super) async fn restart(client: &Client, given: Restart) -> Result<(), CliEr
             .await?
             .value
             .service;
-        let mut spec = service.spec.clone();
-        Arc::make_mut(&mut spec.task).force += 1;
 
-        let send = async |risks| {
-            client
-                .update_service(&service, &spec, ResolveImage::Never, risks)
-                .await
-        };
+        let send = async |risks| client.restart_service(&service, risks).await;
         let watched = given.confirm.send(send).await?;
-        out::line(spec.name.as_str())?;
+        out::line(service.spec.name.as_str())?;
 
         given
             .waiting

@@ -44,7 +44,7 @@ pub enum Purpose {
 #[derive(Debug)]
 pub struct PreparedStack {
     client: Client,
-    spec: StackSpec,
+    pub(super) spec: StackSpec,
     remarks: Vec<PathRemark>,
     resolve_image: ResolveImage,
 }
@@ -87,7 +87,11 @@ impl Client {
         options: DeployOptions,
         purpose: Purpose,
     ) -> Result<PreparedStack, Error> {
-        let declared = compose::spec::configs(loaded).map_err(|it| self.compose_error(it))?;
+        let mut declared = compose::spec::configs(loaded).map_err(|it| self.compose_error(it))?;
+        if !loaded.is_trusted {
+            // The managers then use the version that they have, as for an external one.
+            declared.retain(|it| !matches!(it.content, Content::File(_)));
+        }
         let mut configs = self.read_configs(declared, purpose).await?;
 
         let mut specs = self.specs(loaded).await?;
@@ -170,8 +174,9 @@ impl Client {
     /// manager that answers.
     async fn own_node(&self) -> Result<Option<NodeId>, Error> {
         match self.address() {
-            Address::Socket(_) => {}
-            Address::Ssh(_) | Address::Operator(_) => return Ok(None),
+            // The user of a client within the daemon is at another machine.
+            Address::Socket(_) if !self.is_in_process() => {}
+            Address::Socket(_) | Address::Ssh(_) | Address::Operator(_) => return Ok(None),
         }
 
         let nodes = self.nodes(&["self".to_owned()]).await?.value;

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const STACKS_DIRECTORY: &str = "/srv/skep";
+pub const STACKS_DIRECTORY: &str = "/srv/skep";
 
 /// The machine and the cluster in which a project is deployed.
 #[derive(Debug, Clone, Copy)]

@@ -11,11 +11,6 @@ use common::status::TaskView;
 use futures_util::{StreamExt as _, stream};
 use std::io::IsTerminal as _;
 
-const SHELL: [&str; 3] = [
-    "sh",
-    "-c",
-    "command -v bash >/dev/null && exec bash; exec sh",
-];
 const TASKS_AT_ONCE: usize = 16;
 /// A longer line is printed in parts.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -41,7 +36,7 @@ pub(crate) struct Exec {
 
 pub(super) async fn run(client: &Client, mut given: Exec) -> Result<(), CliError> {
     if given.command.is_empty() {
-        given.command = SHELL.map(str::to_owned).into();
+        given.command = access::SHELL.map(str::to_owned).into();
         given.terminal = TerminalFlags {
             interactive: true,
             tty: std::io::stdin().is_terminal(),
