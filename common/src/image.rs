@@ -4,7 +4,7 @@ mod node_image;
 pub mod platform;
 pub mod registry;
 
-pub use node_image::{BUILT_FROM_LABEL, NodeImage, build_digest, short_digest};
+pub use node_image::{BUILT_FROM_LABEL, NodeImage, build_digest, display_image, short_digest};
 
 use crate::image::registry::Registry;
 use std::fmt;

@@ -19,6 +19,30 @@ pub fn build_digest(seed: u64) -> String {
     format!("sha256:{seed:0DIGITS$x}")
 }
 
+/// Shortens an image reference like Docker: without default parts, and without a digest after a
+/// tag.
+pub fn display_image(given: &str) -> String {
+    let Ok(image) = given.parse::<ImageRef>() else {
+        return given.to_owned();
+    };
+
+    if let Some((tagged, _)) = given.split_once('@') {
+        let last = tagged.rsplit('/').next().unwrap_or(tagged);
+        return if last.contains(':') {
+            tagged.to_owned()
+        } else {
+            given.to_owned()
+        };
+    }
+
+    let full = image.full();
+    let familiar = full.strip_prefix("docker.io/library/");
+    familiar
+        .or_else(|| full.strip_prefix("docker.io/"))
+        .unwrap_or(full)
+        .to_owned()
+}
+
 /// Shortens the digest at the end of an image reference. Any other text stays as it is.
 pub fn short_digest(text: &str) -> String {
     match text.split_once("@sha256:") {

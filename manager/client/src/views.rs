@@ -1,6 +1,6 @@
 //! Responses of the managers, converted from protobuf to validated types.
 
-use common::image::NodeImage;
+use common::image::{NodeImage, display_image};
 use common::network::{Network, Subnet};
 use common::node::{NodeDescription, NodeSpec};
 use common::service::Service;
@@ -10,6 +10,7 @@ use proto::convert::Malformed;
 use proto::v1;
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 #[derive(Debug, Clone)]
@@ -73,6 +74,26 @@ pub struct ImageView {
 }
 
 impl ImageView {
+    /// Returns its tags as Docker shows them, with commas between them.
+    pub fn names(&self) -> String {
+        let mut names: BTreeSet<String> = self.image.tags().map(|it| display_image(it)).collect();
+        if names.is_empty() {
+            // A newer version has the tag now.
+            for reference in &self.image.references {
+                if let Some((repository, _digest)) = reference.split_once('@') {
+                    let name = display_image(repository);
+                    names.insert(format!("{}:<none>", name.trim_end_matches(":latest")));
+                }
+            }
+        }
+
+        if names.is_empty() {
+            "<none>".to_owned()
+        } else {
+            Vec::from_iter(names).join(", ")
+        }
+    }
+
     /// Whether its tag means a newer version by now. Nodes that have not run that one keep the tag.
     pub fn is_outdated_among(&self, all: &[ImageView]) -> bool {
         let own = &self.image;

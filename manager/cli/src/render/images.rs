@@ -8,7 +8,6 @@ use client::views::ImageView;
 use common::formats::units::display_bytes;
 use common::{Stamp, Timestamp};
 use proto::v1::RemovedImages;
-use std::collections::BTreeSet;
 
 const VERSION_LENGTH: usize = 12;
 /// With more nodes, the list shows only their number.
@@ -58,9 +57,9 @@ pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width) -> List {
             } else {
                 ""
             };
-            (names(it) + remark).into()
+            (it.names() + remark).into()
         }),
-        ("", "Image", &|it| names(it).into()),
+        ("", "Image", &|it| it.names().into()),
         ("", "Repository", &|it| first_name(it).repository.into()),
         ("", "Tag", &|it| first_name(it).tag.into()),
         ("IMAGE ID", "ID", &|it| version(it, width).into()),
@@ -88,31 +87,12 @@ struct ImageName {
 }
 
 fn first_name(view: &ImageView) -> ImageName {
-    let names = names(view);
+    let names = view.names();
     let first = names.split(", ").next().unwrap_or_default();
     let (repository, tag) = first.rsplit_once(':').unwrap_or((first, "<none>"));
     ImageName {
         repository: repository.to_owned(),
         tag: tag.to_owned(),
-    }
-}
-
-fn names(view: &ImageView) -> String {
-    let mut names: BTreeSet<String> = view.image.tags().map(|it| display_image(it)).collect();
-    if names.is_empty() {
-        // A newer version has the tag now.
-        for reference in &view.image.references {
-            if let Some((repository, _digest)) = reference.split_once('@') {
-                let name = display_image(repository);
-                names.insert(format!("{}:<none>", name.trim_end_matches(":latest")));
-            }
-        }
-    }
-
-    if names.is_empty() {
-        "<none>".to_owned()
-    } else {
-        Vec::from_iter(names).join(", ")
     }
 }
 

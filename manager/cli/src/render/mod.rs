@@ -41,7 +41,7 @@ pub(super) mod samples;
 pub(super) use common::formats::text::one_line;
 use common::formats::text::wrapped;
 use common::formats::units::display_age;
-use common::image::{ImageRef, short_digest};
+use common::image::{display_image, short_digest};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -101,30 +101,6 @@ fn label_lines(labels: &BTreeMap<String, String>) -> String {
 /// Formats an age, such as `5 minutes ago`.
 fn ago(age: Duration) -> String {
     format!("{} ago", display_age(age))
-}
-
-/// Shortens an image reference like Docker: without default parts, and without a digest after a
-/// tag.
-fn display_image(given: &str) -> String {
-    let Ok(image) = given.parse::<ImageRef>() else {
-        return given.to_owned();
-    };
-
-    if let Some((tagged, _)) = given.split_once('@') {
-        let last = tagged.rsplit('/').next().unwrap_or(tagged);
-        return if last.contains(':') {
-            tagged.to_owned()
-        } else {
-            given.to_owned()
-        };
-    }
-
-    let full = image.full();
-    let familiar = full.strip_prefix("docker.io/library/");
-    familiar
-        .or_else(|| full.strip_prefix("docker.io/"))
-        .unwrap_or(full)
-        .to_owned()
 }
 
 /// Like [`display_image`], with a short digest: `app:1@5e0b9e41d6a3`.
