@@ -144,9 +144,15 @@ impl Difference {
 
     /// Formats the values as `OLD -> NEW`.
     pub fn change(&self) -> String {
-        let old = self.display(self.old.as_ref());
-        let new = self.display(self.new.as_ref());
-        format!("{old} -> {new}")
+        format!("{} -> {}", self.old_text(), self.new_text())
+    }
+
+    pub fn old_text(&self) -> String {
+        self.display(self.old.as_ref())
+    }
+
+    pub fn new_text(&self) -> String {
+        self.display(self.new.as_ref())
     }
 
     fn is_dependency_condition(&self) -> bool {

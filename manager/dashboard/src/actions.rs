@@ -1,67 +1,182 @@
-//! What the buttons do. No action confirms a risk to data: that needs the command line.
+//! What the buttons do.
+//!
+//! A form has the field `action`, and for most actions a `subject`, which names a service, stack,
+//! node or volume. Some have a `value` too.
 
 use crate::error::PageError;
-use crate::view::View;
-use client::{Client, NodeChange, Replicas, Risks};
+use crate::fields::Fields;
+use client::{Client, NodeChange, PrunedImages, Replicas, Risks};
+use common::cluster::alert::ReceiverKind;
+use common::formats::units::display_bytes;
 use common::image::ResolveImage;
 use common::node::Availability;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The field `action` selects what to do, and `value` is its number, if it needs one.
-pub(crate) type Form = BTreeMap<String, String>;
+/// With this field, a form accepts the risks that the visitor has seen.
+pub(crate) const ACCEPTS_RISKS: &str = "accepts-risks";
 
-pub(crate) async fn run(client: &Client, view: &View, form: &Form) -> Result<(), PageError> {
-    let action = form.get("action").map_or("", String::as_str);
-
-    match (view, action) {
-        (View::Service(name), "scale") => {
-            let replicas = Replicas {
-                service: name.to_string(),
-                count: number(form)?,
-            };
-            client.scale_services(&[replicas], Risks::Refuse).await?;
+/// Defines the actions, each with its name in a form.
+macro_rules! actions {
+    ($($variant:ident = $name:literal,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Action {
+            $($variant,)*
         }
-        (View::Service(name), "rollback") => {
-            let version = Some(number(form)?);
+
+        impl Action {
+            const VALUES: &[(&str, Action)] = &[$(($name, Action::$variant),)*];
+
+            pub(crate) fn name(self) -> &'static str {
+                match self {
+                    $(Action::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+actions! {
+    Scale = "scale",
+    Restart = "restart",
+    RollBack = "rollback",
+    LimitMemory = "limit-memory",
+    ResumeAutoscaling = "autoscale",
+    Rebalance = "rebalance",
+    RemoveService = "remove-service",
+    RunJob = "run",
+    PauseSchedule = "pause",
+    ResumeSchedule = "resume",
+    RollBackStack = "rollback-stack",
+    StopStack = "stop-stack",
+    StartStack = "start-stack",
+    RemoveStack = "remove-stack",
+    Drain = "drain",
+    MoveDataAndDrain = "empty",
+    Activate = "activate",
+    MoveVolume = "move",
+    CancelMove = "cancel-move",
+    FailOver = "failover",
+    BackUp = "backup",
+    PruneImages = "prune",
+    AddReceiver = "add-receiver",
+    TestReceiver = "test-receiver",
+    RemoveReceiver = "remove-receiver",
+}
+
+/// What the visitor sees after an action.
+pub(crate) enum Next {
+    SamePage,
+    /// The page no longer exists.
+    Overview,
+    /// No page shows the result.
+    Report {
+        title: &'static str,
+        lines: Vec<String>,
+    },
+}
+
+pub(crate) fn risks(form: &Fields) -> Risks {
+    if form.has(ACCEPTS_RISKS) {
+        Risks::Accept
+    } else {
+        Risks::Refuse
+    }
+}
+
+pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageError> {
+    let action = form
+        .choice("action", Action::VALUES)
+        .ok_or(PageError::NoSuchAction)?;
+    let subject = form.text("subject");
+    let subjects = [subject.to_owned()];
+    let risks = risks(form);
+    let version = || form.has("value").then(|| form.parse("value")).transpose();
+
+    match action {
+        Action::Scale => {
+            let replicas = Replicas {
+                service: subject.to_owned(),
+                count: form.parse("value")?,
+            };
+            client.scale_services(&[replicas], risks).await?;
+        }
+        Action::Restart => {
+            let service = client.service(subject).await?.value.service;
+            Box::pin(client.restart_service(&service, risks)).await?;
+        }
+        Action::RollBack => drop(client.roll_back_service(subject, version()?, risks).await?),
+        Action::LimitMemory => {
+            Box::pin(limit_memory(client, subject, form.parse("value")?, risks)).await?
+        }
+        Action::ResumeAutoscaling => client.resume_autoscaling(subject).await?,
+        Action::Rebalance => client.rebalance_service(subject).await?,
+        Action::RemoveService => {
+            client.remove_services(&subjects).await?;
+            return Ok(Next::Overview);
+        }
+
+        Action::RunJob => drop(client.run_job(subject).await?),
+        Action::PauseSchedule => client.pause_schedule(subject).await?,
+        Action::ResumeSchedule => client.resume_schedule(subject).await?,
+
+        Action::RollBackStack => {
             client
-                .roll_back_service(name.as_str(), version, Risks::Refuse)
+                .roll_back_stack(&form.parse("subject")?, version()?, risks)
                 .await?;
         }
-        (View::Service(name), "restart") => Box::pin(restart(client, name.as_str())).await?,
-        (View::Service(name), "autoscale") => client.resume_autoscaling(name.as_str()).await?,
-        (View::Service(name), "run") => {
-            client.run_job(name.as_str()).await?;
+        Action::StopStack => drop(client.stop_stack(&form.parse("subject")?).await?),
+        Action::StartStack => drop(client.start_stack(&form.parse("subject")?).await?),
+        Action::RemoveStack => {
+            client.remove_stacks(&[form.parse("subject")?]).await?;
+            return Ok(Next::Overview);
         }
-        (View::Node(name), "drain") => {
-            set_availability(client, name.as_str(), Availability::Drain).await?
+
+        Action::Drain => set_availability(client, subject, Availability::Drain, risks).await?,
+        Action::Activate => set_availability(client, subject, Availability::Active, risks).await?,
+        Action::MoveDataAndDrain => client.empty_node(subject, risks).await?,
+
+        Action::MoveVolume => {
+            client
+                .move_volume(subject, form.text("value"), risks)
+                .await?
         }
-        (View::Node(name), "activate") => {
-            set_availability(client, name.as_str(), Availability::Active).await?
+        Action::CancelMove => client.cancel_volume_move(subject).await?,
+        Action::FailOver => client.fail_over_volume(subject, None, risks).await?,
+        Action::BackUp => drop(client.start_backup().await?),
+        Action::PruneImages => return prune_images(client).await,
+
+        Action::AddReceiver => {
+            let kind = form
+                .choice("kind", ReceiverKind::VALUES)
+                .ok_or(PageError::NoSuchAction)?;
+            let name = if form.has("name") {
+                form.text("name")
+            } else {
+                kind.as_str()
+            };
+            client
+                .add_receiver(name, kind, form.text("value").trim())
+                .await?;
         }
-        (View::Stack(name), "rollback") => {
-            let version = Some(number(form)?);
-            client.roll_back_stack(name, version, Risks::Refuse).await?;
-        }
-        (_, _) => return Err(PageError::NoSuchAction),
+        Action::TestReceiver => return test_receivers(client, &subjects).await,
+        Action::RemoveReceiver => client.remove_receivers(&subjects).await?,
     }
-    Ok(())
+    Ok(Next::SamePage)
 }
 
-fn number(form: &Form) -> Result<u32, PageError> {
-    let value = form.get("value").ok_or(PageError::NotANumber)?;
-    value.parse().map_err(|_| PageError::NotANumber)
-}
-
-/// Replaces all tasks, like `service update --force`.
-async fn restart(client: &Client, name: &str) -> Result<(), PageError> {
+async fn limit_memory(
+    client: &Client,
+    name: &str,
+    mebibytes: u32,
+    risks: Risks,
+) -> Result<(), PageError> {
     let service = client.service(name).await?.value.service;
 
     let mut spec = service.spec.clone();
-    Arc::make_mut(&mut spec.task).force += 1;
+    Arc::make_mut(&mut spec.task).limits.memory_bytes = u64::from(mebibytes) << 20;
 
     client
-        .update_service(&service, &spec, ResolveImage::Never, Risks::Refuse)
+        .update_service(&service, &spec, ResolveImage::Never, risks)
         .await?;
     Ok(())
 }
@@ -70,11 +185,45 @@ async fn set_availability(
     client: &Client,
     node: &str,
     availability: Availability,
+    risks: Risks,
 ) -> Result<(), PageError> {
     let change = NodeChange {
         availability: Some(availability),
         ..NodeChange::default()
     };
-    client.update_node(node, &change, Risks::Refuse).await?;
+    client.update_node(node, &change, risks).await?;
     Ok(())
+}
+
+async fn prune_images(client: &Client) -> Result<Next, PageError> {
+    let mut lines = Vec::new();
+    for node in client.prune_images(PrunedImages::FromSkep).await? {
+        let name = node.node_name;
+        lines.push(format!(
+            "{name} has freed {}",
+            display_bytes(node.freed_bytes)
+        ));
+        lines.extend(node.failures.iter().map(|it| format!("{name}: {it}")));
+    }
+
+    if lines.is_empty() {
+        lines.push("No node had any.".to_owned());
+    }
+    Ok(Next::Report {
+        title: "Unused images",
+        lines,
+    })
+}
+
+async fn test_receivers(client: &Client, names: &[String]) -> Result<Next, PageError> {
+    let tested = client.test_receivers(names).await?;
+
+    let lines = tested.iter().map(|it| match it.failure.as_str() {
+        "" => format!("{} has accepted the message.", it.host),
+        failure => format!("{} has not got the message: {failure}", it.host),
+    });
+    Ok(Next::Report {
+        title: "Test",
+        lines: lines.collect(),
+    })
 }

@@ -9,15 +9,19 @@ pub(crate) enum PageError {
     NoSuchPage,
     #[error("there is no such action")]
     NoSuchAction,
-    #[error("expected a number")]
-    NotANumber,
+    #[error("{reason}")]
+    BadField { reason: String },
+    #[error("the form is too large, or has not arrived")]
+    UnreadableForm,
+    #[error("too many shells are open: close one")]
+    TooManyShells,
     #[error("this login is read-only")]
     ReadOnly,
     /// The form lacks the token of the session, so another site may have sent it.
     #[error("reload the page, and try again")]
     ForeignForm,
-    /// The dashboard never confirms a risk to data.
-    #[error("{}. To do it anyway, use the command line.", .0.join(". "))]
+    /// Nothing was changed. The visitor may repeat the action, and accept them.
+    #[error("{}", .0.join(". "))]
     Risks(Vec<String>),
     #[error(transparent)]
     Call(client::Error),
@@ -37,7 +41,10 @@ impl PageError {
         match self {
             PageError::NoSuchPage | PageError::NoSuchAction => StatusCode::NOT_FOUND,
             PageError::ReadOnly | PageError::ForeignForm => StatusCode::FORBIDDEN,
-            PageError::NotANumber | PageError::Risks(_) => StatusCode::CONFLICT,
+            PageError::TooManyShells => StatusCode::SERVICE_UNAVAILABLE,
+            PageError::BadField { .. } | PageError::UnreadableForm | PageError::Risks(_) => {
+                StatusCode::CONFLICT
+            }
             PageError::Call(error) => match error.kind() {
                 ErrorKind::NotFound => StatusCode::NOT_FOUND,
                 ErrorKind::Forbidden => StatusCode::FORBIDDEN,

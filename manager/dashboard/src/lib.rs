@@ -1,145 +1,92 @@
 //! The web dashboard. A manager renders its pages from the same calls that the command line makes.
 //!
-//! It is off until a user asks for a login. Except on loopback, it only speaks HTTPS.
+//! It keeps nothing between requests, so a browser can continue with any manager. Except on
+//! loopback, it only speaks HTTPS.
 
 mod actions;
+mod deploy;
 mod error;
+mod fields;
 mod live;
+mod logs;
 mod pages;
 mod server;
-mod sessions;
+mod session;
+mod shell;
 mod view;
 
 pub use client::Calls;
-pub use sessions::{Login, Role};
+pub use session::{Login, Role};
 
-use proto::v1;
+use common::domains::CertifiedKey;
+use runtime::net::http;
 use runtime::supervisor::Scope;
-use rustls::pki_types::PrivatePkcs8KeyDer;
-use sessions::Sessions;
-use std::net::{IpAddr, SocketAddr};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::Mutex;
 use tokio_rustls::TlsAcceptor;
 
-const PORT: u16 = 7380;
-const STOP_GRACE: Duration = Duration::from_secs(1);
+/// The token of an invitation follows this path.
+pub const LOGIN_PATH: &str = "/login/";
+
+/// What the dashboard needs from the manager in which it runs.
+pub trait Manager: std::fmt::Debug + Send + Sync {
+    /// Finds the login with this token, which a browser has in its cookie.
+    fn login(&self, token: &str) -> Option<Login>;
+
+    /// Returns the calls with which the dashboard logs visitors in and out.
+    fn own_calls(&self) -> Calls;
+
+    /// Returns the certificate for a browser that asks for this name.
+    fn certificate(&self, name: Option<&str>) -> Option<CertifiedKey>;
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Site {
+    pub addresses: Vec<SocketAddr>,
+    pub has_tls: bool,
+    /// All pages are below this path, and browsers send their cookie only there.
+    pub base_path: String,
+}
 
 #[derive(Debug, thiserror::Error)]
-pub enum DashboardError {
-    #[error("cannot listen on {0} ({1}): choose another address with --listen")]
-    Listen(SocketAddr, std::io::Error),
-    #[error("the dashboard already listens on {0}: stop it first with `skep dashboard --stop`")]
-    Running(SocketAddr),
-}
-
-#[derive(Debug, Clone)]
-pub struct Dashboard {
-    scope: Scope,
-    running: Arc<Mutex<Option<Running>>>,
-}
-
-#[derive(Debug)]
-struct Running {
-    scope: Scope,
+#[error("cannot listen on {address}: {source}")]
+pub struct ListenError {
     address: SocketAddr,
-    /// The fingerprint of the certificate. `None` means that the server does not use TLS.
-    fingerprint: Option<String>,
-    sessions: Sessions,
+    source: std::io::Error,
 }
 
-impl Dashboard {
-    pub fn new(scope: Scope) -> Dashboard {
-        Dashboard {
-            scope,
-            running: Arc::default(),
-        }
+/// Serves until the scope is cancelled.
+pub fn serve(scope: &Scope, site: &Site, manager: Arc<dyn Manager>) -> Result<(), ListenError> {
+    let tls = site.has_tls.then(|| acceptor(Arc::clone(&manager)));
+    let handler = server::handler(scope.clone(), site.clone(), manager);
+
+    for &address in &site.addresses {
+        let listener =
+            http::listen_in_advance(address).map_err(|source| ListenError { address, source })?;
+        http::serve_on(scope, listener, tls.clone(), Arc::clone(&handler));
     }
+    Ok(())
+}
 
-    /// Starts the server if necessary. `own` is the address of the manager.
-    pub async fn open(
-        &self,
-        own: IpAddr,
-        listen: Option<SocketAddr>,
-        login: Login,
-    ) -> Result<v1::OpenDashboardResponse, DashboardError> {
-        let mut running = self.running.lock().await;
-        let running = match &mut *running {
-            Some(running) if listen.is_none_or(|it| it == running.address) => running,
-            Some(running) => return Err(DashboardError::Running(running.address)),
-            stopped @ None => {
-                let address = listen.unwrap_or(SocketAddr::new(own, PORT));
-                stopped.insert(self.start(own, address)?)
-            }
-        };
+/// Each handshake gets the current certificate, so a renewal ends no connection.
+#[derive(Debug)]
+struct Certificates(Arc<dyn Manager>);
 
-        let mut address = running.address;
-        if address.ip().is_unspecified() {
-            address.set_ip(own);
-        }
-        let scheme = if running.fingerprint.is_some() {
-            "https"
-        } else {
-            "http"
-        };
-        let token = running.sessions.invite(login);
-
-        Ok(v1::OpenDashboardResponse {
-            login_url: format!("{scheme}://{address}/login/{token}"),
-            fingerprint: running.fingerprint.clone().unwrap_or_default(),
-        })
-    }
-
-    pub async fn stop(&self) {
-        let Some(running) = self.running.lock().await.take() else {
-            return;
-        };
-        // Its tasks have nothing to clean up.
-        drop(running.scope.stop(STOP_GRACE).await);
-    }
-
-    fn start(&self, own: IpAddr, address: SocketAddr) -> Result<Running, DashboardError> {
-        let certificate = if address.ip().is_loopback() {
-            None
-        } else {
-            Some(self_signed(own))
-        };
-        let (tls, fingerprint) = certificate.unzip();
-
-        let scope = self.scope.child("dashboard");
-        let sessions = Sessions::default();
-        let handler = server::handler(sessions.clone(), tls.is_some());
-        let address = runtime::net::http::serve(&scope, address, tls, handler)
-            .map_err(|error| DashboardError::Listen(address, error))?;
-
-        Ok(Running {
-            scope,
-            address,
-            fingerprint,
-            sessions,
-        })
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<rustls::sign::CertifiedKey>> {
+        let certificate = self.0.certificate(hello.server_name())?;
+        runtime::tls::load_site_certificate(&certificate).map(Arc::new)
     }
 }
 
-/// Makes a certificate, and returns its fingerprint too, as browsers show it. The node's own
-/// certificate would not do: it changes with every renewal, and browsers do not trust the cluster's
-/// authority either.
-fn self_signed(own: IpAddr) -> (TlsAcceptor, String) {
-    let made = rcgen::generate_simple_self_signed([own.to_string()]).expect("the name is valid");
-    let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-
+fn acceptor(manager: Arc<dyn Manager>) -> TlsAcceptor {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .and_then(|it| {
-            it.with_no_client_auth()
-                .with_single_cert(vec![made.cert.der().clone()], key.into())
-        })
-        .expect("ring supports the versions and the key");
+        .expect("ring supports them")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(Certificates(manager)));
 
-    (
-        Arc::new(config).into(),
-        hex::encode(runtime::tls::digest_of(made.cert.der())),
-    )
+    Arc::new(config).into()
 }

@@ -1,11 +1,12 @@
 //! Server-sent events: the sections of a page that have changed, and new lines of logs.
 
-use crate::pages::{self, Charts};
-use crate::sessions::Sessions;
+use crate::fields::Fields;
+use crate::pages::{self, Cache, Page};
+use crate::session::Session;
 use crate::view::View;
 use bytes::Bytes;
 use client::{LogOptions, Logs};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, stream};
 use http::{HeaderValue, Response, header};
 use http_body::Frame;
 use http_body_util::StreamBody;
@@ -17,15 +18,17 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval};
 
 const PERIOD: Duration = Duration::from_secs(1);
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// After this many, the stream pauses for a period. The tasks' nodes then hold their lines back.
 const LOG_LINES_AT_ONCE_MAX: usize = 500;
+const LOG_LINES_PER_TASK: u32 = 50;
 
 struct Live {
-    sessions: Sessions,
-    cookie: String,
+    session: Session,
     view: View,
+    query: Fields,
     ticks: Interval,
-    charts: Charts,
+    cache: Cache,
     /// The sections that the browser has.
     sent: BTreeSet<String>,
     logs: Option<Logs>,
@@ -34,13 +37,13 @@ struct Live {
 }
 
 /// Streams the updates of a page until the session ends.
-pub(crate) fn stream(sessions: Sessions, cookie: String, view: View) -> Response<Body> {
+pub(crate) fn stream(session: Session, view: View, query: Fields) -> Response<Body> {
     let live = Live {
-        sessions,
-        cookie,
+        session,
         view,
+        query,
         ticks: tokio::time::interval(PERIOD),
-        charts: Charts::default(),
+        cache: Cache::default(),
         sent: BTreeSet::new(),
         logs: None,
         log_lines: 0,
@@ -48,7 +51,7 @@ pub(crate) fn stream(sessions: Sessions, cookie: String, view: View) -> Response
     let events = stream::unfold(Box::new(live), |mut live| {
         Box::pin(async move { Some((live.next().await?, live)) })
     });
-    let frames = events.map(|it| Ok::<_, Infallible>(Frame::data(Bytes::from(it))));
+    let frames = keep_alive(events).map(|it| Ok::<_, Infallible>(Frame::data(Bytes::from(it))));
 
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
     response.headers_mut().insert(
@@ -56,6 +59,15 @@ pub(crate) fn stream(sessions: Sessions, cookie: String, view: View) -> Response
         HeaderValue::from_static("text/event-stream"),
     );
     response
+}
+
+/// Without a leader, a refresh takes so long that the browser would try another manager.
+fn keep_alive(events: impl Stream<Item = String> + Unpin) -> impl Stream<Item = String> {
+    stream::unfold(events, |mut events| async {
+        let next = tokio::time::timeout(SILENCE_MAX, events.next()).await;
+        let text = next.unwrap_or_else(|_| Some(event("alive", "")))?;
+        Some((text, events))
+    })
 }
 
 impl Live {
@@ -75,18 +87,27 @@ impl Live {
             }
             Some(line) = async { Some(logs?.next().await) }, if may_send_logs => {
                 self.log_lines += 1;
-                let Ok(Some(line)) = line else {
+                let Ok(Some(mut line)) = line else {
                     self.logs = None;
                     return Some(String::new());
                 };
+                crate::logs::shorten(&mut line);
                 Some(event("log", &pages::log_line(&line).into_string()))
             }
         }
     }
 
     async fn refresh(&mut self) -> Option<String> {
-        let session = self.sessions.find(&self.cookie)?;
-        let sections = match pages::sections(&session, &self.view, &mut self.charts).await {
+        if !self.session.is_valid() {
+            return None;
+        }
+
+        let mut page = Page {
+            session: &self.session,
+            query: &self.query,
+            cache: &mut self.cache,
+        };
+        let sections = match page.sections(&self.view).await {
             Ok(sections) => sections,
             Err(error) => return Some(event("state", &format!("Not up to date: {error}"))),
         };
@@ -102,15 +123,16 @@ impl Live {
         {
             let options = LogOptions {
                 follow: true,
-                ..pages::log_options()
+                tail: Some(LOG_LINES_PER_TASK),
+                ..LogOptions::default()
             };
             let targets = [name.to_string()];
-            self.logs = session.client.logs(&targets, &options).await.ok();
+            self.logs = self.session.client.logs(&targets, &options).await.ok();
             // The new stream repeats the last lines.
             events += &event("clear-log", "");
         }
 
-        Some(events + &event("state", ""))
+        Some(events + &event("state", &self.session.take_stale_warning()))
     }
 }
 

@@ -1,34 +1,67 @@
 //! The pages. Each is a list of sections with IDs, which live updates replace.
 
+mod alerts;
+mod cache;
 mod chart;
 mod data;
 mod domains;
+mod editor;
+mod events;
+mod forms;
+mod images;
+mod logs;
 mod node;
 mod overview;
+mod problems;
+mod schedules;
 mod service;
+mod services;
+mod settings;
 mod stack;
+mod tasks;
+mod versions;
 mod widgets;
 
-pub(crate) use chart::Charts;
-pub(crate) use service::{log_line, log_options};
+pub(crate) use cache::Cache;
+pub(crate) use editor::editor;
+pub(crate) use forms::confirmation;
+pub(crate) use logs::log_line;
 
 use crate::error::PageError;
-use crate::sessions::{Role, Session};
+use crate::fields::Fields;
+use crate::session::Session;
 use crate::view::View;
 use maud::{DOCTYPE, Markup, html};
 
-pub(crate) async fn sections(
-    session: &Session,
-    view: &View,
-    charts: &mut Charts,
-) -> Result<Vec<Markup>, PageError> {
-    match view {
-        View::Now => Box::pin(overview::now(&session.client)).await,
-        View::Events => overview::events(&session.client).await,
-        View::Service(name) => Box::pin(service::sections(session, name, charts)).await,
-        View::Logs(name) => service::logs(&session.client, name).await,
-        View::Node(name) => Box::pin(node::sections(session, name, charts)).await,
-        View::Stack(name) => Box::pin(stack::sections(session, name)).await,
+/// The ID of each section is the same in each update, even if it has no content.
+type Sections = Result<Vec<Markup>, PageError>;
+
+/// What a page is made from.
+pub(crate) struct Page<'a> {
+    pub(crate) session: &'a Session,
+    pub(crate) query: &'a Fields,
+    pub(crate) cache: &'a mut Cache,
+}
+
+impl Page<'_> {
+    pub(crate) async fn sections(&mut self, view: &View) -> Sections {
+        let session = self.session;
+
+        match view {
+            View::Overview => Box::pin(overview::sections(self)).await,
+            View::Data => Box::pin(data::sections(session)).await,
+            View::Domains => Box::pin(domains::sections(self)).await,
+            View::Images => Box::pin(images::sections(session)).await,
+            View::Schedules => Box::pin(schedules::sections(session)).await,
+            View::Alerts => Box::pin(alerts::sections(session)).await,
+            View::Events => Box::pin(events::sections(session)).await,
+            View::Service(name) => Box::pin(service::sections(self, name)).await,
+            View::Logs(name) => Box::pin(logs::sections(self, name)).await,
+            View::Node(name) => Box::pin(node::sections(self, name)).await,
+            View::Stack(name) => Box::pin(stack::sections(self, name)).await,
+            View::Deploy(stack) => Box::pin(editor::sections(session, stack.as_ref())).await,
+            View::Shell(task) => Box::pin(tasks::shell(session, *task)).await,
+        }
     }
 }
 
@@ -37,32 +70,90 @@ pub(crate) async fn document(
     base: &str,
     session: &Session,
     view: &View,
+    query: &Fields,
 ) -> Result<Markup, PageError> {
-    let sections = sections(session, view, &mut Charts::for_first_paint()).await?;
-    let is_live = !matches!(view, View::Logs(_));
-    let live = is_live.then(|| format!("live{}", view.path()));
-
-    let navigation = html! {
-        @for it in [View::Now, View::Events] {
-            a href={ "." (it.path()) } aria-current=[(it == *view).then_some("page")] { (it.title()) }
-        }
-        span.grow {}
-        @if session.role == Role::Viewer { span.muted { "read-only" } }
-        form method="post" action="logout" { (widgets::token(session)) button.plain { "Log out" } }
+    let mut page = Page {
+        session,
+        query,
+        cache: &mut Cache::for_first_paint(),
     };
-    let main = html! {
-        p #state role="status" {}
+    let sections = page.sections(view).await?;
+
+    let live = view
+        .is_live()
+        .then(|| format!("live{}?{}", view.path(), query.encode()));
+    let body = html! {
+        (navigation(session, Some(view)))
+        p #state role="status" { (session.take_stale_warning()) }
         main data-live=[live] { @for section in sections { (section) } }
     };
-    Ok(layout(base, view.title(), &navigation, &main))
+    Ok(layout(base, view.title(), &body))
 }
 
-pub(crate) fn message(base: &str, title: &str, text: &str) -> Markup {
-    let main = html! { main { section { h1 { (title) } p { (text) } } } };
-    layout(base, title, &html! {}, &main)
+/// Renders a page that is the answer to a form, or an error.
+pub(crate) fn frame(base: &str, session: &Session, title: &str, content: &Markup) -> Markup {
+    layout(
+        base,
+        title,
+        &html! { (navigation(session, None)) main { (content) } },
+    )
 }
 
-fn layout(base: &str, title: &str, navigation: &Markup, main: &Markup) -> Markup {
+pub(crate) fn message(title: &str, lines: &[String]) -> Markup {
+    html! {
+        section.message {
+            h1 { (title) }
+            @for line in lines { p { (widgets::prose(line)) } }
+            // Without an address, the link leads to the overview.
+            p { a.button href="./" data-back { "Back" } }
+        }
+    }
+}
+
+/// This page does not reveal the base path. A browser that has logged in remembers it.
+pub(crate) fn not_logged_in() -> Markup {
+    let body = html! {
+        header.bar { (brand()) }
+        main data-logged-out {
+            section.message {
+                h1 { "Not logged in" }
+                p {
+                    "Run " code { "skep dashboard" }
+                    " on a manager. It prints an address that works once."
+                }
+            }
+        }
+    };
+    layout("", "Not logged in", &body)
+}
+
+fn brand() -> Markup {
+    html! { a.brand href="./" { img src="/icon.svg" alt=""; "skep" } }
+}
+
+fn navigation(session: &Session, current: Option<&View>) -> Markup {
+    html! {
+        header.bar {
+            (brand())
+            nav {
+                @for it in &View::TABS {
+                    a href={ "." (it.path()) } aria-current=[(Some(it) == current).then_some("page")] {
+                        (it.title())
+                    }
+                }
+            }
+            div.account {
+                @if session.is_admin() { a.button.primary href="deploy" { "Deploy" } }
+                @else { span.badge.idle { "read-only" } }
+                form method="post" action="logout" {
+                    (forms::token(session)) button.plain { "Log out" }
+                }
+            }
+        }
+    }
+}
+
+fn layout(base: &str, title: &str, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -75,10 +166,7 @@ fn layout(base: &str, title: &str, navigation: &Markup, main: &Markup) -> Markup
                 link rel="stylesheet" href="/style.css";
                 script src="/live.js" defer {}
             }
-            body {
-                nav { a.brand href="./" { img src="/icon.svg" alt=""; "skep" } (navigation) }
-                (main)
-            }
+            body { (body) }
         }
     }
 }

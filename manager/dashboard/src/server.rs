@@ -1,19 +1,31 @@
 //! Routes, logins and security headers.
 
+use crate::actions::{self, Next};
+use crate::deploy::{self, Draft, Outcome};
 use crate::error::PageError;
-use crate::sessions::{Role, Session, Sessions, new_token};
+use crate::fields::Fields;
+use crate::session::Session;
+use crate::shell::Shells;
 use crate::view::View;
-use crate::{actions, live, pages};
+use crate::{LOGIN_PATH, Manager, Site, live, logs, pages};
+use client::Client;
+use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use maud::Markup;
 use runtime::net::http::{Body, Handler, response};
+use runtime::supervisor::Scope;
 use std::sync::Arc;
 use std::time::Duration;
 
 const COOKIE: &str = "skep-session=";
-const FORM_BYTES_MAX: usize = 4 << 10;
+const COOKIE_SECONDS: u32 = 30 * 86_400;
+/// This manager may apply a new login a moment after the leader.
+const LOGIN_POLLS_MAX: u32 = 40;
+const LOGIN_POLL_PERIOD: Duration = Duration::from_millis(50);
+/// A Compose file grows when a form encodes it.
+const FORM_BYTES_MAX: usize = 512 << 10;
 const FORM_LIMIT: Duration = Duration::from_secs(10);
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'";
@@ -23,7 +35,7 @@ const HEADERS: [(header::HeaderName, &str); 4] = [
     (header::REFERRER_POLICY, "no-referrer"),
     (header::CACHE_CONTROL, "no-store"),
 ];
-const FILES: [StaticFile; 3] = [
+const FILES: [StaticFile; 4] = [
     StaticFile {
         path: "/style.css",
         content_type: "text/css",
@@ -35,12 +47,16 @@ const FILES: [StaticFile; 3] = [
         text: include_str!("../static/live.js"),
     },
     StaticFile {
+        path: "/shell.js",
+        content_type: "text/javascript",
+        text: include_str!("../static/shell.js"),
+    },
+    StaticFile {
         path: "/icon.svg",
         content_type: "image/svg+xml",
         text: include_str!("../static/icon.svg"),
     },
 ];
-const LOG_IN: &str = "Run `skep dashboard` on a manager. It prints an address that works once.";
 
 struct StaticFile {
     path: &'static str,
@@ -49,18 +65,16 @@ struct StaticFile {
 }
 
 struct Server {
-    sessions: Sessions,
-    has_tls: bool,
-    /// A random path above all pages. Cookies ignore ports, so without it, a browser would send the
-    /// session to every service that is published on the manager.
-    base: String,
+    site: Site,
+    manager: Arc<dyn Manager>,
+    shells: Shells,
 }
 
-pub(crate) fn handler(sessions: Sessions, has_tls: bool) -> Handler {
+pub(crate) fn handler(scope: Scope, site: Site, manager: Arc<dyn Manager>) -> Handler {
     let server = Arc::new(Server {
-        sessions,
-        has_tls,
-        base: format!("/{:.12}", new_token()),
+        site,
+        manager,
+        shells: Shells::new(scope),
     });
 
     Arc::new(move |request| {
@@ -80,145 +94,201 @@ pub(crate) fn handler(sessions: Sessions, has_tls: bool) -> Handler {
 
 impl Server {
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
-        let (head, body) = request.into_parts();
-        let Some(path) = head.uri.path().strip_prefix(&self.base) else {
-            return self.public(&head);
+        let base = &self.site.base_path;
+        let Some(path) = request.uri().path().strip_prefix(base).map(str::to_owned) else {
+            return Box::pin(self.public(request.method(), request.uri().path())).await;
         };
-        let Some((cookie, session)) = self.find_session(&head.headers) else {
+        let Some(session) = self.find_session(request.headers()) else {
             return not_logged_in();
         };
 
-        let answered = match (&head.method, path.strip_prefix("/live")) {
-            (&Method::POST, _) if path == "/logout" => self.log_out(cookie, &session, body).await,
-            (&Method::POST, _) => Box::pin(self.act(&session, path, body)).await,
-            (_, Some(path)) => self.live(cookie, path),
-            (_, None) => Box::pin(self.page(&session, path)).await,
+        let answered = if request.method() == Method::POST {
+            Box::pin(self.post(&session, &path, request.into_body())).await
+        } else {
+            Box::pin(self.get(&session, &path, request)).await
         };
-
         answered.unwrap_or_else(|error| {
-            let page = pages::message(&self.base, error.title(), &error.to_string());
-            html(error.status(), page)
+            let message = pages::message(error.title(), &[error.to_string()]);
+            html(
+                error.status(),
+                pages::frame(base, &session, error.title(), &message),
+            )
         })
     }
 
-    /// Returns the first cookie that has a session, and that session.
-    fn find_session<'a>(&self, headers: &'a HeaderMap) -> Option<(&'a str, Session)> {
+    /// Returns the session of the first cookie that has one.
+    fn find_session(&self, headers: &HeaderMap) -> Option<Session> {
+        let authority = Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok()?;
+
         headers
             .get_all(header::COOKIE)
             .iter()
             .flat_map(|it| it.to_str())
             .flat_map(|it| it.split("; "))
             .filter_map(|it| it.strip_prefix(COOKIE))
-            .find_map(|cookie| Some((cookie, self.sessions.find(cookie)?)))
+            .find_map(|token| Session::find(&self.manager, token, authority.host()))
     }
 
     /// Serves what needs no session: static files, and the login.
-    fn public(&self, head: &http::request::Parts) -> Response<Body> {
-        let path = head.uri.path();
+    async fn public(&self, method: &Method, path: &str) -> Response<Body> {
         if let Some(file) = FILES.iter().find(|it| it.path == path) {
             return static_file(file);
         }
 
-        match path.strip_prefix("/login/") {
-            Some(token) if head.method == Method::GET => self.log_in(token),
+        match path.strip_prefix(LOGIN_PATH) {
+            Some(invitation) if method == Method::GET => self.log_in(invitation).await,
             Some(_) | None => not_logged_in(),
         }
     }
 
-    fn log_in(&self, token: &str) -> Response<Body> {
-        let Some(value) = self.sessions.log_in(token) else {
+    async fn log_in(&self, invitation: &str) -> Response<Body> {
+        let client = Client::in_process(self.manager.own_calls());
+        let Ok(token) = client.log_in_to_dashboard(invitation).await else {
             return not_logged_in();
         };
 
-        let base = &self.base;
-        let secure = if self.has_tls { "; Secure" } else { "" };
+        for _ in 0..LOGIN_POLLS_MAX {
+            if self.manager.login(&token).is_some() {
+                break;
+            }
+            tokio::time::sleep(LOGIN_POLL_PERIOD).await;
+        }
+
+        let base = &self.site.base_path;
+        let secure = if self.site.has_tls { "; Secure" } else { "" };
         let cookie = format!(
-            "{COOKIE}{value}; Path={base}/; Max-Age=604800; HttpOnly; SameSite=Lax{secure}"
+            "{COOKIE}{token}; Path={base}/; Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Lax{secure}"
         );
         let cookie = cookie.parse().expect("it is ASCII");
 
-        let mut response = redirect(&format!("{base}/"));
+        let mut response = self.redirect(&View::Overview);
         response.headers_mut().insert(header::SET_COOKIE, cookie);
         response
     }
 
-    async fn log_out(
+    async fn get(
         &self,
-        cookie: &str,
         session: &Session,
-        body: Incoming,
+        path: &str,
+        request: Request<Incoming>,
     ) -> Result<Response<Body>, PageError> {
-        read_form(session, body).await?;
+        let query = Fields::decode(request.uri().query().unwrap_or_default().as_bytes());
 
-        self.sessions.log_out(cookie);
-        Ok(redirect("/"))
+        if let Some(path) = path.strip_prefix("/live") {
+            let view = View::of(path)
+                .filter(View::is_live)
+                .ok_or(PageError::NoSuchPage)?;
+            return Ok(live::stream(session.clone(), view, query));
+        }
+
+        match View::of(path).ok_or(PageError::NoSuchPage)? {
+            View::Logs(service) if query.has("download") => {
+                logs::download(&session.client, &service, logs::Filter::of(&query)).await
+            }
+            View::Shell(task) if request.headers().contains_key(header::UPGRADE) => {
+                // Any site may open a WebSocket, and the browser adds the cookie.
+                session.check_origin(&query)?;
+                self.shells.open(session, task, request)
+            }
+            view => {
+                let document =
+                    pages::document(&self.site.base_path, session, &view, &query).await?;
+                Ok(html(StatusCode::OK, document))
+            }
+        }
     }
 
-    async fn page(&self, session: &Session, path: &str) -> Result<Response<Body>, PageError> {
-        let view = View::of(path).ok_or(PageError::NoSuchPage)?;
-        let document = pages::document(&self.base, session, &view).await?;
-        Ok(html(StatusCode::OK, document))
-    }
-
-    fn live(&self, cookie: &str, path: &str) -> Result<Response<Body>, PageError> {
-        let view = View::of(path).ok_or(PageError::NoSuchPage)?;
-        Ok(live::stream(self.sessions.clone(), cookie.to_owned(), view))
-    }
-
-    async fn act(
+    async fn post(
         &self,
         session: &Session,
         path: &str,
         body: Incoming,
     ) -> Result<Response<Body>, PageError> {
-        if session.role == Role::Viewer {
-            return Err(PageError::ReadOnly);
-        }
-        let view = View::of(path).ok_or(PageError::NoSuchPage)?;
-        let form = read_form(session, body).await?;
+        let form = read_form(body).await?;
+        session.check_origin(&form)?;
 
-        actions::run(&session.client, &view, &form).await?;
-        Ok(redirect(&format!("{}{}", self.base, view.path())))
+        if path == "/logout" {
+            let client = Client::in_process(self.manager.own_calls());
+            client.log_out_of_dashboard(&session.token).await?;
+            return Ok(self.redirect(&View::Overview));
+        }
+
+        session.require_admin()?;
+        match View::of(path).ok_or(PageError::NoSuchPage)? {
+            View::Deploy(_) => Ok(self.deploy(session, &form).await),
+            view => Box::pin(self.act(session, &view, &form)).await,
+        }
+    }
+
+    async fn act(
+        &self,
+        session: &Session,
+        view: &View,
+        form: &Fields,
+    ) -> Result<Response<Body>, PageError> {
+        let content = match actions::run(&session.client, form).await {
+            Ok(Next::SamePage) => return Ok(self.redirect(view)),
+            Ok(Next::Overview) => return Ok(self.redirect(&View::Overview)),
+            Ok(Next::Report { title, lines }) => pages::message(title, &lines),
+            Err(PageError::Risks(risks)) => pages::confirmation(view, form, &risks),
+            Err(error) => return Err(error),
+        };
+        Ok(self.page(session, view.title(), &content))
+    }
+
+    async fn deploy(&self, session: &Session, form: &Fields) -> Response<Body> {
+        match deploy::submit(&session.client, form).await {
+            Outcome::Deployed(stack) => self.redirect(&View::Stack(stack)),
+            Outcome::Reviewed(review) => {
+                let editor = pages::editor(session, &Draft::of(form), &review);
+                self.page(session, "Deploy", &editor)
+            }
+        }
+    }
+
+    fn page(&self, session: &Session, title: &str, content: &Markup) -> Response<Body> {
+        html(
+            StatusCode::OK,
+            pages::frame(&self.site.base_path, session, title, content),
+        )
+    }
+
+    fn redirect(&self, view: &View) -> Response<Body> {
+        let location = format!("{}{}", self.site.base_path, view.path());
+
+        let mut response = response(StatusCode::SEE_OTHER, "text/plain", String::new());
+        response
+            .headers_mut()
+            .insert(header::LOCATION, location.parse().expect("names are ASCII"));
+        response
     }
 }
 
-/// Reads a form, and checks that it comes from a page of this session.
-async fn read_form(session: &Session, body: Incoming) -> Result<actions::Form, PageError> {
+async fn read_form(body: Incoming) -> Result<Fields, PageError> {
     let read = Limited::new(body, FORM_BYTES_MAX).collect();
     let Ok(Ok(body)) = tokio::time::timeout(FORM_LIMIT, read).await else {
-        return Err(PageError::ForeignForm);
+        return Err(PageError::UnreadableForm);
     };
-
-    let bytes = body.to_bytes();
-    let form: actions::Form = url::form_urlencoded::parse(&bytes).into_owned().collect();
-    match form.get("token") {
-        Some(token) if session.form_token.matches(token.as_bytes()) => Ok(form),
-        Some(_) | None => Err(PageError::ForeignForm),
-    }
+    Ok(Fields::decode(&body.to_bytes()))
 }
 
 fn not_logged_in() -> Response<Body> {
-    let page = pages::message("", "Not logged in", LOG_IN);
-    html(StatusCode::UNAUTHORIZED, page)
+    html(StatusCode::UNAUTHORIZED, pages::not_logged_in())
 }
 
 fn static_file(file: &StaticFile) -> Response<Body> {
     let mut response = response(StatusCode::OK, file.content_type, file.text.to_owned());
-    let caching = HeaderValue::from_static("max-age=300");
-    response
-        .headers_mut()
-        .insert(header::CACHE_CONTROL, caching);
+    let headers = response.headers_mut();
+
+    headers.insert(
+        header::CACHE_CONTROL,
+        HeaderValue::from_static("max-age=300"),
+    );
+    // A client without a login must not keep its connection.
+    headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
 fn html(status: StatusCode, page: Markup) -> Response<Body> {
     response(status, "text/html; charset=utf-8", page.into_string())
-}
-
-fn redirect(path: &str) -> Response<Body> {
-    let mut response = response(StatusCode::SEE_OTHER, "text/plain", String::new());
-    response
-        .headers_mut()
-        .insert(header::LOCATION, path.parse().expect("names are ASCII"));
-    response
 }

@@ -1,21 +1,19 @@
-//! Logins: a token that works once becomes a session cookie. Both are only in memory.
+//! The visitor of a request.
 
-use client::{Calls, Client};
+use crate::Manager;
+use crate::error::PageError;
+use crate::fields::Fields;
+use client::{Calls, Client, Event};
 use common::secret::Secret;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
-use tokio::time::Instant;
-
-const INVITATION_VALIDITY: Duration = Duration::from_secs(600);
-const SESSION_VALIDITY: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Beyond that, the oldest login ends.
-const LOGINS_MAX: usize = 64;
+use ring::digest::{SHA256, digest};
+use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The rights of a visitor.
 #[derive(Debug, Clone)]
 pub struct Login {
     pub role: Role,
-    /// These calls have the name and the rights of the user that has created the login.
+    /// These calls have the name and the rights of the login.
     pub calls: Calls,
 }
 
@@ -25,100 +23,79 @@ pub enum Role {
     Admin,
 }
 
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Sessions(Arc<Mutex<Vec<Entry>>>);
-
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Session {
-    pub(crate) role: Role,
+    role: Role,
     pub(crate) client: Client,
-    /// Every form contains this token, so that no other site can send one.
-    pub(crate) form_token: Secret,
+    /// The name or address that the browser uses. Published ports are open there too.
+    pub(crate) host: String,
+    pub(crate) token: String,
+    manager: Arc<dyn Manager>,
+    /// Why an answer may have been out of date, as without a leader.
+    stale_reason: watch::Sender<Option<String>>,
 }
 
-#[derive(Debug)]
-struct Entry {
-    kind: TokenKind,
-    token: Secret,
-    expires: Instant,
-    session: Session,
-}
+impl Session {
+    pub(crate) fn find(manager: &Arc<dyn Manager>, token: &str, host: &str) -> Option<Session> {
+        let login = manager.login(token)?;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum TokenKind {
-    /// The token is part of an address that works once.
-    Invitation,
-    Cookie,
-}
-
-impl Sessions {
-    /// Returns a token with which a visitor can log in once.
-    pub(crate) fn invite(&self, login: Login) -> String {
-        let session = Session {
-            role: login.role,
-            client: Client::in_process(login.calls),
-            form_token: Secret::new(new_token().into()),
-        };
-        self.add(TokenKind::Invitation, session)
-    }
-
-    /// Uses up an invitation, and returns the value of the cookie.
-    pub(crate) fn log_in(&self, token: &str) -> Option<String> {
-        let is_it = |entry: &mut Entry| entry.matches(TokenKind::Invitation, token);
-        let invitation = self.entries().extract_if(.., is_it).next()?;
-
-        Some(self.add(TokenKind::Cookie, invitation.session))
-    }
-
-    pub(crate) fn log_out(&self, cookie: &str) {
-        self.entries()
-            .retain(|it| !it.matches(TokenKind::Cookie, cookie));
-    }
-
-    pub(crate) fn find(&self, cookie: &str) -> Option<Session> {
-        let entries = self.entries();
-        let entry = entries
-            .iter()
-            .find(|it| it.matches(TokenKind::Cookie, cookie))?;
-        Some(entry.session.clone())
-    }
-
-    /// Stores a session, and returns its new token.
-    fn add(&self, kind: TokenKind, session: Session) -> String {
-        let token = new_token();
-        let validity = match kind {
-            TokenKind::Invitation => INVITATION_VALIDITY,
-            TokenKind::Cookie => SESSION_VALIDITY,
-        };
-
-        let mut entries = self.entries();
-        entries.push(Entry {
-            kind,
-            token: Secret::new(token.clone().into()),
-            expires: Instant::now() + validity,
-            session,
+        let stale_reason = watch::Sender::new(None);
+        let reported = stale_reason.clone();
+        let client = Client::in_process(login.calls).on_event(move |event| {
+            if let Event::Stale { reason } = event {
+                reported.send_replace(Some(reason));
+            }
         });
 
-        let surplus = entries.len().saturating_sub(LOGINS_MAX);
-        entries.drain(..surplus);
-        token
+        Some(Session {
+            role: login.role,
+            client,
+            host: host.to_owned(),
+            token: token.to_owned(),
+            manager: Arc::clone(manager),
+            stale_reason,
+        })
     }
 
-    /// Returns the entries that have not expired, the oldest first.
-    fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
-        // Each change of the list is complete, so the list is valid even after a panic.
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        entries.retain(|it| it.expires > Instant::now());
-        entries
+    /// Returns a warning if an answer since the last call may have been out of date, or else an
+    /// empty text.
+    pub(crate) fn take_stale_warning(&self) -> String {
+        let reason = self.stale_reason.send_replace(None);
+        reason.map_or_else(String::new, |it| format!("Not up to date: {it}"))
+    }
+
+    /// Streams check this regularly, so that they end with the login.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.manager.login(&self.token).is_some()
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.role == Role::Admin
+    }
+
+    pub(crate) fn require_admin(&self) -> Result<(), PageError> {
+        if self.is_admin() {
+            Ok(())
+        } else {
+            Err(PageError::ReadOnly)
+        }
+    }
+
+    /// Every form contains this token, so that no other site can send one. All managers derive the
+    /// same.
+    pub(crate) fn form_token(&self) -> String {
+        fingerprint(&format!("form {}", self.token))
+    }
+
+    pub(crate) fn check_origin(&self, fields: &Fields) -> Result<(), PageError> {
+        let expected = Secret::new(self.form_token().into());
+        if !expected.matches(fields.text("token").as_bytes()) {
+            return Err(PageError::ForeignForm);
+        }
+        Ok(())
     }
 }
 
-impl Entry {
-    fn matches(&self, kind: TokenKind, token: &str) -> bool {
-        self.kind == kind && self.token.matches(token.as_bytes())
-    }
-}
-
-pub(crate) fn new_token() -> String {
-    hex::encode(runtime::clock::random_bytes::<16>())
+pub(crate) fn fingerprint(text: &str) -> String {
+    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
 }

@@ -1,50 +1,91 @@
 //! The pages that exist, and their paths.
 
-use common::Name;
+use common::{Name, TaskId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum View {
-    Now,
+    Overview,
+    Data,
+    Domains,
+    Images,
+    Schedules,
+    Alerts,
     Events,
     Service(Name),
-    /// The last lines of a service, for browsers without JavaScript.
+    /// A search in the log of a service.
     Logs(Name),
     Node(Name),
     Stack(Name),
+    /// The editor for a new stack, or for the file of an existing one.
+    Deploy(Option<Name>),
+    Shell(TaskId),
 }
 
 impl View {
+    pub(crate) const TABS: [View; 7] = [
+        View::Overview,
+        View::Data,
+        View::Domains,
+        View::Images,
+        View::Schedules,
+        View::Alerts,
+        View::Events,
+    ];
+
     pub(crate) fn of(path: &str) -> Option<View> {
         let view = match path.split('/').collect::<Vec<_>>()[..] {
-            ["", ""] => View::Now,
-            ["", "events"] => View::Events,
             ["", "services", name] => View::Service(name.parse().ok()?),
             ["", "logs", name] => View::Logs(name.parse().ok()?),
             ["", "nodes", name] => View::Node(name.parse().ok()?),
             ["", "stacks", name] => View::Stack(name.parse().ok()?),
-            _ => return None,
+            ["", "deploy"] => View::Deploy(None),
+            ["", "deploy", name] => View::Deploy(Some(name.parse().ok()?)),
+            ["", "shell", task] => View::Shell(task.parse().ok()?),
+            _ => return View::TABS.into_iter().find(|it| it.path() == path),
         };
         Some(view)
     }
 
     pub(crate) fn path(&self) -> String {
         match self {
-            View::Now => "/".to_owned(),
-            View::Events => "/events".to_owned(),
+            View::Overview => "/".to_owned(),
+            View::Data
+            | View::Domains
+            | View::Images
+            | View::Schedules
+            | View::Alerts
+            | View::Events => {
+                format!("/{}", self.title().to_lowercase())
+            }
             View::Service(name) => format!("/services/{name}"),
             View::Logs(name) => format!("/logs/{name}"),
             View::Node(name) => format!("/nodes/{name}"),
             View::Stack(name) => format!("/stacks/{name}"),
+            View::Deploy(None) => "/deploy".to_owned(),
+            View::Deploy(Some(name)) => format!("/deploy/{name}"),
+            View::Shell(task) => format!("/shell/{task}"),
         }
     }
 
     pub(crate) fn title(&self) -> &str {
         match self {
-            View::Now => "Now",
+            View::Overview => "Overview",
+            View::Data => "Data",
+            View::Domains => "Domains",
+            View::Images => "Images",
+            View::Schedules => "Schedules",
+            View::Alerts => "Alerts",
             View::Events => "Events",
+            View::Deploy(_) => "Deploy",
+            View::Shell(_) => "Shell",
             View::Service(name) | View::Logs(name) | View::Node(name) | View::Stack(name) => {
                 name.as_str()
             }
         }
+    }
+
+    /// Whether the page updates itself.
+    pub(crate) fn is_live(&self) -> bool {
+        !matches!(self, View::Logs(_) | View::Deploy(_) | View::Shell(_))
     }
 }

@@ -1,45 +1,140 @@
-//! The section with the volumes that have a home.
+//! Where the data is: each volume's home, its standbys and its last backup.
 
-use super::widgets::{self, ROWS_MAX, Tone, badge};
-use client::volume_summary as summary;
+use super::Sections;
+use super::forms::Button;
+use super::widgets::{self, ROWS_MAX, Tone, badge, counted, prose};
+use crate::actions::Action;
+use crate::session::Session;
+use client::views::NodeView;
+use client::{ErrorKind, volume_summary as summary};
+use common::node::Availability;
 use maud::{Markup, html};
+use proto::v1::node_status::State as NodeState;
 use proto::v1::volume_copy::State as CopyState;
-use proto::v1::{VolumeCopy, VolumeView};
+use proto::v1::{BackupStatus, VolumeCopy, VolumeView};
 
-pub(super) fn section(volumes: &[VolumeView]) -> Markup {
-    let has_home = |it: &&VolumeView| it.holders.iter().any(|holder| holder.is_home);
-    let volumes: Vec<&VolumeView> = volumes.iter().filter(has_home).collect();
+const HEADS: [&str; 6] = ["Volume", "Home", "Standby", "~Backup", "~Size>", ""];
 
+pub(super) async fn sections(session: &Session) -> Sections {
+    let client = &session.client;
+    let (volumes, nodes) = tokio::try_join!(client.volumes(&[]), client.nodes(&[]))?;
+
+    let backups = match client.backup_status().await {
+        Ok(status) => Some(status),
+        // No repository is set up.
+        Err(error) if error.kind() == ErrorKind::Conflict => None,
+        Err(error) => return Err(error.into()),
+    };
+    let table = table(session, &volumes, &nodes.value);
+
+    Ok(vec![
+        html! {
+            section #head {
+                h1 { "Data" }
+                p.facts {
+                    span {
+                        "Tasks run where their data is. A standby is a copy that can take over."
+                    }
+                }
+            }
+        },
+        html! {
+            section #data { (table.unwrap_or_else(|| widgets::empty("No service has a volume."))) }
+        },
+        self::backups(session, backups.as_ref()),
+    ])
+}
+
+/// This is the section on other pages, which offers no move.
+pub(super) fn of_services(session: &Session, volumes: &[VolumeView]) -> Markup {
     html! {
         section #data {
-            @if !volumes.is_empty() {
-                h2 { "Data" }
-                table { @for it in volumes.iter().take(ROWS_MAX) { (row(it)) } }
-                (widgets::more(volumes.len(), ROWS_MAX))
+            @if let Some(table) = table(session, volumes, &[]) {
+                h2 { a href="data" { "Data" } } (table)
             }
         }
     }
 }
 
-fn row(volume: &VolumeView) -> Markup {
+fn table(session: &Session, volumes: &[VolumeView], nodes: &[NodeView]) -> Option<Markup> {
+    let has_home = |it: &&VolumeView| it.holders.iter().any(|holder| holder.is_home);
+    let volumes: Vec<&VolumeView> = volumes.iter().filter(has_home).collect();
+    if volumes.is_empty() {
+        return None;
+    }
+
+    let rows = html! { @for it in volumes.iter().take(ROWS_MAX) { (row(session, it, nodes)) } };
+    Some(html! { (widgets::table(&HEADS, &rows)) (widgets::more(volumes.len(), ROWS_MAX)) })
+}
+
+fn row(session: &Session, volume: &VolumeView, nodes: &[NodeView]) -> Markup {
     let last_backup = summary::last_backup(volume).to_lowercase();
+    let activities = volume.copies.iter().map(|it| &it.activity);
+    let remarks = activities
+        .chain([&volume.move_failure])
+        .filter(|it| !it.is_empty());
 
     html! {
-        tr {
-            td.name { (volume.name) }
-            td { "on " (summary::home(volume)) }
-            td.text {
+        tr.loose {
+            td {
+                p.name { (volume.name) }
+                p.muted.text { (widgets::links("services", &volume.services)) }
+            }
+            td.bad[is_home_down(volume)] { (summary::home(volume)) }
+            td {
                 @if volume.copies.is_empty() { span.muted { "no standby" } }
                 @else {
-                    (badge(tone(&volume.copies), "copy")) " " (summary::standbys(volume))
+                    span class={ "dot " (tone(&volume.copies).class()) } {} (summary::standbys(volume))
                 }
             }
-            td.wide.muted {
-                @if last_backup.is_empty() { "no backup" } @else { "backup " (last_backup) }
-            }
+            td.wide.muted { @if last_backup.is_empty() { "no backup" } @else { (last_backup) } }
             td.wide.end.muted { (summary::size(volume).unwrap_or_default()) }
+            td { div.actions { @if let Some(it) = button(volume, nodes) { (it.render(session)) } } }
         }
+        @for remark in remarks { (widgets::remark(&HEADS, remark)) }
     }
+}
+
+fn is_home_down(volume: &VolumeView) -> bool {
+    volume
+        .holders
+        .iter()
+        .any(|it| it.is_home && (it.node_down || it.node_removed))
+}
+
+fn button(volume: &VolumeView, nodes: &[NodeView]) -> Option<Button> {
+    let name = &volume.name;
+    let has_copy = |state| volume.copies.iter().any(|it| it.state() == state);
+
+    if has_copy(CopyState::Moving) {
+        return Some(Button::new(Action::CancelMove, name, "Cancel the move"));
+    }
+    if has_copy(CopyState::FailingOver) || has_copy(CopyState::Restoring) {
+        return None;
+    }
+    if is_home_down(volume) {
+        let button = Button::new(Action::FailOver, name, "Use the standby");
+        return (!volume.copies.is_empty()).then_some(button);
+    }
+
+    let is_target = |node: &&NodeView| {
+        node.state == NodeState::Ready
+            && node.spec.availability == Availability::Active
+            && !super::problems::has_home(volume, &node.name)
+    };
+    let targets: Vec<&NodeView> = nodes.iter().filter(is_target).take(ROWS_MAX).collect();
+    let choice = html! {
+        select name="value" aria-label="New home" {
+            @for it in &targets { option value=(it.name) { "to " (it.name) } }
+        }
+    };
+
+    let question = format!("Move {name}? Its tasks stop for a moment, and start at the new home.");
+    (!targets.is_empty()).then(|| {
+        Button::new(Action::MoveVolume, name, "Move")
+            .inputs(choice)
+            .question(question)
+    })
 }
 
 fn tone(copies: &[VolumeCopy]) -> Tone {
@@ -54,5 +149,39 @@ fn tone(copies: &[VolumeCopy]) -> Tone {
         Tone::Busy
     } else {
         Tone::Bad
+    }
+}
+
+fn backups(session: &Session, status: Option<&BackupStatus>) -> Markup {
+    let Some(status) = status else {
+        let hint =
+            widgets::empty("There are none. `skep backup setup --help` shows where they can go.");
+        return html! { section #backups { h2 { "Backups" } (hint) } };
+    };
+
+    html! {
+        section #backups {
+            div.heading {
+                h2 { "Backups" }
+                @if status.activity.is_none() {
+                    (Button::new(Action::BackUp, "", "Back up now").render(session))
+                }
+            }
+            dl.card {
+                dt { "Repository" }
+                dd { (status.location) ", " (counted(status.snapshots.len(), "snapshot")) }
+                dt { "Next" }
+                dd {
+                    @if let Some(it) = &status.activity { (badge(Tone::Busy, "running")) " " (it) }
+                    @else if status.next_run.is_empty() { "not scheduled" }
+                    @else { (status.next_run) }
+                }
+                dt { "Keeps" } dd { (status.retention) }
+                @for it in &status.failures { dt.bad { "Failed" } dd { (prose(it)) } }
+                @if !status.not_saved.is_empty() {
+                    dt { "Not saved" } dd { (status.not_saved.join(", ")) }
+                }
+            }
+        }
     }
 }

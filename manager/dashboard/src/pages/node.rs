@@ -1,65 +1,128 @@
-//! The view of a node.
+//! The page of a node.
 
-use super::chart::Charts;
-use super::widgets::{self, Tone, badge, size};
+use super::forms::Button;
+use super::problems::{self, Facts};
+use super::widgets::{Tone, badge, counted, meter, size_of};
+use super::{Page, Sections, chart, data, tasks};
+use crate::actions::Action;
 use crate::error::PageError;
-use crate::sessions::Session;
+use crate::session::Session;
 use client::LoadOf;
 use client::views::NodeView;
 use common::Name;
 use common::node::Availability;
+use common::status::TaskView;
+use common::task::Slot;
 use maud::{Markup, html};
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;
 
-pub(super) async fn sections(
-    session: &Session,
-    name: &Name,
-    charts: &mut Charts,
-) -> Result<Vec<Markup>, PageError> {
+pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
+    let session = page.session;
     let client = &session.client;
     let names = [name.to_string()];
-    let (nodes, status, tasks) = tokio::try_join!(
+    let (nodes, status, tasks, mut volumes) = tokio::try_join!(
         client.nodes(&names),
         client.problems(),
-        client.tasks_on_nodes(&names)
+        client.tasks_on_nodes(&names),
+        client.volumes(&[])
     )?;
     let node = nodes.value.first().ok_or(PageError::NoSuchPage)?;
+    volumes.retain(|it| problems::has_home(it, name.as_str()));
 
-    let head = html! {
-        section #head {
-            h1 { (name) " " (badges(node)) }
-            p.facts {
-                span { (node.address) } span { "skep " (node.description.program_version) }
-            }
-            div.actions { (availability_form(session, name, node)) }
-        }
+    let facts = Facts {
+        nodes: &nodes.value,
+        ..Facts::default()
     };
-    let problems = status
+    let own = status
         .problems
         .iter()
         .filter(|it| !it.is_of_service && !it.is_of_volume && it.subject == name.as_str());
-    let meters =
-        html! { section #meters { @if node.load.is_some() { div.card { (meters(node)) } } } };
-    let charts = charts.section(client, LoadOf::Node(name.as_str())).await;
+    let cards = problems::cards(own, facts);
 
+    let subject = chart::Subject {
+        of: LoadOf::Node(name.as_str()),
+        limits: node.description.resources,
+        deployments: Vec::new(),
+        now: nodes.now,
+    };
     Ok(vec![
-        head,
-        widgets::problems(problems),
-        charts,
-        meters,
-        widgets::tasks(&tasks.value, nodes.now),
+        head(node),
+        problems::section(page, &cards, facts).await?,
+        chart::section(page, &subject).await,
+        tasks::section(session, &tasks.value, nodes.now),
+        data::of_services(session, &volumes),
+        maintenance(session, node, &tasks.value),
     ])
 }
 
-fn availability_form(session: &Session, name: &Name, node: &NodeView) -> Markup {
-    if node.spec.availability != Availability::Active {
-        return widgets::form(session, "activate", &html! { button { "Activate" } });
+fn head(node: &NodeView) -> Markup {
+    let description = &node.description;
+
+    html! {
+        section #head {
+            h1 { (node.name) " " (badges(node)) }
+            p.facts {
+                span { (node.address.rsplit_once(':').map_or("", |(host, _port)| host)) }
+                span { (description.platform) }
+                span { "skep " (description.program_version) }
+                span { "Docker " (description.engine.version) }
+                @if let Some(load) = node.load {
+                    span {
+                        "disk " b {
+                            @let used = load.disk_bytes.saturating_sub(load.disk_free_bytes);
+                            (size_of(used, load.disk_bytes))
+                        }
+                    }
+                    @if let Some(it) = load.temperature_celsius { span { (it) " °C" } }
+                }
+                @for (name, value) in &node.spec.labels {
+                    (badge(Tone::Idle, &format!("{name}={value}")))
+                }
+            }
+        }
     }
+}
+
+/// Says what a drain would do, and offers it.
+fn maintenance(session: &Session, node: &NodeView, all: &[TaskView]) -> Markup {
+    let name = &node.name;
+    let current = all.iter().filter(|it| tasks::is_current(it));
+    let (tied, free): (Vec<_>, Vec<_>) = current.partition(|it| !it.home.is_empty());
+    let moving = free
+        .iter()
+        .filter(|it| matches!(it.slot, Slot::Replica(_)))
+        .count();
 
     let question = format!("Move all tasks away from {name}?");
-    let button = html! { button data-confirm=(question) { "Drain" } };
-    widgets::form(session, "drain", &button)
+    let drain = Button::new(Action::Drain, name, "Drain").question(question.clone());
+    let empty =
+        Button::new(Action::MoveDataAndDrain, name, "Move the data, then drain").question(question);
+
+    html! {
+        section #maintenance {
+            h2 { "Maintenance" }
+            div.card.stacked {
+                @if node.spec.availability == Availability::Active {
+                    p { "A drain moves " (counted(moving, "task")) " to other nodes." }
+                    @for task in &tied {
+                        p {
+                            b { (tasks::name(task)) } " would stop: it is tied to " (task.home) "."
+                        }
+                    }
+                    div.actions {
+                        @if !tied.is_empty() { (empty.render(session)) }
+                        (drain.render(session))
+                    }
+                } @else {
+                    p { (name) " gets no new tasks." }
+                    div.actions {
+                        (Button::new(Action::Activate, name, "Activate").render(session))
+                    }
+                }
+            }
+        }
+    }
 }
 
 pub(super) fn badges(node: &NodeView) -> Markup {
@@ -85,29 +148,17 @@ pub(super) fn meters(node: &NodeView) -> Markup {
         return html! {};
     };
 
-    let temperature = load
-        .temperature_celsius
-        .map_or(String::new(), |it| format!(", {it} °C"));
-    let cpu_text = format!("{}%{temperature}", load.cpu_percent);
-
-    let percent = |part: u64, whole: u64| part.saturating_mul(100) / whole.max(1);
-    let memory_percent = percent(load.memory_bytes, load.memory_total_bytes);
-    let disk_used = load.disk_bytes.saturating_sub(load.disk_free_bytes);
-    let disk_text = size(load.disk_free_bytes) + " free";
+    let cpu = match load.temperature_celsius {
+        Some(celsius) => format!("{} %, {celsius} °C", load.cpu_percent),
+        None => format!("{} %", load.cpu_percent),
+    };
+    let bytes = |name, used, total| meter(name, used, total, &size_of(used, total));
 
     html! {
         div.meters {
-            (meter("CPU", load.cpu_percent.into(), &cpu_text))
-            (meter("Memory", memory_percent, &size(load.memory_bytes)))
-            (meter("Disk", percent(disk_used, load.disk_bytes), &disk_text))
+            (meter("CPU", load.cpu_percent.into(), 100, &cpu))
+            (bytes("Memory", load.memory_bytes, load.memory_total_bytes))
+            (bytes("Disk", load.disk_bytes.saturating_sub(load.disk_free_bytes), load.disk_bytes))
         }
-    }
-}
-
-fn meter(name: &str, percent: u64, text: &str) -> Markup {
-    html! {
-        span.muted { (name) }
-        progress.high[percent >= 90] max="100" value=(percent) aria-label=(name) {}
-        span.end { (text) }
     }
 }

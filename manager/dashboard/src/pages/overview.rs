@@ -1,20 +1,18 @@
-//! The views Now and Events.
+//! The first page: what needs attention, the nodes, and the services.
 
-use super::widgets::{self, ROWS_MAX, Tone};
-use super::{data, node};
-use crate::error::PageError;
-use client::Client;
+use super::problems::{self, Card, Facts};
+use super::widgets::{self, ROWS_MAX, Tone, badge};
+use super::{Page, Sections, node, services, tasks};
 use client::views::NodeView;
 use common::status::TaskView;
-use common::time::calendar::rfc3339;
 use maud::{Markup, html};
 use proto::v1;
 
-const EVENTS_MAX: usize = 200;
 /// The boxes of all nodes together show at most this many tasks.
 const TASKS_MAX: usize = 400;
 
-pub(super) async fn now(client: &Client) -> Result<Vec<Markup>, PageError> {
+pub(super) async fn sections(page: &mut Page<'_>) -> Sections {
+    let client = &page.session.client;
     let (status, nodes, services, tasks, volumes) = tokio::try_join!(
         client.problems(),
         client.nodes(&[]),
@@ -24,29 +22,36 @@ pub(super) async fn now(client: &Client) -> Result<Vec<Markup>, PageError> {
     )?;
 
     let mut tasks = tasks.value;
-    tasks.retain(widgets::is_current);
+    tasks.retain(tasks::is_current);
     tasks.sort_by(|a, b| (&a.service_name, a.slot).cmp(&(&b.service_name, b.slot)));
 
+    let facts = Facts {
+        nodes: &nodes.value,
+        tasks: &tasks,
+        volumes: &volumes,
+    };
+    let cards = problems::cards(status.problems.iter(), facts);
+
     Ok(vec![
-        head(&status),
-        widgets::problems(status.problems.iter()),
+        head(&status, &cards),
+        problems::section(page, &cards, facts).await?,
         node_boxes(&nodes.value, &tasks),
-        widgets::services(&services.value),
-        data::section(&volumes),
+        services::by_stack(page, &services.value, services.now).await,
     ])
 }
 
-fn head(status: &v1::ListProblemsResponse) -> Markup {
+fn head(status: &v1::ListProblemsResponse, cards: &[Card<'_>]) -> Markup {
     let counts = [
         ("nodes", status.nodes),
         ("managers", status.managers),
         ("services", status.services),
     ];
+    let unprotected = status.unprotected_volumes.len();
 
     html! {
         section #head {
             h1 {
-                @match status.problems.len() {
+                @match cards.iter().filter(|it| !it.is_progress()).count() {
                     0 => "Nothing needs attention",
                     1 => "One thing needs attention",
                     count => { (count) " things need attention" }
@@ -56,6 +61,11 @@ fn head(status: &v1::ListProblemsResponse) -> Markup {
                 @for (name, count) in counts {
                     @let count = count.unwrap_or_default();
                     span { b { (count.healthy) " of " (count.total) } " " (name) }
+                }
+                @if unprotected > 0 {
+                    a href="data" {
+                        (badge(Tone::Idle, &format!("{} on one disk only", widgets::counted(unprotected, "volume"))))
+                    }
                 }
             }
         }
@@ -82,40 +92,16 @@ fn node_box(view: &NodeView, tasks: &[TaskView], tasks_max: usize) -> Markup {
 
     html! {
         article.card {
-            header { a.name href={ "nodes/" (name) } { (name) } (node::badges(view)) }
+            header { b { (widgets::link("nodes", name)) } (node::badges(view)) }
             (node::meters(view))
             p.chips {
                 @for task in tasks.iter().take(tasks_max) {
-                    @let tone = widgets::tone(task).class();
-                    a class={ "badge " (tone) } href={ "services/" (task.service_name) } {
-                        (widgets::task_name(task))
+                    a class={ "chip " (tasks::tone(task).class()) } href={ "services/" (task.service_name) } {
+                        (tasks::name(task))
                     }
                 }
             }
             (widgets::more(tasks.len(), tasks_max))
         }
     }
-}
-
-pub(super) async fn events(client: &Client) -> Result<Vec<Markup>, PageError> {
-    let events = client.events().await?.events;
-
-    Ok(vec![html! {
-        section #events {
-            h1 { "Events" }
-            table {
-                @for it in events.iter().rev().take(EVENTS_MAX) {
-                    @let time = rfc3339(it.stamp.wall);
-                    @let is_bad = ["down", "fail", "fire", "miss"].contains(&it.action.as_str());
-                    @let tone = if is_bad { Tone::Bad } else { Tone::Idle };
-                    tr {
-                        td.muted { time datetime=(time) { (time[5..19].replace('T', " ")) " UTC" } }
-                        td { (widgets::badge(tone, &it.action)) }
-                        td.text { span.muted { (it.kind) } " " b { (it.name) } " " (it.detail) }
-                        td.wide.end.muted { (it.author) }
-                    }
-                }
-            }
-        }
-    }])
 }

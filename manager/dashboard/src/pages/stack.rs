@@ -1,64 +1,68 @@
-//! The view of a stack.
+//! The page of a stack.
 
-use super::data;
-use super::widgets::{self, Tone, ago, badge};
-use crate::error::PageError;
-use crate::sessions::Session;
-use common::{Name, Stamp};
+use super::forms::Button;
+use super::problems::{self, Facts};
+use super::widgets::counted;
+use super::{Page, Sections, data, services, tasks, versions};
+use crate::actions::Action;
+use crate::session::Session;
+use client::views::ServiceView;
+use common::Name;
 use maud::{Markup, html};
-use proto::v1;
 
-pub(super) async fn sections(session: &Session, name: &Name) -> Result<Vec<Markup>, PageError> {
+pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
+    let session = page.session;
     let client = &session.client;
-    let history = client.stack_versions(name).await?.versions;
-    let (found, status) = tokio::try_join!(client.services(), client.problems())?;
-
-    let mut services = found.value;
-    services.retain(|it| it.service.spec.stack.as_ref() == Some(name));
-    let names: Vec<String> = services
+    let members = client.stack_services(name).await?;
+    let names: Vec<String> = members
         .iter()
         .map(|it| it.service.spec.name.to_string())
         .collect();
-    let tasks = client.tasks(&names).await?.value;
-    let mut volumes = client.volumes(&[]).await?;
-    volumes.retain(|volume| volume.services.iter().any(|it| names.contains(it)));
 
-    let head = html! { section #head { h1 { (name) " " span.role.muted { "stack" } } } };
-    let problems = status
+    let (history, services, status, tasks, mut volumes) = tokio::try_join!(
+        client.stack_versions(name),
+        client.inspect_services(&names),
+        client.problems(),
+        client.tasks(&names),
+        client.volumes(&[])
+    )?;
+    volumes.retain(|volume| volume.services.iter().any(|it| names.contains(it)));
+    let now = services.now;
+
+    let own = status
         .problems
         .iter()
         .filter(|it| it.is_of_service && names.contains(&it.subject));
+    let cards = problems::cards(own, Facts::default());
 
     Ok(vec![
-        head,
-        widgets::problems(problems),
-        widgets::services(&services),
-        widgets::tasks(&tasks, found.now),
-        data::section(&volumes),
-        versions(session, &history, found.now),
+        head(session, name, &services.value),
+        problems::section(page, &cards, Facts::default()).await?,
+        services::of_stack(page, &services.value, now).await,
+        tasks::section(session, &tasks.value, now),
+        data::of_services(session, &volumes),
+        versions::of_stack(session, name, &history.versions, &services.value, now),
     ])
 }
 
-fn versions(session: &Session, versions: &[v1::StackVersion], now: Stamp) -> Markup {
+fn head(session: &Session, name: &Name, services: &[ServiceView]) -> Markup {
+    let is_stopped = services.iter().any(|it| it.service.stop.is_stopped);
+    let start = Button::new(Action::StartStack, name, "Start").primary(true);
+    let stop = Button::new(Action::StopStack, name, "Stop")
+        .question(format!("Stop all tasks of {name}? Its data stays."));
+    let remove = Button::new(Action::RemoveStack, name, "Remove")
+        .question(format!("Remove {name}? Its volumes stay."));
+
     html! {
-        section #versions {
-            h2 { "Versions" }
-            table {
-                @for (age, it) in versions.iter().rev().enumerate() {
-                    tr {
-                        td.name { "v" (it.number) }
-                        td.muted {
-                            (ago(it.since.map(Stamp::from).unwrap_or_default(), now))
-                            ", by " (it.author)
-                            @if let Some(number) = it.restored { ", restores v" (number) }
-                        }
-                        td.end {
-                            @if age == 0 { (badge(Tone::Good, "current")) } @else {
-                                (widgets::rollback(session, it.number))
-                            }
-                        }
-                    }
-                }
+        section #head .heading {
+            div {
+                h1 { (name) }
+                p.facts { span { "A stack of " (counted(services.len(), "service")) } }
+            }
+            div.actions {
+                @if session.is_admin() { a.button href={ "deploy/" (name) } { "Edit" } }
+                @if is_stopped { (start.render(session)) } @else { (stop.render(session)) }
+                (remove.render(session))
             }
         }
     }

@@ -1,20 +1,15 @@
-//! Parts that several pages have.
+//! Small parts that several pages have.
 
-use crate::sessions::{Role, Session};
-use client::views::ServiceView;
-use common::Stamp;
 use common::formats::units::display_age;
-use common::service::Service;
-use common::status::{Progress, ServiceStatus, TaskView};
-use common::task::{DesiredState, Slot, TaskState};
+use common::time::calendar::rfc3339;
+use common::{Stamp, WallTime};
 use maud::{Markup, html};
-use proto::v1;
+use std::fmt::Display;
 
 /// Keeps the pages of large clusters small.
 pub(super) const ROWS_MAX: usize = 100;
-const FAILED_TASKS_MAX: usize = 5;
 
-/// The colour of a badge.
+/// The colour of a badge, a card or a bar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tone {
     Good,
@@ -35,29 +30,81 @@ impl Tone {
     }
 }
 
-pub(super) fn token(session: &Session) -> Markup {
-    let token = String::from_utf8_lossy(session.form_token.reveal());
-    html! { input type="hidden" name="token" value=(token); }
+pub(super) fn badge(tone: Tone, text: &str) -> Markup {
+    html! { span class={ "badge " (tone.class()) } { (text) } }
 }
 
-/// Renders the form of an action, except for read-only visitors.
-pub(super) fn form(session: &Session, action: &str, content: &Markup) -> Markup {
+/// Links to the page of a service, a stack or a node.
+pub(super) fn link(folder: &str, name: impl Display) -> Markup {
+    html! { a href={ (folder) "/" (name) } { (name) } }
+}
+
+pub(super) fn links(folder: &str, names: &[String]) -> Markup {
     html! {
-        @if session.role == Role::Admin {
-            form method="post" class=(action) {
-                (token(session)) input type="hidden" name="action" value=(action); (content)
+        @for (position, name) in names.iter().enumerate() {
+            @if position > 0 { ", " }
+            (link(folder, name))
+        }
+    }
+}
+
+/// Renders a message of skep, in which commands are between backticks.
+pub(super) fn prose(text: &str) -> Markup {
+    html! {
+        @for (position, part) in text.split('`').enumerate() {
+            @if position % 2 == 0 { (part) } @else { code { (part) } }
+        }
+    }
+}
+
+pub(super) fn capitalized(text: &str) -> String {
+    let mut letters = text.chars();
+    let first = letters.next().map(|it| it.to_ascii_uppercase());
+    first.into_iter().chain(letters).collect()
+}
+
+/// Renders a table whose columns are given by their heads. A head that begins with `~` is hidden on
+/// a phone, as are the cells with the class `wide`. One that ends with `>` is on the right.
+pub(super) fn table(heads: &[&str], rows: &Markup) -> Markup {
+    html! {
+        div.table {
+            table {
+                thead { tr {
+                    @for head in heads {
+                        th.wide[head.starts_with('~')].end[head.ends_with('>')] {
+                            (head.trim_matches(['~', '>']))
+                        }
+                    }
+                } }
+                tbody { (rows) }
             }
         }
     }
 }
 
-pub(super) fn rollback(session: &Session, version: u32) -> Markup {
-    let button = html! { button name="value" value=(version) { "Back to this one" } };
-    form(session, "rollback", &button)
+/// Stands in for a list without rows, and says how to get one.
+pub(super) fn empty(text: &str) -> Markup {
+    html! { p.empty { (prose(text)) } }
 }
 
-pub(super) fn badge(tone: Tone, text: &str) -> Markup {
-    html! { span class={ "badge " (tone.class()) } { (text) } }
+pub(super) fn more(count: usize, shown: usize) -> Markup {
+    html! { @if count > shown { p.muted { "and " (count - shown) " more" } } }
+}
+
+/// Renders a bar, which is neutral until the resource becomes scarce.
+pub(super) fn meter(name: &str, part: u64, whole: u64, text: &str) -> Markup {
+    let percent = part.saturating_mul(100) / whole.max(1);
+    let tone = match percent {
+        ..75 => Tone::Idle,
+        75..90 => Tone::Busy,
+        90.. => Tone::Bad,
+    };
+
+    html! {
+        span.muted { (name) }
+        progress class=(tone.class()) max="100" value=(percent) aria-label=(name) {}
+        span.end { (text) }
+    }
 }
 
 pub(super) fn ago(then: Stamp, now: Stamp) -> String {
@@ -68,141 +115,52 @@ pub(super) fn ago(then: Stamp, now: Stamp) -> String {
     }
 }
 
-pub(super) fn size(bytes: u64) -> String {
-    match bytes as f64 / f64::from(1 << 20) {
-        mib @ ..10.0 => format!("{mib:.1} MiB"),
-        mib @ ..1000.0 => format!("{mib:.0} MiB"),
-        mib => format!("{:.1} GiB", mib / 1024.0),
-    }
-}
-
-pub(super) fn more(count: usize, shown: usize) -> Markup {
-    html! { @if count > shown { p.muted { "and " (count - shown) " more" } } }
-}
-
-pub(super) fn problems<'a>(problems: impl Iterator<Item = &'a v1::Problem>) -> Markup {
-    html! {
-        section #problems {
-            @for it in problems.take(ROWS_MAX) {
-                @let folder = if it.is_of_service { "services" } else { "nodes" };
-                div.problem {
-                    @if it.subject.is_empty() || it.is_of_volume { p { (it.text) } }
-                    @else { p { a href={ (folder) "/" (it.subject) } { (it.text) } } }
-                    code { (it.command) }
-                }
-            }
-        }
-    }
-}
-
-pub(super) fn replicas(service: &Service, status: &ServiceStatus) -> Markup {
-    let tone = match status.progress {
-        Progress::Converged if status.desired == 0 => Tone::Idle,
-        Progress::Converged => Tone::Good,
-        Progress::Progressing { .. } => Tone::Busy,
-        Progress::Failed { .. } => Tone::Bad,
-    };
-    let count = if service.spec.mode.is_job() {
-        status.completed
+/// `live.js` shows it in the browser's time zone. `style` is `date` or `clock`.
+pub(super) fn time(time: WallTime, style: &str) -> Markup {
+    let text = rfc3339(time);
+    let shown = if style == "clock" {
+        &text[11..16]
     } else {
-        status.running
+        &text[5..16]
     };
 
+    html! { time datetime=(text) data-style=(style) { (shown.replace('T', " ")) " UTC" } }
+}
+
+pub(super) fn size(bytes: u64) -> String {
+    let (number, unit) = match bytes as f64 / f64::from(1 << 20) {
+        mebibytes @ ..1000.0 => (mebibytes, "MiB"),
+        mebibytes => (mebibytes / 1024.0, "GiB"),
+    };
+
+    let number = if number < 10.0 {
+        (number * 10.0).round() / 10.0
+    } else {
+        number.round()
+    };
+    format!("{number} {unit}")
+}
+
+/// Formats a share such as `2.8 of 8 GiB`.
+pub(super) fn size_of(part: u64, whole: u64) -> String {
+    let part = size(part);
+    let whole = size(whole);
+
+    let unit = &whole[whole.len() - " GiB".len()..];
+    format!("{} of {whole}", part.strip_suffix(unit).unwrap_or(&part))
+}
+
+/// Formats a number with its noun, such as `1 task` or `3 tasks`.
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{ending}")
+}
+
+/// Renders a row that explains the one above it, unless the text is empty.
+pub(super) fn remark(heads: &[&str], text: &str) -> Markup {
     html! {
-        @match &service.spec.schedule {
-            Some(schedule) if status.desired == 0 => {
-                (badge(Tone::Idle, &schedule.cron.to_string()))
-            }
-            _ => (badge(tone, &format!("{count}/{}", status.desired))),
-        }
-        @if let Some(limits) = service.describe_autoscaling() { " " span.muted { (limits) } }
-    }
-}
-
-pub(super) fn services(all: &[ServiceView]) -> Markup {
-    html! {
-        section #services {
-            h2 { "Services" }
-            @if all.is_empty() {
-                p.muted { "None yet. Start one with " code { "skep stack deploy" } }
-            }
-            table {
-                @for ServiceView { service, status } in all.iter().take(ROWS_MAX) {
-                    @let spec = &service.spec;
-                    tr {
-                        td.name { a href={ "services/" (spec.name) } { (spec.name) } }
-                        td { (replicas(service, status)) }
-                        td.wide.muted { (spec.task.container.image.name()) }
-                        td.wide.muted {
-                            @for (port, _) in service.ingress_ports() { ":" (port) " " }
-                        }
-                        td.end {
-                            @if let Some(it) = &spec.stack {
-                                a.muted href={ "stacks/" (it) } { (it) }
-                            }
-                        }
-                    }
-                }
-            }
-            (more(all.len(), ROWS_MAX))
-        }
-    }
-}
-
-pub(super) fn is_current(task: &TaskView) -> bool {
-    task.desired <= DesiredState::Running && !task.state.is_terminal()
-}
-
-pub(super) fn tone(task: &TaskView) -> Tone {
-    match task.state {
-        _ if task.node_is_down && is_current(task) => Tone::Bad,
-        TaskState::Running if is_current(task) => Tone::Good,
-        TaskState::Failed | TaskState::Rejected => Tone::Bad,
-        _ if is_current(task) => Tone::Busy,
-        _ => Tone::Idle,
-    }
-}
-
-/// Returns the name of a task without the long ID of a node.
-pub(super) fn task_name(task: &TaskView) -> String {
-    match task.slot {
-        Slot::Replica(_) => task.name(),
-        Slot::Node(_) => task.service_name.clone(),
-    }
-}
-
-/// Lists the current tasks, and then the latest failures.
-pub(super) fn tasks(all: &[TaskView], now: Stamp) -> Markup {
-    let mut failed: Vec<_> = all
-        .iter()
-        .filter(|it| !is_current(it) && tone(it) == Tone::Bad)
-        .collect();
-    failed.sort_by_key(|it| std::cmp::Reverse(it.since));
-    let current = all.iter().filter(|it| is_current(it));
-    let shown: Vec<_> = current
-        .chain(failed.into_iter().take(FAILED_TASKS_MAX))
-        .collect();
-
-    html! {
-        section #tasks {
-            h2 { "Tasks" }
-            @if shown.is_empty() { p.muted { "None is running." } }
-            table {
-                @for task in shown.iter().take(ROWS_MAX) {
-                    tr {
-                        td.name {
-                            a href={ "services/" (task.service_name) } { (task_name(task)) }
-                        }
-                        td {
-                            (badge(tone(task), &task.state.as_str().to_lowercase()))
-                            @if !task.remark.is_empty() { " " span.muted { (task.remark) } }
-                        }
-                        td { a href={ "nodes/" (task.node_name) } { (task.node_name) } }
-                        td.wide.end.muted { (ago(task.since, now)) }
-                    }
-                }
-            }
-            (more(shown.len(), ROWS_MAX))
+        @if !text.is_empty() {
+            tr.remark { td colspan=(heads.len()) { (prose(text)) } }
         }
     }
 }

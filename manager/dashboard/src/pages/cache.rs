@@ -1,0 +1,73 @@
+//! Answers for which the leader must ask the nodes. An open page reuses them for a while.
+
+use client::LastLines;
+use common::TaskId;
+use common::node::load::Load;
+use proto::v1;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The nodes take a sample so often.
+const VALIDITY: Duration = Duration::from_secs(10);
+/// A node that does not respond must not stop the updates of a page.
+const LIMIT: Duration = Duration::from_millis(1_500);
+/// The first live update brings what takes longer.
+const FIRST_PAINT_LIMIT: Duration = Duration::from_millis(30);
+
+#[derive(Default)]
+pub(crate) struct Cache {
+    pub(super) loads: Cached<Vec<Load>>,
+    pub(super) usage: Cached<Vec<v1::NodeUsage>>,
+    pub(super) addresses: Cached<Vec<v1::AddressView>>,
+    /// The lines are those of these tasks.
+    pub(super) last_lines: (Vec<TaskId>, Cached<LastLines>),
+}
+
+pub(super) struct Cached<T> {
+    value: T,
+    read_at: Option<Instant>,
+    limit: Duration,
+}
+
+impl Cache {
+    pub(super) fn for_first_paint() -> Cache {
+        Cache {
+            loads: Cached::with_limit(FIRST_PAINT_LIMIT),
+            usage: Cached::with_limit(Duration::ZERO),
+            addresses: Cached::with_limit(FIRST_PAINT_LIMIT),
+            last_lines: (Vec::new(), Cached::with_limit(FIRST_PAINT_LIMIT)),
+        }
+    }
+}
+
+impl<T: Default> Default for Cached<T> {
+    fn default() -> Cached<T> {
+        Cached::with_limit(LIMIT)
+    }
+}
+
+impl<T: Default> Cached<T> {
+    fn with_limit(limit: Duration) -> Cached<T> {
+        Cached {
+            value: T::default(),
+            read_at: None,
+            limit,
+        }
+    }
+
+    /// Returns an empty value if `read` fails, because the rest of a page is useful without it.
+    pub(super) async fn get(&mut self, read: impl Future<Output = Result<T, client::Error>>) -> &T {
+        let is_due = self.read_at.is_none_or(|it| it.elapsed() >= VALIDITY);
+
+        if is_due && !self.limit.is_zero() {
+            let answer = tokio::time::timeout(self.limit, Box::pin(read)).await;
+            self.value = answer.ok().and_then(Result::ok).unwrap_or_default();
+            self.read_at = Some(Instant::now());
+        }
+        &self.value
+    }
+
+    pub(super) fn expire(&mut self) {
+        self.read_at = None;
+    }
+}
