@@ -1,8 +1,10 @@
 //! The same scenarios for skep and Docker Swarm, on three managers and one worker.
 
-use super::orchestrator::{Cluster, WAIT_LIMIT, boot, containers, engine_version};
+use super::orchestrator::{Cluster, WAIT_LIMIT, boot, containers, engine_version, run_container};
 use super::{Orchestrator, Results, Unit};
+use crate::hosts::binary;
 use runtime::clock::wall;
+use std::path::Path;
 use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -13,6 +15,7 @@ const WORKER: usize = 4;
 const REPLICAS: usize = 12;
 /// A process that ends at SIGTERM.
 const APPLICATION: &str = "box:1 graceful";
+const IPVS: &str = "/proc/net/ip_vs";
 const WRITE_ATTEMPT_PERIOD: Duration = Duration::from_millis(100);
 
 type Figures = Vec<(&'static str, Unit, f64)>;
@@ -166,20 +169,61 @@ impl Run {
     }
 
     fn create_and_scale(&self, service: &str) -> Figures {
+        let [created_directly, scaled_directly] = self.create_and_scale_directly();
+
         sleep(self.pause);
         let since = wall();
         self.cluster.create(service, REPLICAS, APPLICATION);
         let created = self.cluster.wait_for_starts(service, REPLICAS, since);
+
         sleep(self.pause);
         let since = wall();
         self.cluster
             .run(&format!("service scale -d {service}={}", 3 * REPLICAS))
             .ok();
         let scaled = self.cluster.wait_for_starts(service, 2 * REPLICAS, since);
+
         vec![
             ("Create 12 replicas", Unit::Seconds, created),
+            (
+                "Create 12 replicas, of the engines' own time",
+                Unit::Percent,
+                100.0 * created / created_directly,
+            ),
             ("Scale from 12 to 36", Unit::Seconds, scaled),
+            (
+                "Scale from 12 to 36, of the engines' own time",
+                Unit::Percent,
+                100.0 * scaled / scaled_directly,
+            ),
         ]
+    }
+
+    /// Returns the seconds that the engines need for the same containers, if they get all calls at
+    /// once.
+    fn create_and_scale_directly(&self) -> [f64; 2] {
+        const SERVICE: &str = "direct";
+        let lab = &self.cluster.lab;
+
+        let seconds = [0..REPLICAS, REPLICAS..3 * REPLICAS].map(|slots| {
+            sleep(self.pause);
+            let since = wall();
+            std::thread::scope(|scope| {
+                for slot in slots.clone() {
+                    let host = lab.host(slot % HOSTS + 1);
+                    scope.spawn(move || run_container(host, SERVICE, &format!("{SERVICE}{slot}")));
+                }
+
+                // The polling takes some of the engines' time, as it does beside an orchestrator.
+                self.cluster.wait_for_starts(SERVICE, slots.len(), since)
+            })
+        });
+
+        for host in lab.hosts() {
+            let all = containers(host, SERVICE).join(" ");
+            host.shell(&format!("docker rm --force {all}")).ok();
+        }
+        seconds
     }
 
     fn rolling_update(&self, service: &str) -> Figures {
@@ -225,37 +269,58 @@ impl Run {
         )]
     }
 
-    /// Without a virtual IP, because Docker Swarm needs IPVS in the kernel for that.
     fn overlay(&self, service: &str) -> Figures {
         self.cluster.run("network create -d overlay net").ok();
-        let on = |host| {
-            let network = "--network net --endpoint-mode dnsrr";
-            format!("{network} --constraint node.hostname==rasp{host} box:1 sink 80")
+        let sink = |host, flags| {
+            format!("--network net {flags} --constraint node.hostname==rasp{host} box:1 sink 80")
         };
-        self.cluster.deploy("client", 1, &on(1));
-        self.deploy(service, 1, &on(WORKER));
+        self.cluster
+            .deploy("client", 1, &sink(1, "--endpoint-mode dnsrr"));
+        self.deploy(service, 1, &sink(WORKER, "--endpoint-mode dnsrr"));
+
         let host = self.cluster.lab.host(1);
-        let client = &containers(host, "client")[0];
-        let address = format!("{service}:80");
-        let measure = |what| {
-            let millis = self.pause.as_millis().to_string();
-            let output = host
-                .docker(&["exec", client, "/testbox", what, &address, &millis])
-                .ok();
-            output.parse().expect("testbox prints a number")
+        let client = format!("docker exec {} /testbox", containers(host, "client")[0]);
+        let measure = |testbox: &str, what: &str, address: &str| {
+            let millis = self.pause.as_millis();
+            let output = host.shell(&format!("{testbox} {what} {address} {millis}"));
+            output.ok().parse().expect("testbox prints a number")
         };
-        let figures = vec![
+
+        let task = format!("{service}:80");
+        let mut figures = vec![
             (
                 "Overlay network: TCP throughput",
                 Unit::GigabitsPerSecond,
-                measure("throughput"),
+                measure(&client, "throughput", &task),
             ),
             (
                 "Overlay network: round trip",
                 Unit::Microseconds,
-                measure("round-trip"),
+                measure(&client, "round-trip", &task),
             ),
         ];
+
+        // Docker Swarm needs IPVS for both, which the kernels of some test machines lack.
+        if self.cluster.orchestrator == Orchestrator::Skep || Path::new(IPVS).exists() {
+            self.deploy("balanced", 1, &sink(WORKER, "--publish 8080:80"));
+
+            let on_host = binary("testbox").display().to_string();
+            let other_node = format!("{}:8080", self.cluster.lab.host(2).address());
+            figures.extend([
+                (
+                    "Virtual IP: round trip",
+                    Unit::Microseconds,
+                    measure(&client, "round-trip", "balanced:80"),
+                ),
+                (
+                    "Published port, through a third node: round trip",
+                    Unit::Microseconds,
+                    measure(&on_host, "round-trip", &other_node),
+                ),
+            ]);
+            self.cluster.remove("balanced");
+        }
+
         self.cluster.remove("client");
         figures
     }

@@ -5,7 +5,7 @@ use crate::cluster;
 use crate::hosts::{Daemon, Engine, Host, Lab, Output};
 use crate::images::testbox;
 use common::WallTime;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Orchestrator {
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) lab: Lab,
-    orchestrator: Orchestrator,
+    pub(super) orchestrator: Orchestrator,
     managers: usize,
 }
 
@@ -180,11 +180,11 @@ impl Cluster {
         let from = seconds(since);
         let until = seconds(runtime::clock::wall());
         let filters = format!(r#"{{"event":["start"],"label":["bench={service}"]}}"#);
-        let path = format!("/events?since={from}&until={until}&filters={filters}");
+        let request = format!("GET /events?since={from}&until={until}&filters={filters}");
         let answers: String = self
             .lab
             .hosts()
-            .flat_map(|it| engine_get(it, &path))
+            .flat_map(|it| call_engine(it, &request, ""))
             .collect();
         let start = |line| serde_json::from_str::<Value>(line).ok()?["timeNano"].as_u64();
         let after = |nanos: u64| (nanos / 1_000_000).saturating_sub(since.0) as f64 / 1e3;
@@ -212,12 +212,26 @@ pub(super) fn containers(host: &Host, service: &str) -> Vec<String> {
         .lines()
 }
 
+/// Creates and starts a container like a task of the service, without an orchestrator.
+pub(super) fn run_container(host: &Host, service: &str, name: &str) -> io::Result<()> {
+    let config = json!({"Image": "box:1", "Cmd": ["graceful"], "Labels": {"bench": service}});
+
+    let create = format!("POST /containers/create?name={name}");
+    call_engine(host, &create, &config.to_string())?;
+    call_engine(host, &format!("POST /containers/{name}/start"), "").map(drop)
+}
+
 /// Cheaper than `docker`, which would slow down what is measured. Fails if the host is off.
-fn engine_get(host: &Host, path: &str) -> io::Result<String> {
+fn call_engine(host: &Host, method_and_path: &str, json: &str) -> io::Result<String> {
+    let length = json.len();
+    let headers = format!("Content-Type: application/json\r\nContent-Length: {length}");
+    let request = format!("{method_and_path} HTTP/1.0\r\n{headers}\r\n\r\n{json}");
+
     let mut stream = UnixStream::connect(host.engine_socket())?;
-    let mut answer = String::new();
     stream.set_read_timeout(Some(WAIT_LIMIT))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    stream.write_all(request.as_bytes())?;
+
+    let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     Ok(answer)
 }

@@ -77,7 +77,7 @@ impl Cell {
 impl Row {
     /// Whether the row compares skep with others, and no column has a better median than this one.
     fn is_best(&self, cell: &Cell) -> bool {
-        let is_comparison = self.cells.iter().any(|it| it.column == "skep");
+        let is_comparison = self.cells.len() > 1 && self.cells.iter().any(|it| it.column == "skep");
         let is_better = |other: &Cell| {
             if matches!(self.unit, Unit::GigabitsPerSecond | Unit::PerCpuSecond) {
                 other.median() > cell.median()
@@ -166,6 +166,8 @@ impl Results {
                     table += &format!(" {value} |");
                 }
             }
+            // The last columns may lack a feature.
+            table += &" – |".repeat(cells.len().saturating_sub(row.cells.len()));
             table += "\n";
         }
         let runs = cells.first().map_or(0, |it| it.samples.len());
