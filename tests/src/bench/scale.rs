@@ -1,5 +1,5 @@
 //! Measures the whole path of many tasks: three real managers with their logs on disk, and
-//! simulated agents. The tasks have no networks.
+//! simulated agents.
 
 mod agent;
 
@@ -7,8 +7,10 @@ use super::{Results, Unit};
 use crate::torture::LoopbackCluster;
 use agent::{Agent, Observed, lock};
 use anyhow::{Context as _, ensure};
+use common::Name;
 use common::container::ContainerSpec;
 use common::network::watch::watch_each_other;
+use common::network::{Attachment, NetworkSpec};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::v1::{self, control_client::ControlClient};
@@ -18,7 +20,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
-const REPLICAS_MAX: u32 = 1_000;
 /// Failures that are closer together look like one network outage, whose tasks wait for a minute.
 const BETWEEN_FAILURES: Duration = Duration::from_secs(15);
 const SAMPLED_SERVICES: u32 = 10;
@@ -29,7 +30,33 @@ const POLL_PERIOD: Duration = Duration::from_millis(10);
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 const PHASE_LIMIT: Duration = Duration::from_secs(900);
 
+/// How the tasks are divided into services and stacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// One stack, whose services have 1,000 replicas and no network.
+    LargeServices,
+    /// Stacks as real ones are: four services with ten replicas each, on a network of their own.
+    StacksWithNetworks,
+}
+
+impl Workload {
+    fn replicas(self) -> u32 {
+        match self {
+            Workload::LargeServices => 1_000,
+            Workload::StacksWithNetworks => 10,
+        }
+    }
+
+    fn services_per_stack(self) -> usize {
+        match self {
+            Workload::LargeServices => usize::MAX,
+            Workload::StacksWithNetworks => 4,
+        }
+    }
+}
+
 struct Bench<'a> {
+    workload: Workload,
     cluster: LoopbackCluster,
     agents: Vec<(Scope, Arc<Mutex<Observed>>)>,
     tasks: u32,
@@ -41,11 +68,17 @@ struct Bench<'a> {
 type Start = (Instant, Vec<(Duration, u64)>);
 
 /// Adds one column. Fails if a phase does not reach its result.
-pub fn run(nodes: u32, tasks: u32, results: &mut Results) -> anyhow::Result<()> {
+pub fn run(
+    workload: Workload,
+    nodes: u32,
+    tasks: u32,
+    results: &mut Results,
+) -> anyhow::Result<()> {
     let mut cluster = LoopbackCluster::new(3);
     cluster.form();
     let column = format!("{nodes} nodes, {tasks} tasks");
     let bench = &mut Bench {
+        workload,
         cluster,
         agents: Vec::new(),
         tasks,
@@ -128,7 +161,7 @@ impl Bench<'_> {
 
     /// The second version is for a tenth of the services.
     fn tasks_of(&self, version: u64) -> u32 {
-        let tenth = (self.tasks / 10).next_multiple_of(REPLICAS_MAX);
+        let tenth = (self.tasks / 10).next_multiple_of(self.workload.replicas());
         if version == 1 {
             self.tasks
         } else {
@@ -220,40 +253,60 @@ impl Bench<'_> {
     }
 
     async fn deploy(&self, version: u64) -> anyhow::Result<()> {
+        let step = self.workload.replicas() as usize;
+        let first_tasks: Vec<u32> = (0..self.tasks).step_by(step).collect();
+        let stacks = first_tasks.chunks(self.workload.services_per_stack());
+
+        let mut control = self.control().await?;
+        for first_tasks in stacks.filter(|it| it[0] < self.tasks_of(version)) {
+            let request = v1::DeployStackRequest {
+                spec: Some(self.stack(first_tasks, version)?),
+                resolve_image: v1::ResolveImage::Never.into(),
+                ..Default::default()
+            };
+            control.deploy_stack(request).await?;
+        }
+        Ok(())
+    }
+
+    /// Each service is named after the number of its first task.
+    fn stack(&self, first_tasks: &[u32], version: u64) -> anyhow::Result<v1::StackSpec> {
+        let name: Name = format!("bench{}", first_tasks[0]).parse()?;
+        let replicas = self.workload.replicas();
+
+        let mut network = NetworkSpec::new(format!("{name}_default").parse()?);
+        network.stack = Some(name.clone());
+        let network = (self.workload == Workload::StacksWithNetworks).then_some(network);
+
         let mut services = Vec::new();
-        for first in (0..self.tasks).step_by(REPLICAS_MAX as usize) {
-            let mut task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse()?));
+        for &first in first_tasks {
             let version = if first < self.tasks_of(version) {
                 version
             } else {
                 1
             };
+            let mut task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse()?));
             task.container.env = vec![format!("VERSION={version}")];
+            let attached = network
+                .iter()
+                .map(|it| (it.name.to_string(), Attachment::default()));
+            task.networks = attached.collect();
+
             let mode = Mode::Replicated {
-                replicas: REPLICAS_MAX.min(self.tasks - first),
+                replicas: replicas.min(self.tasks - first),
             };
             let mut spec = ServiceSpec::new(format!("s{first}").parse()?, mode, task);
-            spec.stack = Some("bench".parse()?);
-            spec.update.parallelism = REPLICAS_MAX / 10;
+            spec.stack = Some(name.clone());
+            spec.update.parallelism = replicas / 10;
             services.push((&spec).into());
         }
-        let spec = Some(v1::StackSpec {
-            name: "bench".to_owned(),
+
+        Ok(v1::StackSpec {
+            name: name.to_string(),
             services,
+            networks: network.iter().map(Into::into).collect(),
             ..Default::default()
-        });
-        let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::DeployStackRequest {
-            spec,
-            resolve_image,
-            ..Default::default()
-        };
-        Ok(self
-            .control()
-            .await?
-            .deploy_stack(request)
-            .await
-            .map(drop)?)
+        })
     }
 
     fn begin(&self) -> Start {
@@ -344,9 +397,10 @@ impl Bench<'_> {
 
     /// From the creation of a task to its arrival at its agent, in ascending order. A sample.
     async fn delays(&self, version: u64) -> anyhow::Result<Vec<u64>> {
-        let count = self.tasks_of(version).div_ceil(REPLICAS_MAX);
+        let replicas = self.workload.replicas();
+        let count = self.tasks_of(version).div_ceil(replicas);
         let sample = (0..count).step_by(count.div_ceil(SAMPLED_SERVICES) as usize);
-        let services = sample.map(|it| format!("s{}", it * REPLICAS_MAX)).collect();
+        let services = sample.map(|it| format!("s{}", it * replicas)).collect();
         let request = v1::ListTasksRequest {
             services,
             ..Default::default()
