@@ -15,8 +15,7 @@ pub(crate) struct FrontDoor {
 
 impl FrontDoor {
     pub(crate) fn create(lab: &Lab) -> FrontDoor {
-        let (network, _) = lab.host(1).address().rsplit_once('.').expect("it is IPv4");
-        let address = format!("{network}.{HOST_NUMBER}");
+        let address = lab.host(1).address_beside(HOST_NUMBER);
 
         skep(lab, &format!("address add {address}")).ok();
         let flags = "--name site --replicas 2 --network back --domain site.local";

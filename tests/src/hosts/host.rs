@@ -110,6 +110,21 @@ impl Host {
         &self.names.address
     }
 
+    /// Returns the address in the same network that ends with this number.
+    pub fn address_beside(&self, last: u8) -> String {
+        let (network, _) = self
+            .address()
+            .rsplit_once('.')
+            .expect("it is an IPv4 address");
+        format!("{network}.{last}")
+    }
+
+    /// Whether it answers for this floating address. A previous holder keeps it on loopback.
+    pub fn holds_address(&self, address: &str) -> bool {
+        let devices = || self.run(&["ip", "-br", "addr", "show", "to", address]);
+        self.is_on() && devices().lines().iter().any(|it| !it.starts_with("lo "))
+    }
+
     /// The engine's socket outside the host, for tests that use the Engine API.
     pub fn engine_socket(&self) -> PathBuf {
         self.names.engine_socket()

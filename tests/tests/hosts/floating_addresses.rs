@@ -13,25 +13,9 @@ s.settimeout(2)
 s.sendto(b'\0\7\0\0\0\1' + bytes(6) + b'\4Wiki\5local\0\0\1\0\1', ('224.0.0.251', 5353))
 print(socket.inet_ntoa(s.recv(512)[-4:]))";
 
-fn beside(host: &Host, last: u8) -> String {
-    let (network, _) = host
-        .address()
-        .rsplit_once('.')
-        .expect("it is an IPv4 address");
-    format!("{network}.{last}")
-}
-
 fn holders(lab: &Lab, address: &str) -> Vec<usize> {
-    let holds = |it: &&Host| {
-        // A previous holder has it on its loopback device.
-        it.is_on()
-            && it
-                .run(&["ip", "-br", "addr", "show", "to", address])
-                .lines()
-                .iter()
-                .any(|it| !it.starts_with("lo "))
-    };
-    lab.hosts().filter(holds).map(Host::index).collect()
+    let holders = lab.hosts().filter(|it| it.holds_address(address));
+    holders.map(Host::index).collect()
 }
 
 #[test]
@@ -52,8 +36,8 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
             .contains("no node is in the network")
     );
 
-    let address = beside(manager, 50);
-    let plain = beside(manager, 51);
+    let address = manager.address_beside(50);
+    let plain = manager.address_beside(51);
     skep(&lab, &format!("address add {address}")).ok();
     skep(&lab, &format!("address add --node-mac {plain}")).ok();
     skep(

@@ -75,11 +75,12 @@ fn a_task_has_its_address_on_the_macvlan_network_of_its_node() {
     form(&lab, 1);
     let host = lab.host(1);
 
-    let (prefix, _) = host.address().rsplit_once('.').expect("it is IPv4");
-    let address = format!("{prefix}.201");
+    let address = host.address_beside(201);
     for index in [2, 3] {
-        let create =
-            format!("docker network create -d macvlan -o parent=eth0 --subnet {prefix}.0/24 lan");
+        let create = format!(
+            "docker network create -d macvlan -o parent=eth0 --subnet {}/24 lan",
+            host.address_beside(0)
+        );
         lab.host(index).shell(&create).ok();
     }
 
