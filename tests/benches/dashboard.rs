@@ -25,8 +25,10 @@ fn main() {
         .shell("skep service update -q --scale-min 20 --scale-max 30 --scale-cpu 60% web")
         .ok();
     measure(&lab, "autoscaling");
+    let login = rows(manager, &["dashboard"]).remove(0);
+    measure(&lab, "no page yet");
     let browser = Browser::start(&lab, manager);
-    browser.open(text(&rows(manager, &["dashboard"])[0], "URL"));
+    browser.open(text(&login, "URL"));
     let base = browser
         .evaluate("location.href")
         .as_str()
@@ -36,7 +38,6 @@ fn main() {
         first_paint(&browser, &base, page);
     }
     measure(&lab, "page open");
-    manager.shell("skep dashboard --stop").ok();
     browser.open("about:blank");
     measure(&lab, "page closed");
 }

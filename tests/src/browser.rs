@@ -105,6 +105,25 @@ impl<'a> Browser<'a> {
         );
     }
 
+    /// Replaces the text of a field at once, as pasting does.
+    #[track_caller]
+    pub fn paste_into(&self, selector: &str, text: &str) {
+        self.type_into(selector, "");
+        self.devtools("Input.insertText", &json!({"text": text}));
+    }
+
+    /// Types into the element that has the focus. A line break is the Enter key.
+    #[track_caller]
+    pub fn press_keys(&self, text: &str) {
+        self.use_element(":focus", "value", &json!({"text": text}));
+    }
+
+    /// Accepts the question that the browser shows.
+    #[track_caller]
+    pub fn confirm(&self) {
+        self.post("/alert/accept", &json!({}));
+    }
+
     /// A live update may replace the element between the two requests.
     #[track_caller]
     fn use_element(&self, selector: &str, action: &str, body: &Value) {

@@ -1,31 +1,67 @@
-//! The dashboard in Chromium. With `SKEP_SCREENSHOTS=1`, the test writes the screenshots in `docs/`.
+//! The dashboard in Chromium. With `SKEP_SCREENSHOTS=FOLDER`, the test saves every page that it
+//! checks in that folder.
 
 use serde_json::json;
-use std::path::Path;
+use std::path::PathBuf;
 use tests::browser::Browser;
-use tests::cluster::{WAIT_LIMIT, boot, form, inspect, leader, rows, text, wait_running};
-use tests::hosts::{Host, binary};
+use tests::cluster::{WAIT_LIMIT, boot, form, rows, running, skep, text, wait_running};
+use tests::domains::curl;
+use tests::hosts::{Daemon, Host, Lab, Signal, binary};
+use tests::images::Image;
 
-const STACK: &str = "
-services:
+const STACK: &str = "services:
   web:
     image: box:1
     command: produce 80 3
-    ports: ['80:80']
+    ports: ['8080:80']
+    x-domain: shop.local:80
     x-scale: {min: 3, max: 6, cpu: 60%}
-    deploy: {replicas: 3, update_config: {monitor: 200ms, parallelism: 0}, rollback_config: {monitor: 200ms, parallelism: 0}}
+    deploy:
+      replicas: 3
+      resources: {limits: {cpus: '0.25', memory: 16M}}
+  api:
+    image: tools:1
+    command: [sh, -c, 'echo ready; exec sleep 1000000']
+    environment: {DB_PASSWORD: hunter2}
+    stop_grace_period: 1s
+    deploy:
+      replicas: 2
+      update_config: {monitor: 2s}
+      rollback_config: {monitor: 200ms}
   mail: {image: box:1, command: [print, '<b>sent</b>', '500']}
-  backup: {image: box:1, command: print done, x-schedule: '0 3 * * *'}
-  db: {image: box:1, command: graceful, volumes: ['rows:/rows']}
+  report: {image: box:1, command: print done, x-schedule: '0 3 * * *'}
+  db:
+    image: tools:1
+    command: [sh, -c, 'exec sleep 1000000']
+    stop_grace_period: 1s
+    volumes: ['rows:/rows']
 volumes:
   rows: {x-standby: {every: 2s}}
 ";
-const VIEWS: [(&str, &str, &str); 5] = [
-    ("now", "/", "shop_web.3"),
+const STACK_WITH_FILES: &str = "
+services:
+  web: {image: box:1, command: graceful, secrets: [key], volumes: [./data:/data, ./page:/page:ro]}
+secrets:
+  key: {environment: KEY}
+";
+const WORKING_COMMAND: &str = "echo ready; exec sleep 1000000";
+const FAILING_COMMAND: &str = "echo table orders does not exist >&2; exit 1";
+
+/// Each page with its name, its path, and a text that it shows.
+type Pages<'a> = &'a [(&'a str, &'a str, &'a str)];
+
+const HEALTHY_PAGES: Pages<'_> = &[
+    ("overview", "/", "shop_web.3"),
     ("service", "/services/shop_web", "GET / from"),
     ("node", "/nodes/rasp2", "Memory"),
-    ("stack", "/stacks/shop", "shop_backup"),
+    ("stack", "/stacks/shop", "report"),
+    ("data", "/data", "shop_rows"),
+    ("domains", "/domains", "shop.local"),
+    ("images", "/images", "tools:1"),
+    ("schedules", "/schedules", "shop_report"),
+    ("alerts", "/alerts", "Alerts"),
     ("events", "/events", "deploy"),
+    ("logs", "/logs/shop_mail?text=sent", "<b>sent</b>"),
 ];
 /// Everything that a page must not have.
 const FAULTS: &str = "({
@@ -35,8 +71,16 @@ const FAULTS: &str = "({
     heavy: performance.getEntries().reduce((sum, it) => sum + (it.decodedBodySize ?? 0), 0) > 100000,
 })";
 
-fn takes_screenshots() -> bool {
-    std::env::var_os("SKEP_SCREENSHOTS").is_some()
+/// A browser that has logged in at the floating address.
+struct Visit<'a> {
+    lab: &'a Lab,
+    browser: Browser<'a>,
+    /// All paths of the dashboard follow this URL.
+    base: String,
+}
+
+fn screenshot_folder() -> Option<PathBuf> {
+    std::env::var_os("SKEP_SCREENSHOTS").map(PathBuf::from)
 }
 
 fn login_url(host: &Host, flags: &[&str]) -> String {
@@ -44,121 +88,331 @@ fn login_url(host: &Host, flags: &[&str]) -> String {
 }
 
 fn status_of(host: &Host, arguments: &str) -> String {
-    host.shell(&format!(
-        "curl -sk -o /dev/null -w '%{{http_code}}' {arguments}"
-    ))
-    .stdout
+    let command = format!("curl -sk -m 5 -o /dev/null -w '%{{http_code}}' {arguments}");
+    host.shell(&command).stdout
 }
 
-fn check_views(browser: &Browser<'_>, origin: &str) {
-    let images = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/images");
-    for (screen, scheme) in [((1280, 860), "light"), ((390, 844), "dark")] {
-        browser.set_screen(screen, scheme);
-        for (name, path, text) in VIEWS {
-            browser.open(&format!("{origin}{path}"));
-            browser.wait_for_text("main", text);
-            let none = json!({"overflow": false, "inline": 0, "foreign": 0, "heavy": false});
-            assert_eq!(browser.evaluate(FAULTS), none, "{path} at {screen:?}");
-            if takes_screenshots() {
-                browser.save_screenshot(&images.join(format!("dashboard-{name}-{}.png", screen.0)));
+fn image_with_shell() -> Vec<u8> {
+    let busybox = std::fs::read("/bin/busybox").expect("busybox-static is installed");
+
+    Image::new("tools:1")
+        .file("/bin/busybox", busybox)
+        .link("/bin/sh", "busybox")
+        .archive()
+}
+
+impl Visit<'_> {
+    fn open(&self, path: &str) {
+        self.browser.open(&format!("{}{path}", self.base));
+    }
+
+    /// Checks the current page on a desktop and on a phone, in both color schemes.
+    fn check_page(&self, name: &str) {
+        let none = json!({"overflow": false, "inline": 0, "foreign": 0, "heavy": false});
+
+        for screen in [(390, 844), (1280, 860)] {
+            for scheme in ["dark", "light"] {
+                self.browser.set_screen(screen, scheme);
+                assert_eq!(self.browser.evaluate(FAULTS), none, "{name} at {screen:?}");
+
+                if let Some(folder) = screenshot_folder() {
+                    let file = format!("dashboard-{name}-{}-{scheme}.png", screen.0);
+                    self.browser.save_screenshot(&folder.join(file));
+                }
             }
         }
     }
-    assert_eq!(browser.take_messages(), json!([]));
+
+    fn check_pages(&self, pages: Pages<'_>) {
+        for (name, path, text) in pages {
+            self.open(path);
+            self.browser.wait_for_text("main", text);
+            self.check_page(name);
+        }
+        assert_eq!(self.browser.take_messages(), json!([]));
+    }
+
+    /// Fills in the open editor, and asks for the plan.
+    fn plan(&self, file: &str) {
+        self.browser.paste_into("#editor textarea", file);
+        self.browser.click("#plan");
+    }
+
+    fn deploy_a_pasted_file(&self, manager: &Host) {
+        let browser = &self.browser;
+        browser.click(".account a");
+        browser.type_into("#editor [name=stack]", "shop");
+
+        self.plan("services: {web: {image: box:1, build: .}}");
+        browser.wait_for_text("#review", "web is not built");
+
+        self.plan(STACK);
+        browser.wait_for_text("#review", "+ shop_db");
+        assert!(rows(manager, &["service", "ls"]).is_empty());
+
+        browser.click("#deploy");
+        browser.wait_for_text("#services", "3 of 3");
+        browser.wait_for_text("#services", "2 of 2");
+        browser.wait_for_text("#data", " old)");
+        assert_eq!(manager.shell("skep stack config shop").stdout, STACK);
+    }
+
+    fn diagnose_and_roll_back_an_update(&self, manager: &Host) {
+        let browser = &self.browser;
+        self.open("/deploy/shop");
+        self.plan(&STACK.replace(WORKING_COMMAND, FAILING_COMMAND));
+        browser.wait_for_text("#review ins", "exit 1");
+        self.check_page("plan");
+        browser.click("#deploy");
+        browser.wait_for_text("#versions", "failed");
+
+        self.open("/");
+        browser.wait_for_text("#problems .log", "table orders does not exist");
+        browser.wait_for_text("h1", "One thing needs attention");
+        self.check_page("failed-update");
+
+        self.open("/services/shop_api");
+        browser.wait_for_text("#versions ins", "exit 1");
+        self.check_page("failed-service");
+
+        browser.click("#problems [data-action=rollback] button");
+        browser.wait_for_text("#versions", "Version 3");
+        browser.wait_for_text("h1", "2 of 2");
+
+        let event = rows(manager, &["events", "--filter", "event=rollback"]).remove(0);
+        assert!(text(&event, "User").contains("dashboard"), "{event}");
+
+        // The stack's latest version is the one that has failed.
+        let warning = manager.shell("skep stack config shop").stderr;
+        assert!(warning.contains("rolled back"), "{warning}");
+        manager.shell("skep stack rollback -q shop").ok();
+        assert_eq!(manager.shell("skep stack config shop").stdout, STACK);
+    }
+
+    /// The editor has neither the files nor the variables of the first deployment.
+    fn edit_a_stack_of_the_command_line(&self, manager: &Host) {
+        manager.write_file("/root/compose.yml", STACK_WITH_FILES.as_bytes());
+        let deploy = "echo hi >page; KEY=swordfish skep stack deploy -q notes";
+        manager.shell(deploy).ok();
+
+        self.open("/deploy/notes");
+        let file = self
+            .browser
+            .evaluate("document.querySelector('textarea').value");
+        let file = format!("# Edited\n{}", file.as_str().expect("a file"));
+        self.plan(&file);
+        self.browser.wait_for_text("#review", "= notes_web");
+        self.browser.click("#deploy");
+        self.browser.wait_for_text("#versions", "Version 1");
+
+        assert_eq!(manager.shell("skep stack config notes").stdout, file);
+        assert_eq!(rows(manager, &["stack", "history", "notes"]).len(), 1);
+        manager.shell("skep stack rm --yes notes").ok();
+    }
+
+    fn run_in_the_database(&self, command: &str, expected: &str) {
+        self.open("/services/shop_db");
+        self.browser.click("#tasks a[href^=shell]");
+        self.browser.wait_for_text("#shell .screen", "#");
+
+        self.browser.press_keys(&format!("{command}\n"));
+        self.browser.wait_for_text("#shell .screen", expected);
+    }
+
+    /// Returns the new home.
+    fn move_the_volume(&self, manager: &Host) -> String {
+        self.open("/data");
+        let choice = "document.querySelector('[data-action=move] select').value";
+        let target = self.browser.evaluate(choice);
+        let target = target.as_str().expect("a node is chosen").to_owned();
+
+        self.browser.click("[data-action=move] button");
+        self.browser.confirm();
+        self.lab.wait_for("the task has followed", WAIT_LIMIT, || {
+            let tasks = running(manager, "shop_db");
+            tasks.iter().any(|it| text(it, "Node") == target)
+        });
+        target
+    }
+
+    fn check_viewer(&self, manager: &Host) {
+        let browser = &self.browser;
+        let task = running(manager, "shop_api").remove(0);
+        browser.open(&login_url(manager, &["--read-only"]));
+
+        self.open("/services/shop_api");
+        browser.wait_for_text(".account", "read-only");
+        let page = browser.evaluate("document.documentElement.outerHTML");
+        let page = page.as_str().expect("a page");
+        assert!(page.contains("DB_PASSWORD"));
+        for hidden in ["hunter2", "data-action", "shell/"] {
+            assert!(!page.contains(hidden), "a viewer sees {hidden}");
+        }
+
+        let token = "document.querySelector('[name=token]').value";
+        let fields = format!("{{token: {token}, action: 'scale', subject: 'shop_api', value: 0}}");
+        let post = format!("{{method: 'POST', body: new URLSearchParams({fields})}}");
+        for request in [
+            format!("location, {post}"),
+            format!("'deploy', {post}"),
+            "'deploy/shop'".to_owned(),
+            format!("'shell/{}'", text(&task, "ID")),
+        ] {
+            let status = browser.evaluate(&format!("fetch({request}).then(it => it.status)"));
+            assert_eq!(status, 403, "{request}");
+        }
+    }
 }
 
-fn check_viewer(browser: &Browser<'_>, host: &Host, origin: &str) {
-    browser.open(&login_url(host, &["--read-only"]));
-    browser.open(&format!("{origin}/services/shop_web"));
-    browser.wait_for_text("nav", "read-only");
-    assert_eq!(
-        browser.evaluate("document.querySelectorAll('main form').length"),
-        0
-    );
-    let token = "document.querySelector('[name=token]').value";
-    let forged = format!("new URLSearchParams({{token: {token}, action: 'scale', value: 0}})");
-    let post = format!("fetch(location, {{method: 'POST', body: {forged}}}).then(it => it.status)");
-    assert_eq!(browser.evaluate(&post), 403);
+/// Screenshots need some minutes of history.
+fn send_requests(host: &Host) {
+    let waves = [2, 3, 8, 14, 20, 16, 9, 5, 4, 7];
+    let (waves, seconds) = match screenshot_folder() {
+        Some(_) => (&waves[..], 12),
+        None => (&waves[..1], 1),
+    };
+
+    let testbox = binary("testbox").display().to_string();
+    let address = host.address();
+    for clients in waves {
+        host.shell(&format!(
+            "{testbox} consume {address}:8080 {clients} {seconds}"
+        ))
+        .ok();
+    }
 }
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn the_dashboard_shows_and_changes_the_cluster() {
-    let lab = boot("dashboard", 3);
+fn a_stack_is_deployed_repaired_and_moved_in_the_browser() {
+    let lab = boot("dashboard", 4);
     form(&lab, 3);
-    let host = lab.host(leader(lab.host(1)).expect("there is a leader") % 3 + 1);
-    let origin = format!("https://{}:7380", host.address());
-    assert_eq!(status_of(host, &origin), "000");
-    host.write_file("/root/compose.yml", STACK.as_bytes());
-    host.shell("skep stack deploy -q shop; skep service update -q --env-add NEW=1 shop_web")
-        .ok();
-    // Screenshots need some minutes of history.
-    let waves = [2, 3, 8, 14, 20, 16, 9, 5, 4, 7, 13, 22, 18];
-    let (clients, seconds) = if takes_screenshots() {
-        (&waves[..], 20)
-    } else {
-        (&waves[..1], 1)
-    };
-    for clients in clients {
-        let testbox = binary("testbox");
-        host.shell(&format!(
-            "{} consume {}:80 {clients} {seconds}",
-            testbox.display(),
-            host.address()
-        ))
-        .ok();
-    }
-    let browser = Browser::start(&lab, host);
-    let login = login_url(host, &[]);
-    assert_eq!(status_of(host, &origin), "401");
+    lab.load_image(&image_with_shell());
+    let manager = lab.host(1);
+
+    // Chromium drops its connections when a network device appears, so it must not run on a node.
+    let desktop = lab.host(4);
+    desktop.skep(&["leave"]).ok();
+    skep(&lab, "node rm --force --yes rasp4").ok();
+
+    let address = manager.address_beside(50);
+    skep(&lab, &format!("address add {address}")).ok();
+    let origin = format!("https://{address}:7380");
+    assert_eq!(status_of(desktop, &origin), "000");
+
+    let browser = Browser::start(&lab, desktop);
+    let login = login_url(manager, &[]);
+    assert!(login.starts_with(&origin));
+    lab.wait_for("the dashboard answers", WAIT_LIMIT, || {
+        status_of(desktop, &origin) == "401"
+    });
     browser.open(&login);
-    assert_eq!(status_of(host, &login), "401");
-    let origin = browser
-        .evaluate("location.href.slice(0, -1)")
-        .as_str()
-        .expect("a URL")
-        .to_owned();
-    assert_eq!(status_of(host, &format!("{origin}/")), "401");
-    browser.wait_for_text("#data", " old)");
-    check_views(&browser, &origin);
+    assert_eq!(status_of(desktop, &login), "401");
 
-    browser.open(&format!("{origin}/services/shop_web"));
-    browser.wait_for_text("#load figure:nth-child(2) b", "MiB");
-    let without_token =
-        "fetch(location, {method: 'POST', body: 'action=restart'}).then(it => it.status)";
-    assert_eq!(browser.evaluate(without_token), 403);
-    browser.click("#versions button");
-    browser.wait_for_text("#versions", "v3");
-    assert!(
-        !inspect(host, "shop_web")["Spec"]
-            .to_string()
-            .contains("NEW=1")
-    );
-    browser.type_into(".scale input[type=number]", "2");
-    browser.click(".scale button");
-    wait_running(&lab, host, "shop_web", 2);
-    let event = rows(host, &["events", "--filter", "event=scale"]).remove(0);
-    assert!(text(&event, "User").ends_with(host.name()), "{event}");
+    let base = browser.evaluate("location.href.slice(0, -1)");
+    let base = base.as_str().expect("a URL").to_owned();
+    assert_eq!(status_of(desktop, &format!("{base}/")), "401");
+    let visit = Visit {
+        lab: &lab,
+        browser,
+        base,
+    };
+    let browser = &visit.browser;
+    visit.check_page("empty");
 
-    browser.click("nav .brand");
+    visit.deploy_a_pasted_file(manager);
+    send_requests(manager);
+    visit.check_pages(HEALTHY_PAGES);
+    visit.diagnose_and_roll_back_an_update(manager);
+    visit.edit_a_stack_of_the_command_line(manager);
+
+    let without_token = "fetch(location, {method: 'POST', body: 'action=restart'})";
+    let status = browser.evaluate(&format!("{without_token}.then(it => it.status)"));
+    assert_eq!(status, 403);
+
+    visit.run_in_the_database("echo row $((6 * 7)) | tee /rows/first", "row 42");
+    visit.check_page("shell");
+    let home = visit.move_the_volume(manager);
+
+    // The open page loses its manager, and continues with another one.
+    browser.open(&origin);
     browser.wait_for_text("#nodes", "leader");
     browser.evaluate("window.isSamePage = true");
-    lab.power_off(
-        leader(host)
-            .filter(|it| *it != host.index())
-            .unwrap_or(host.index() % 3 + 1),
-    );
-    browser.wait_for_text("#problems", "has been down");
+    let holder = lab.hosts().find(|it| it.holds_address(&address));
+    let victim = holder.expect("a node holds the address").index();
+    lab.power_off(victim);
+    browser.wait_for_text("#problems", &format!("rasp{victim} has been down"));
     assert_eq!(browser.evaluate("window.isSamePage"), true);
+    visit.check_page("node-down");
 
-    check_viewer(&browser, host, &origin);
+    lab.power_on(victim);
+    let manager = lab.host(victim % 3 + 1);
+    browser.wait_for_text("#head", "3 of 3 nodes");
+    wait_running(&lab, manager, "shop_db", 1);
+    assert_eq!(text(&running(manager, "shop_db")[0], "Node"), home);
+    visit.run_in_the_database("cat /rows/first", "row 42");
+
+    visit.check_viewer(manager);
     browser.disable_scripts();
-    wait_running(&lab, host, "shop_mail", 1);
-    browser.open(&format!("{origin}/services/shop_mail"));
-    browser.click("#logs a");
+    wait_running(&lab, manager, "shop_mail", 1);
+    visit.open("/services/shop_mail");
+    browser.click("#log-filter button");
     browser.wait_for_text(".log", "<b>sent</b>");
-    host.shell("skep dashboard --stop").ok();
+
+    // The last manager still answers, and says that it may be wrong.
+    for other in (1..=3).filter(|it| *it != manager.index()) {
+        lab.power_off(other);
+    }
+    lab.wait_for("the page is marked", WAIT_LIMIT, || {
+        status_of(desktop, &origin) == "401" && {
+            visit.open("/stacks/shop");
+            let state = browser.evaluate("document.querySelector('#state')?.innerText");
+            state
+                .as_str()
+                .is_some_and(|it| it.starts_with("Not up to date"))
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_worker_leads_to_the_dashboard_and_a_login_survives_a_restart() {
+    let lab = boot("dashboard-domain", 2);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    let worker = lab.host(2);
+
+    let address = manager.address_beside(50);
+    skep(&lab, "node update -d --availability drain rasp1").ok();
+    skep(&lab, &format!("address add {address}")).ok();
+    let login = login_url(manager, &["--domain", "skep.local"]);
+
+    let origin = format!("https://{address}:7380");
+    lab.wait_for("the worker relays its port", WAIT_LIMIT, || {
+        let status = lab.run_outside(&["curl", "-sk", "-m", "2", &origin]);
+        worker.holds_address(&address) && status.stdout.contains("Not logged in")
+    });
+
+    // This client trusts only the cluster's authority for local names.
+    lab.wait_for("the certificate is trusted", WAIT_LIMIT, || {
+        manager.shell("skep domain ca >ca.pem").is_ok()
+            && curl(manager, worker, "https://skep.local/icon.svg", "").is_ok()
+    });
+    let follow = "-L -c cookies -o /dev/null -w '%{url_effective}'";
+    let overview = curl(manager, worker, &login, follow).ok();
+
+    manager.kill_daemon(Signal::SIGKILL);
+    manager.start_daemon(Daemon::Full);
+    lab.wait_for("the login still works", WAIT_LIMIT, || {
+        let page = curl(manager, worker, &overview, "-b cookies");
+        page.stdout.contains("rasp2")
+    });
+
+    let refusal = skep(&lab, "service create -d --name web -p 7380:80 box:1").refused();
+    assert!(refusal.contains("the dashboard"), "{refusal}");
+
+    skep(&lab, "dashboard --stop").ok();
     lab.wait_for("the port is closed", WAIT_LIMIT, || {
-        status_of(host, &origin) == "000"
+        status_of(manager, &origin) == "000"
     });
 }
