@@ -76,12 +76,13 @@ fn count(status: &ServiceStatus) -> String {
         stopping,
         ..
     } = status;
-    let stopping = if *stopping == 0 {
-        String::new()
-    } else {
-        format!(", {stopping} stopping")
-    };
-    format!("{converged} out of {desired} tasks{stopping}")
+
+    match (desired, stopping) {
+        (0, 0) => "no tasks".to_owned(),
+        (0, _) => format!("{stopping} stopping"),
+        (_, 0) => format!("{converged} out of {desired} tasks"),
+        (_, _) => format!("{converged} out of {desired} tasks, {stopping} stopping"),
+    }
 }
 
 fn task_line(task: &TaskView) -> Line {

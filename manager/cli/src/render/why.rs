@@ -52,6 +52,7 @@ fn page(diagnosis: &Diagnosis, logs: &LastLines, now: Stamp, columns: Option<usi
 fn summary(diagnosis: &Diagnosis) -> String {
     let status = &diagnosis.status;
     let tasks = match status.completed {
+        0 if status.running == 0 && status.desired == 0 => "runs no task".to_owned(),
         0 => format!("runs {} of {} tasks", status.running, status.desired),
         completed => format!("has completed {completed} of {} tasks", status.desired),
     };
