@@ -46,7 +46,7 @@ pub enum Unsendable {
     SpecialFile { path: String },
     #[error("cannot be read ({reason})")]
     Unreadable { reason: String },
-    #[error("is a local path, which a downloaded Compose file must not send")]
+    #[error("is a local path, which a downloaded or pasted Compose file cannot send")]
     Forbidden,
 }
 

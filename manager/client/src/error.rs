@@ -134,11 +134,6 @@ pub enum Error {
     Download { url: String, reason: String },
     #[error("{NO_LOCAL_FILES}")]
     DownloadUsesLocalFiles,
-    #[error(
-        "the mount at {target} needs files beside the Compose file: run `skep stack deploy` where \
-         they are, or use a config with `content`"
-    )]
-    PastedFileUsesLocalFiles { target: String },
 }
 
 /// The causes that callers treat differently.
@@ -175,7 +170,6 @@ impl Error {
             | Error::NoComposeFile
             | Error::Compose(_)
             | Error::InsecureUrl { .. }
-            | Error::PastedFileUsesLocalFiles { .. }
             | Error::DownloadUsesLocalFiles => ErrorKind::Invalid,
             Error::NoSuchStack(_) => ErrorKind::NotFound,
             Error::CannotRunSsh(_)

@@ -35,13 +35,19 @@ impl Loaded {
         render::yaml(&self.resolved)
     }
 
-    /// Like [`Loaded::render`], but a secret whose content is in the files becomes an external one.
-    pub fn render_without_secrets(&self) -> String {
+    /// Like [`Loaded::render`], but for the cluster to keep. A secret whose content is in the files
+    /// or in a variable becomes an external one, and the project's own mounts are relative again.
+    pub fn render_for_cluster(&self) -> String {
         let mut tree = self.resolved.clone();
+
+        let services = tree.values_at_mut("services");
+        for mount in services.flat_map(|it| it.list_at_mut("volumes")) {
+            self.restore_relative_source(mount);
+        }
 
         let secrets = tree.get_mut("secrets").and_then(|it| it.node.as_map_mut());
         for (key, entry) in secrets.into_iter().flatten() {
-            if entry.node.get("content").is_some() {
+            if entry.node.get("content").is_some() || entry.node.get("environment").is_some() {
                 let at = entry.at;
                 let name = self
                     .project
@@ -56,6 +62,20 @@ impl Loaded {
             }
         }
         render::yaml(&tree)
+    }
+
+    fn restore_relative_source(&self, mount: &mut YamlNode) {
+        let is_relative = mount
+            .get("bind")
+            .is_some_and(|it| it.get("x-this-node").is_some());
+        let Some(source) = mount.get_mut("source").filter(|_| is_relative) else {
+            return;
+        };
+
+        let path = Path::new(source.node.as_text().unwrap_or_default());
+        if let Ok(inside) = path.strip_prefix(&self.directory) {
+            source.node = YamlNode::quoted(source.at, format!("./{}", inside.display()));
+        }
     }
 
     /// Returns the same as [`Loaded::render`], but as JSON.

@@ -5,7 +5,6 @@ use crate::connection::Client;
 use crate::error::Error;
 use crate::event::Event;
 use common::Name;
-use common::container::{Access, MountSource};
 use compose::model::Content;
 use compose::{FileError, FileReader, Loaded, Request, Strictness};
 use std::path::{Path, PathBuf};
@@ -60,7 +59,6 @@ impl Client {
         };
         let loaded = compose::load(&request, file).map_err(|it| self.compose_error(it))?;
 
-        check_relative_paths(&loaded)?;
         self.report_compose_warnings(&loaded.warnings);
         self.report_missing_files(&loaded);
 
@@ -89,19 +87,4 @@ impl Client {
             }
         }
     }
-}
-
-/// Such a path would become an empty directory, in place of the user's files or data.
-fn check_relative_paths(loaded: &Loaded) -> Result<(), Error> {
-    for mount in loaded.project.services.values().flat_map(|it| &it.mounts) {
-        if let MountSource::Bind(bind) = &mount.source
-            && bind.is_relative
-            && (mount.access == Access::ReadOnly
-                || !Path::new(&bind.path).starts_with(&loaded.directory))
-        {
-            let target = mount.target.clone();
-            return Err(Error::PastedFileUsesLocalFiles { target });
-        }
-    }
-    Ok(())
 }

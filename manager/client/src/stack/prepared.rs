@@ -103,7 +103,7 @@ impl Client {
         }
         configs.extend(self.seal_files(specs.files).await?);
 
-        let mut file = loaded.render_without_secrets();
+        let mut file = loaded.render_for_cluster();
         if options.is_partial {
             file.insert_str(
                 0,

@@ -239,7 +239,7 @@ impl<'a> RelativePaths<'a> {
         }
 
         let name = self.name(&bind.path);
-        if !self.is_sent(ConfigKind::Files, &name) {
+        if !self.is_sent(ConfigKind::Files, &name) && !self.keeps_deployed_files(service, &name) {
             let mut tree = self.read(&bind.path).map_err(NotSent::Unsendable)?;
             if tree.is_empty_folder() && (was_read_on_node || self.node.is_some()) {
                 return Err(NotSent::Empty);
@@ -251,6 +251,16 @@ impl<'a> RelativePaths<'a> {
 
         let target = mount.target.trim_end_matches('/');
         Ok(reference(ConfigKind::Files, name, target))
+    }
+
+    /// A project without files beside it, such as one from the dashboard's editor, continues with
+    /// those that an earlier deployment has sent.
+    fn keeps_deployed_files(&self, service: &ServiceSpec, name: &Name) -> bool {
+        let deployed = self.deployed(service).into_iter();
+        let mut references = deployed.flat_map(|it| &it.task.container.config_refs);
+
+        !self.loaded.is_trusted
+            && references.any(|it| it.kind == ConfigKind::Files && it.name == *name)
     }
 
     /// Adds a bind mount of the path on the node to the task, and returns the remark on it.

@@ -162,6 +162,13 @@ impl YamlNode {
             .map(|it| &mut it.node)
     }
 
+    pub(crate) fn list_at_mut(&mut self, key: &str) -> &mut [YamlNode] {
+        match self.get_mut(key).map(|it| &mut it.node.value) {
+            Some(Value::List(items)) => items,
+            Some(_) | None => &mut [],
+        }
+    }
+
     /// Returns the type of the value, for error messages.
     pub(crate) fn kind(&self) -> &'static str {
         match self.value {

@@ -69,6 +69,16 @@ impl State {
         };
 
         let versions = self.tables.stacks.entry(stack.clone()).or_default();
+
+        // An edit that changes no service, such as one of a comment, is no version of its own.
+        if let Some(last) = versions.last_mut()
+            && restored.is_none()
+            && last.services == version.services
+        {
+            Arc::make_mut(last).file = version.file;
+            return Ok(Event::ClusterChanged);
+        }
+
         versions.push(Arc::new(version));
         versions.drain(..versions.len().saturating_sub(VERSIONS_MAX));
         Ok(Event::ClusterChanged)

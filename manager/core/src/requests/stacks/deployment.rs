@@ -346,11 +346,11 @@ fn plan_rollout(
     Ok(plan.changes)
 }
 
-/// Adds the stack to its history, if the plan makes it differ from the last version.
+/// Adds the stack to its history, if the plan or its file differs from the last version.
 fn record_version(state: &State, stack: &Name, file: &str, plan: &mut StackPlan) -> Answer<()> {
     let specs = state.dry_run(plan.changes.clone())?.stack_specs(stack);
     let is_new = match state.stack_history(stack).last() {
-        Some(last) => last.services != specs,
+        Some(last) => last.services != specs || !file.is_empty() && last.file != file,
         None => !specs.is_empty(),
     };
 
