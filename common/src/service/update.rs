@@ -153,7 +153,7 @@ impl UpdateState {
 pub enum UpdateFailure {
     /// `task` is one of the failed tasks.
     #[error(
-        "{slots} of {of} tasks failed, such as {task}{}",
+        "{slots} of {of} tasks failed{}",
         failure.as_ref().map_or(String::new(), |it| format!(": {it}"))
     )]
     TasksFailed {
