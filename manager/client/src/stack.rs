@@ -14,7 +14,6 @@ mod compose_files;
 mod deployment;
 mod pasted;
 mod prepared;
-mod versions;
 
 pub use builds::StackBuildOptions;
 pub use changes::FilesSnapshot;
@@ -22,7 +21,6 @@ pub use compose_files::{ComposeFiles, is_url};
 pub use deployment::Deployment;
 pub use pasted::PastedFile;
 pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
-pub use versions::failed_services;
 
 use crate::connection::{Client, Risks};
 use crate::error::Error;

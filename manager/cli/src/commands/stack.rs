@@ -181,8 +181,7 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         }
         StackCommand::History { format, stack } => {
             let versions = client.stack_versions(&stack.get(client)?).await?;
-            let services = client.silent().inspect_services(&[]).await?.value;
-            out::write(history::of_stack(&versions, &services).render(&format)?)
+            out::write(history::of_stack(&versions).render(&format)?)
         }
         StackCommand::Rollback {
             to,
@@ -252,7 +251,7 @@ async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
     if let Some(stack) = given.deployed_stack() {
         let file = client.stack_file(stack).await?;
         if file.is_outdated {
-            out::warning("a service was changed since the deployment: this file lacks that change");
+            out::warning("a service was changed or rolled back since this file was deployed");
         }
         return out::write(file.text);
     }

@@ -2,7 +2,6 @@
 
 use super::output::{Column, List};
 use super::{ago, display_version};
-use client::views::ServiceView;
 use common::Stamp;
 use common::service::update::UpdateState;
 use common::service::{Service, ServiceSpec};
@@ -81,7 +80,7 @@ fn note(service: &Service) -> String {
 }
 
 /// Lists the versions of a stack, beginning with the current one.
-pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse, services: &[ServiceView]) -> List {
+pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
     let mut rows = Vec::new();
     let mut previous = None;
     for version in &history.versions {
@@ -103,13 +102,13 @@ pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse, services: &[Serv
         ("CHANGES", "Changes", &|it| {
             changes(it.version, it.previous).into()
         }),
-        ("NOTE", "Note", &|it| failure(it, services).into()),
+        ("NOTE", "Note", &|it| failure(it.version).into()),
     ];
     List::new(&rows, columns)
 }
 
-fn failure(row: &StackRow<'_>, services: &[ServiceView]) -> String {
-    let failed = client::stack::failed_services(row.version, row.previous, services);
+fn failure(version: &v1::StackVersion) -> String {
+    let failed = &version.failed_services;
     if failed.is_empty() {
         return String::new();
     }

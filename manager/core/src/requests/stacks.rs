@@ -4,7 +4,7 @@ mod deployment;
 mod migrations;
 mod plan;
 
-pub use deployment::{cancel, deploy, is_changed_by_hand, remove_jobs, roll_back, roll_out, stop};
+pub use deployment::{cancel, deploy, remove_jobs, roll_back, roll_out, stop};
 pub use plan::StackPlan;
 
 use crate::requests::{Answer, conflict};
@@ -13,7 +13,7 @@ use crate::state::change::Change;
 use crate::state::lookup::NotFound;
 use crate::state::stack_history::StackVersion;
 use common::Name;
-use common::service::Service;
+use common::service::{Service, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -44,6 +44,36 @@ pub fn history<'a>(state: &'a State, stack: &Name) -> Answer<&'a [Arc<StackVersi
         return Err(no_such_stack(stack.as_str()).into());
     }
     Ok(state.stack_history(stack))
+}
+
+/// Names the services whose tasks in this version have failed, when they were last rolled out.
+pub fn failed_services<'a>(state: &State, version: &'a StackVersion) -> Vec<&'a Name> {
+    let has_failed = |spec: &&ServiceSpec| {
+        let Some(service) = state.service_named(spec.name.as_str()) else {
+            return false;
+        };
+
+        if service.spec.task == spec.task {
+            let update = service.update.as_ref();
+            return update.is_some_and(|it| it.state.is_paused());
+        }
+        let latest = service.history.iter().rfind(|it| it.spec.task == spec.task);
+        latest.is_some_and(|it| it.has_failed)
+    };
+
+    let failed = version.services.iter().filter(has_failed);
+    failed.map(|it| &it.name).collect()
+}
+
+/// Whether the services no longer are what the stack's file says.
+pub fn is_file_outdated(state: &State, stack: &Name) -> bool {
+    let Some(last) = state.stack_history(stack).last() else {
+        return false;
+    };
+
+    let is_rolled_back =
+        !failed_services(state, last).is_empty() && state.stack_specs(stack) != last.services;
+    is_rolled_back || deployment::is_changed_by_hand(state, stack)
 }
 
 /// Returns the Compose file of the stack's current version.

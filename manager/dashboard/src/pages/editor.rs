@@ -25,7 +25,7 @@ pub(super) async fn sections(session: &Session, stack: Option<&Name>) -> Section
             Ok(file) => {
                 draft.text = file.text;
                 if file.is_outdated {
-                    let text = "a service was changed since this file was deployed: deploying it undoes that";
+                    let text = "a service was changed or rolled back since this file was deployed";
                     review.warnings.push(text.to_owned());
                 }
             }

@@ -5,7 +5,6 @@ use super::widgets::{Tone, ago, badge};
 use crate::actions::Action;
 use crate::session::Session;
 use client::spec_diff::differences;
-use client::views::ServiceView;
 use common::image::short_digest;
 use common::service::{Service, ServiceSpec};
 use common::{Name, Stamp};
@@ -66,12 +65,10 @@ pub(super) fn of_service(session: &Session, service: &Service, now: Stamp) -> Ma
     )
 }
 
-/// The services must have their histories.
 pub(super) fn of_stack(
     session: &Session,
     stack: &Name,
     history: &[v1::StackVersion],
-    services: &[ServiceView],
     now: Stamp,
 ) -> Markup {
     let mut versions = Vec::new();
@@ -87,7 +84,7 @@ pub(super) fn of_stack(
             number: it.number,
             since: it.since.map(Stamp::from).unwrap_or_default(),
             author: it.author.clone(),
-            has_failed: !client::stack::failed_services(it, previous, services).is_empty(),
+            has_failed: !it.failed_services.is_empty(),
             changes,
         });
         previous = Some(it);

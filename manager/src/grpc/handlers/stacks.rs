@@ -107,6 +107,10 @@ pub(crate) async fn history(
         author: version.author.clone(),
         restored: version.restored,
         services: version.services.iter().map(v1::ServiceSpec::from).collect(),
+        failed_services: requests::stacks::failed_services(&state, version)
+            .into_iter()
+            .map(ToString::to_string)
+            .collect(),
     });
     let mut response = v1::ListStackVersionsResponse {
         versions: versions.collect(),
@@ -129,7 +133,7 @@ pub(crate) async fn read_file(
     let text = requests::stacks::file(&state, &stack).map_err(refused)?;
     Ok(v1::StackFile {
         text: text.to_owned(),
-        is_outdated: requests::stacks::is_changed_by_hand(&state, &stack),
+        is_outdated: requests::stacks::is_file_outdated(&state, &stack),
     })
 }
 

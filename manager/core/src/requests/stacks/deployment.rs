@@ -12,7 +12,7 @@
 //! ```
 
 use super::plan::{StackPlan, resolve_configs};
-use super::{history, migrations, no_such_stack, removal, services};
+use super::{failed_services, history, migrations, no_such_stack, removal, services};
 use crate::requests::services::without_restarts;
 use crate::requests::{Answer, conflict, invalid, risks};
 use crate::state::change::Change;
@@ -82,7 +82,8 @@ pub fn deploy(
     Ok(plan)
 }
 
-/// Restores the version `to` of a stack, or else the previous one. No migration runs.
+/// Restores the version `to` of a stack, or else the last earlier one that has not failed. No
+/// migration runs.
 pub fn roll_back(
     state: &State,
     stack: &Name,
@@ -92,16 +93,22 @@ pub fn roll_back(
     let versions = history(state, stack)?;
     check_not_migrating(state, stack)?;
 
+    // Neither has made a version, so going back one more would skip the one that worked.
+    let includes_last = has_stopped(state, stack) || is_changed_by_hand(state, stack);
+    let mut earlier = versions.iter().rev().skip(usize::from(!includes_last));
+
     let version = match to {
         Some(number) => versions.iter().find(|it| it.number == number),
-        // Neither has made a version, so going back one more would skip the one that worked.
-        None if has_stopped(state, stack) || is_changed_by_hand(state, stack) => versions.last(),
-        None => versions.iter().nth_back(1),
+        None => earlier.find(|it| failed_services(state, it).is_empty()),
     };
     let Some(version) = version else {
-        let which = if to.is_some() { "such" } else { "previous" };
+        let which = if to.is_some() {
+            "such version"
+        } else {
+            "previous version that has worked"
+        };
         return conflict(format!(
-            "{stack} has no {which} version: see `skep stack history {stack}`"
+            "{stack} has no {which}: see `skep stack history {stack}`"
         ));
     };
 
@@ -389,7 +396,7 @@ fn has_stopped(state: &State, stack: &Name) -> bool {
 }
 
 /// Whether a user has updated one of the services since the last version of the stack.
-pub fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
+pub(super) fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
     let Some(last) = state.stack_history(stack).last() else {
         return false;
     };
