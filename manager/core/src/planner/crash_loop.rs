@@ -2,6 +2,7 @@
 //! tasks at growing intervals. It is derived from the slot's history.
 
 use common::node::{Availability, Node};
+use common::service::Service;
 use common::task::{DesiredState, Failure, Task};
 use common::{NodeId, Timestamp};
 use std::time::Duration;
@@ -15,10 +16,19 @@ pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// Returns the earliest time for the next task, if the slot is in a crash loop. `history` contains
 /// the slot's tasks, oldest first.
 pub(crate) fn next_start<'a>(
+    service: &Service,
     history: &[&Task],
     node: impl Fn(NodeId) -> Option<&'a Node>,
 ) -> Option<Timestamp> {
     let recent @ [.., last] = history.last_chunk::<FAILURES_MIN>()?;
+
+    // The tasks that a user has stopped would look as if they had taken their nodes down.
+    if recent
+        .iter()
+        .any(|it| it.created.at < service.stop.started_at)
+    {
+        return None;
+    }
 
     let failed_at = |task: &Task| failed_at(task, node(task.placement.node()?)?);
     let has_failed_soon = |task: &Task| {

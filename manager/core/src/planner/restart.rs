@@ -3,7 +3,7 @@
 use crate::planner::crash_loop;
 use crate::planner::draft::Draft;
 use common::Timestamp;
-use common::service::{RestartCondition, RestartPolicy, ServiceSpec};
+use common::service::{RestartCondition, RestartPolicy, Service, ServiceSpec};
 use common::task::{DesiredState, Failure, Task, TaskState};
 use common::time::backoff::doubled;
 use std::time::Duration;
@@ -21,11 +21,12 @@ pub(crate) enum Restart {
 
 /// Combines the restart policy with the back-off of crash loops. `history` contains the tasks of
 /// the slot, oldest first. None of them is live.
-pub(crate) fn decide(draft: &Draft<'_>, spec: &ServiceSpec, history: &[&Task]) -> Restart {
+pub(crate) fn decide(draft: &Draft<'_>, service: &Service, history: &[&Task]) -> Restart {
     let now = draft.now.at;
-    let back_off = crash_loop::next_start(history, |it| draft.node(it)).filter(|it| *it > now);
+    let back_off =
+        crash_loop::next_start(service, history, |it| draft.node(it)).filter(|it| *it > now);
 
-    match (by_policy(spec, history, now), back_off) {
+    match (by_policy(&service.spec, history, now), back_off) {
         (Restart::Now, Some(at)) => Restart::At(at),
         (Restart::At(delayed), Some(at)) => Restart::At(at.max(delayed)),
         (restart @ Restart::Never, _) | (restart, None) => restart,

@@ -374,7 +374,8 @@ fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
 
     slots.into_values().any(|mut history| {
         history.sort_by_key(|it| (it.created.at, it.id));
-        let next = crash_loop::next_start(&history, |it| view.state.node(it).map(|it| &**it));
+        let next =
+            crash_loop::next_start(service, &history, |it| view.state.node(it).map(|it| &**it));
         next.is_some_and(|it| view.now.at < it + crash_loop::STABLE_AFTER)
     })
 }

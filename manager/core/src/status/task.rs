@@ -116,7 +116,9 @@ fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
         .filter(|it| it.slot == task.slot);
     let mut history: Vec<&Task> = slot.map(|it| &**it).collect();
     history.sort_by_key(|it| (it.created.at, it.id));
-    let next = crash_loop::next_start(&history, |it| view.state.node(it).map(|it| &**it));
+    let node = |id| view.state.node(id).map(|it| &**it);
+    let service = view.state.service(task.service);
+    let next = service.and_then(|it| crash_loop::next_start(it, &history, node));
     let next = next.filter(|it| *it > view.now.at && history.last() == Some(&task));
     let Some(wait) = next.map(|it| it.since(view.now.at).as_secs() + 1) else {
         return remark;

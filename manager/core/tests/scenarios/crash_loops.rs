@@ -56,3 +56,17 @@ fn a_task_that_its_node_does_not_begin_moves() {
         assert_eq!(output.contains("web.1 on b new"), moves, "{output}");
     }
 }
+
+#[test]
+fn tasks_that_were_stopped_with_their_stack_have_not_failed() {
+    let stop_and_start = "stack stop\nplan\nweb.1 shutdown\nplan\nadvance 5s\nstack start\nplan";
+    let run = "web.1 running\nplan\nadvance 1s";
+
+    let mut scenario = "node a\nservice web replicas=1 stack=app\nplan".to_owned();
+    for _ in 0..3 {
+        scenario += &format!("\n{run}\n{stop_and_start}");
+    }
+
+    let output = play(&format!("{scenario}\n{run}\nnode b\ndown a\nplan"));
+    assert!(output.contains("web.1 on b new"), "{output}");
+}

@@ -92,7 +92,7 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
         .filter(|it| it.desired != DesiredState::Ready);
     let restart = if live.is_empty() {
         let history: Vec<&Task> = started.clone().collect();
-        restart::decide(draft, &check.service.spec, &history)
+        restart::decide(draft, check.service, &history)
     } else {
         Restart::Never
     };
