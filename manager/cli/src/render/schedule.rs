@@ -22,6 +22,7 @@ struct Job<'a> {
     name: &'a str,
     schedule: &'a Schedule,
     state: &'a ScheduleState,
+    is_stopped: bool,
 }
 
 impl<'a> Job<'a> {
@@ -30,10 +31,14 @@ impl<'a> Job<'a> {
             name: service.spec.name.as_str(),
             schedule: service.spec.schedule.as_ref()?,
             state: &service.schedule,
+            is_stopped: service.stop.is_stopped,
         })
     }
 
     fn display_next(&self, now: Stamp) -> String {
+        if self.is_stopped {
+            return "stopped".to_owned();
+        }
         if self.state.is_paused {
             return "paused".to_owned();
         }

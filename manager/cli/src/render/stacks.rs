@@ -26,6 +26,7 @@ pub(crate) fn list(stacks: &[v1::StackView], services: &[ServiceView]) -> List {
 /// Names the services that are not in their desired state.
 fn status(stack: &str, services: &[ServiceView]) -> String {
     let mut failed = Vec::new();
+    let mut rolled_back = Vec::new();
     let mut incomplete = Vec::new();
     let mut stopped = Vec::new();
     let mut count = 0;
@@ -36,25 +37,35 @@ fn status(stack: &str, services: &[ServiceView]) -> String {
             continue;
         }
 
-        count += 1;
+        // The job of an earlier migration is not stopped with its stack.
+        count += usize::from(!spec.is_update_hook());
+
+        let update = view.service.update.as_ref();
+        let was_rolled_back =
+            update.is_some_and(|it| it.state.is_rollback() && it.trouble.is_some());
+
         match view.status.progress {
             Progress::Converged if view.service.stop.is_stopped => stopped.push(spec.name.as_str()),
+            Progress::Converged if was_rolled_back => rolled_back.push(spec.name.as_str()),
             Progress::Converged => {}
             Progress::Progressing { .. } => incomplete.push(spec.name.as_str()),
             Progress::Failed { .. } => failed.push(spec.name.as_str()),
         }
     }
 
-    if !failed.is_empty() {
-        format!("failed: {}", failed.join(", "))
-    } else if !incomplete.is_empty() {
-        format!("waiting for {}", incomplete.join(", "))
-    } else if stopped.is_empty() {
-        "converged".to_owned()
-    } else if stopped.len() == count {
-        "stopped".to_owned()
-    } else {
-        format!("stopped: {}", stopped.join(", "))
+    if stopped.len() == count && count > 0 {
+        return "stopped".to_owned();
+    }
+
+    let groups = [
+        ("failed:", failed),
+        ("waiting for", incomplete),
+        ("rolled back:", rolled_back),
+        ("stopped:", stopped),
+    ];
+    match groups.iter().find(|(_, names)| !names.is_empty()) {
+        Some((label, names)) => format!("{label} {}", names.join(", ")),
+        None => "converged".to_owned(),
     }
 }
 
