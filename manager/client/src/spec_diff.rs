@@ -6,6 +6,7 @@ use common::formats::text::one_line;
 use common::formats::units::{display_bytes, display_duration};
 use common::image::short_digest;
 use common::node::resources::display_cpus;
+use common::service::STACK_DIRECTORY_LABEL;
 use common::service::update::Ratio;
 use serde::Serialize;
 use serde_json::Value;
@@ -106,6 +107,14 @@ const MOUNT_KEYS: &[(&str, &str)] = &[
     (".source.Tmpfs", ".tmpfs"),
 ];
 
+/// The elements of these lists refer to content that the cluster stores.
+const REFERENCE_LISTS: [&str; 4] = [
+    "task.container.configs[",
+    "task.container.secrets[",
+    "task.container.files[",
+    "task.container.initial_data[",
+];
+
 #[derive(Debug, PartialEq)]
 pub struct Difference {
     /// The field's path in the serialized spec, such as `task.container.image`.
@@ -155,6 +164,22 @@ impl Difference {
         self.display(self.new.as_ref())
     }
 
+    /// Whether skep derives the field, so that no Compose file has it.
+    fn is_internal(&self) -> bool {
+        let is_added_or_removed = self.old.is_none() || self.new.is_none();
+        let is_of_reference = REFERENCE_LISTS.iter().any(|it| self.path.starts_with(it));
+
+        is_of_reference && is_added_or_removed && !self.path.ends_with("].name")
+            || self.path.ends_with(".is_relative")
+            || self.path.strip_prefix("labels.") == Some(STACK_DIRECTORY_LABEL)
+    }
+
+    /// Whether the value is a word such as `start-first`, which serde writes as `StartFirst`.
+    fn is_keyword(&self) -> bool {
+        let fields = [".on_failure", ".order", "restart.condition", ".access"];
+        fields.iter().any(|it| self.path.ends_with(it))
+    }
+
     fn is_dependency_condition(&self) -> bool {
         self.path.starts_with("depends_on") && self.path.ends_with(".condition")
     }
@@ -163,6 +188,9 @@ impl Difference {
         let has_unit = |unit: &str| self.path.ends_with(unit);
         let text = match (value, value.and_then(Value::as_u64)) {
             (None | Some(Value::Null), _) => "(none)".to_owned(),
+            (Some(_), Some(0)) if has_unit("cpu_nanos") || has_unit("_bytes") => {
+                "(none)".to_owned()
+            }
             (Some(_), Some(nanos)) if has_unit("cpu_nanos") => display_cpus(nanos).to_string(),
             (Some(_), Some(bytes)) if has_unit("_bytes") => display_bytes(bytes).to_string(),
             (Some(_), Some(millionths)) if has_unit("failure_ratio_max") => {
@@ -173,6 +201,7 @@ impl Difference {
                 let condition = name.replace("Successfully", "_successfully").to_lowercase();
                 format!("service_{condition}")
             }
+            (Some(Value::String(name)), _) if self.is_keyword() => with_hyphens(name),
             (Some(Value::String(text)), _) => short_digest(text),
             (Some(other), _) => other.to_string(),
         };
@@ -204,6 +233,7 @@ pub fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
     let mut found: Vec<Difference> = compared
         .into_iter()
         .filter(|it| without_null(it.old.as_ref()) != without_null(it.new.as_ref()))
+        .filter(|it| !it.is_internal())
         .map(describe_reference)
         .collect();
     // `docker stack deploy` copies the image to this label.
@@ -212,6 +242,17 @@ pub fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
     }
     found.sort_by(|a, b| a.field().cmp(b.field()));
     found
+}
+
+fn with_hyphens(name: &str) -> String {
+    let mut text = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() && !text.is_empty() {
+            text.push('-');
+        }
+        text.push(letter.to_ascii_lowercase());
+    }
+    text
 }
 
 /// A field that is null means the same as one that is missing.
@@ -228,9 +269,8 @@ fn describe_reference(difference: Difference) -> Difference {
         new: difference.new.is_some().then(|| new.into()),
     };
 
-    let lists = ["task.container.configs[", "task.container.secrets["];
     if let Some(path) = difference.path.strip_suffix(".file")
-        && lists.iter().any(|list| path.starts_with(list))
+        && REFERENCE_LISTS.iter().any(|list| path.starts_with(list))
         && is_replaced
     {
         return reworded(path, "content", "new content");

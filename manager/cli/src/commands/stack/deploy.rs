@@ -137,13 +137,19 @@ impl StackFlags {
 pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
     let loaded = given.flags.load(client)?;
     let stack = given.flags.prepare(client, &loaded, Purpose::Plan).await?;
-    let plan = stack.plan().await?;
-
-    out::warnings(&plan.warnings);
-    out::warnings(&plan.risks);
+    let mut plan = stack.plan().await?;
 
     let builds = given.builds.due(client, &loaded).await?;
     let images = builds.iter().filter_map(|it| it.options.tags.first());
+
+    // The managers do not know that these images are about to exist.
+    for image in images.clone() {
+        let about_image = format!("{image} gets no digest");
+        plan.warnings.retain(|it| !it.contains(&about_image));
+    }
+    out::warnings(&plan.warnings);
+    out::warnings(&plan.risks);
+
     out::write(stacks::builds(images, given.format))?;
     print_plan(&plan, given.format)
 }
