@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 
 /// A finding about more tasks names only the first one.
 const TASK_NAMES_MAX: usize = 4;
+/// In a shorter error, a number such as the exit code matters.
+const LONG_ERROR: usize = 80;
 
 pub(crate) fn text(
     services: &[Diagnosis],
@@ -87,14 +89,22 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         text += &wrapped(&format!("  {node:width$}   "), reason, columns);
     }
 
-    let mut previous = None;
+    // Such an error may contain a port or a time, which differs with each attempt.
+    let without_digits = |it: &str| it.replace(|letter: char| letter.is_ascii_digit(), "");
+    let is_repeated = |error: &str, earlier: &str| {
+        error == earlier
+            || error.len() > LONG_ERROR && without_digits(earlier).contains(&without_digits(error))
+    };
+
+    let mut previous = cause;
     for task in failures {
         let age = display_age(task.since.age(now)).to_lowercase();
-        let error = if previous.replace(&task.remark) == Some(&task.remark) {
+        let error = if is_repeated(&task.remark, previous) {
             "the same"
         } else {
             &task.remark
         };
+        previous = &task.remark;
 
         let failure = format!("{age} ago, {} on {}: {error}", task.name(), task.node_name);
         text += &wrapped("  - ", &failure, columns);

@@ -303,8 +303,8 @@ fn of_task(
                 format!("on {}: {activity}", shown.node_name)
             };
 
-            // A container that waits for the engine has no logs yet.
-            if view.reported.delaying_overload(task).is_some() {
+            // The logs say nothing about a running task's remark, or about a wait for the engine.
+            if is_converged || view.reported.delaying_overload(task).is_some() {
                 (cause, Vec::new())
             } else {
                 (cause, remedies.of_slow_start(shown.state))

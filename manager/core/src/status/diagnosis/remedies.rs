@@ -130,6 +130,11 @@ impl Remedies<'_> {
     }
 
     fn restart(&self, purpose: &str) -> Remedy {
+        // On its own, a migration would not be followed by its rollout.
+        if self.service.spec.is_update_hook() {
+            return remedy(purpose, "skep stack deploy".to_owned());
+        }
+
         let service = self.name();
         RemedyAction::Restart { service }.remedy(purpose)
     }
@@ -262,7 +267,7 @@ impl Remedies<'_> {
         let name = image.as_given().split('@').next().unwrap_or_default();
         vec![
             remedy(
-                "build the image",
+                "build the image, if its name is right",
                 format!("skep build -t {} .", quoted(name)),
             ),
             remedy(
