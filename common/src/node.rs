@@ -254,7 +254,7 @@ impl NodeState {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum DownReason {
-    #[error("no heartbeat for {:.1} s", for_at_least.as_secs_f64())]
+    #[error("its heartbeats stopped (noticed after {:.1} s)", for_at_least.as_secs_f64())]
     Silent { for_at_least: Duration },
     #[error("its machine was shut down")]
     ShutDown,

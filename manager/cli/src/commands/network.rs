@@ -215,6 +215,6 @@ async fn change_connection(
 
     given
         .waiting
-        .wait_for_service(client, service.id, watched)
+        .wait_for_service(client, spec.name.as_str(), watched)
         .await
 }

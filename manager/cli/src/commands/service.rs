@@ -220,7 +220,7 @@ async fn create(client: &Client, given: Create) -> Result<(), CliError> {
 
     given
         .waiting
-        .wait_for_service(client, id, Watched::created(id))
+        .wait_for_service(client, spec.name.as_str(), Watched::created(id))
         .await
 }
 
@@ -274,7 +274,9 @@ async fn update(client: &Client, given: Update) -> Result<(), CliError> {
     let watched = confirm.send(send).await?;
     out::line(&name)?;
 
-    waiting.wait_for_service(client, service.id, watched).await
+    waiting
+        .wait_for_service(client, service.spec.name.as_str(), watched)
+        .await
 }
 
 pub(super) async fn restart(client: &Client, given: Restart) -> Result<(), CliError> {
@@ -294,7 +296,7 @@ pub(super) async fn restart(client: &Client, given: Restart) -> Result<(), CliEr
 
         given
             .waiting
-            .wait_for_service(client, service.id, watched)
+            .wait_for_service(client, service.spec.name.as_str(), watched)
             .await?;
     }
     Ok(())
@@ -315,7 +317,7 @@ async fn roll_back(
     ))?;
 
     waiting
-        .wait_for_service(client, rollback.service, rollback.watched)
+        .wait_for_service(client, name, rollback.watched)
         .await
 }
 
@@ -344,9 +346,9 @@ async fn scale(
         out::line(&format!("{service} scaled to {count}"))?;
     }
 
-    for id in ids {
+    for (id, replicas) in ids.into_iter().zip(&fixed) {
         waiting
-            .wait_for_service(client, id, Watched::replicas(id))
+            .wait_for_service(client, &replicas.service, Watched::replicas(id))
             .await?;
     }
     Ok(())

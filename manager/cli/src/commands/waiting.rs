@@ -7,7 +7,6 @@ use crate::terminal::out;
 use crate::terminal::progress::{Screen, Verbosity};
 use clap::{ArgAction, Args};
 use client::{Client, Watch, Watched};
-use common::ServiceId;
 use common::formats::units::parse_duration;
 use std::time::Duration;
 
@@ -63,7 +62,7 @@ impl WaitFlags {
     pub(super) async fn wait_for_service(
         &self,
         client: &Client,
-        service: ServiceId,
+        service: &str,
         watched: Watched,
     ) -> Result<(), CliError> {
         let target = WaitTarget {

@@ -395,7 +395,7 @@ pub(crate) fn nodes() -> Vec<NodeView> {
     leader.obstacles = vec!["port 80/tcp is in use by another program on rasp1".to_owned()];
     let mut down = node(2, "rasp2");
     down.state = State::Down;
-    down.reason = "no heartbeat for 2.0 s".to_owned();
+    down.reason = "its heartbeats stopped (noticed after 2.0 s)".to_owned();
     down.spec.availability = Availability::Drain;
     vec![leader, down]
 }

@@ -101,15 +101,11 @@ pub enum Risk {
         node: String,
     },
     #[error(
-        "{service} would get the image of version {version} again, which has failed or was rolled \
+        "{service} would get an image again that has failed or was rolled \
          back: {tag} still means it. Mend that, or name only the other services in `skep stack \
          deploy STACK SERVICE`"
     )]
-    RejectedImage {
-        service: Name,
-        version: u32,
-        tag: ImageRef,
-    },
+    RejectedImage { service: Name, tag: ImageRef },
     #[error("{task} would not run: {reason}")]
     NoNode { task: String, reason: String },
     #[error(
@@ -196,7 +192,6 @@ pub fn of_resolved_images(state: &State, specs: &[ServiceSpec]) -> Vec<Risk> {
 
         (version.has_failed || was_rolled_back).then(|| Risk::RejectedImage {
             service: spec.name.clone(),
-            version: version.number,
             tag,
         })
     };

@@ -23,12 +23,21 @@ pub struct VolumeRemoval {
 }
 
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
-    let nothing = || NotFound::Nothing {
-        kind: "volume",
-        given: given.to_owned(),
-    };
     let name = VolumeName::new(given.trim_end_matches('/'));
-    Ok(state.volume(&name).ok_or_else(nothing)?)
+    if let Some(volume) = state.volume(&name) {
+        return Ok(volume);
+    }
+
+    let kind = "volume";
+    let given = given.to_owned();
+
+    // Commands that change data must not guess, so a short name is only suggested.
+    let suffix = format!("_{given}");
+    let mut names = state.volumes().map(|it| it.name.to_string());
+    Err(match names.find(|it| it.ends_with(&suffix)) {
+        Some(full) => NotFound::ShortName { kind, given, full }.into(),
+        None => NotFound::Nothing { kind, given }.into(),
+    })
 }
 
 /// Returns the node that must create the volume. As in Docker, it may have it already.

@@ -173,11 +173,18 @@ impl Alerts {
         let text = self.firing.remove(cause).ok_or(Conflict::Outdated)?;
 
         let (kind, subject) = cause;
+        let text = if *kind == ProblemKind::NodeDown {
+            // The first message has said for how long, which is outdated.
+            format!("node {subject} is no longer down")
+        } else {
+            format!("this is over: {text}")
+        };
+
         let message = Message {
             status: AlertStatus::Resolved,
             cause: kind.as_str(),
             subject,
-            text: &format!("no longer true: {text}"),
+            text: &text,
             command: "",
         };
         self.notify(&message, now);

@@ -13,6 +13,12 @@ use std::sync::Arc;
 pub enum NotFound {
     #[error("no such {kind}: {given} (`skep {kind} ls` lists them)")]
     Nothing { kind: &'static str, given: String },
+    #[error("no such {kind}: {given}; did you mean {full}?")]
+    ShortName {
+        kind: &'static str,
+        given: String,
+        full: String,
+    },
     #[error("{given} matches {count} {kind}s: type more of the ID")]
     Ambiguous {
         kind: &'static str,

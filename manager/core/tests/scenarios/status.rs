@@ -169,8 +169,8 @@ fn tasks_on_nodes_that_are_down_do_not_count() {
         expect![[r#"
             1 of 1, converged
               web.1: running on a ()
-            0 of 1, progressing: web.1: on a, which is down: waits for its node, which holds its volume data: no heartbeat for 2.0 s
-              web.1: on a, which is down (waits for its node, which holds its volume data: no heartbeat for 2.0 s)
+            0 of 1, progressing: web.1: on a, which is down: waits for its node, which holds its volume data: its heartbeats stopped (noticed after 2.0 s)
+              web.1: on a, which is down (waits for its node, which holds its volume data: its heartbeats stopped (noticed after 2.0 s))
         "#]],
     );
 }
@@ -216,11 +216,11 @@ fn a_failed_update_is_a_failure_of_its_command_only() {
             1 of 1, progressing: web.1: assigned on a
               web.1: assigned on a ()
             web paused: 1 of 1 tasks failed: task: non-zero exit (1)
-            0 of 1, failed: update paused: 1 of 1 tasks failed, such as fh4x2xvxk4q61: task: non-zero exit (1); `skep service rollback web` undoes it
+            0 of 1, failed: update paused: 1 of 1 tasks failed: task: non-zero exit (1); `skep service rollback web` undoes it
               web.1: failed on a (task: non-zero exit (1))
             0 of 1, failed: another command replaced version 1 of the service by version 2 (see `skep service history`)
               web.1: failed on a (task: non-zero exit (1))
-            0 of 1, failed: update paused: 1 of 1 tasks failed, such as fh4x2xvxk4q61: task: non-zero exit (1); `skep service rollback web` undoes it
+            0 of 1, failed: update paused: 1 of 1 tasks failed: task: non-zero exit (1); `skep service rollback web` undoes it
               web.1: failed on a (task: non-zero exit (1))
             0 of 1, progressing: web.1: failed on a: task: non-zero exit (1)
               web.1: failed on a (task: non-zero exit (1))
