@@ -176,7 +176,7 @@ impl MachineReport {
         self.checks.iter().filter(|it| it.outcome.is_fault())
     }
 
-    fn has_problem(&self, topic: Topic) -> bool {
+    pub fn has_problem(&self, topic: Topic) -> bool {
         self.checks
             .iter()
             .any(|it| it.topic == topic && it.outcome == Outcome::Problem)

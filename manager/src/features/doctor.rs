@@ -4,7 +4,7 @@
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::NodeId;
-use common::doctor::{Depth, MachineReport, judge_links};
+use common::doctor::{Depth, MachineReport, Topic, judge_links};
 use common::node::{Node, NodeState};
 use futures_util::future::join_all;
 use manager_core::status::ClusterView;
@@ -14,11 +14,23 @@ use std::time::Duration;
 
 /// A healthy node needs less than a second. This allows for blocked links and a hanging engine.
 const LIMIT: Duration = Duration::from_secs(60);
+const SECOND_LOOK_AFTER: Duration = Duration::from_secs(2);
 
 /// Returns a report for each node, sorted by name.
 pub(crate) async fn examine_nodes(
     cluster: &ClusterHandle,
 ) -> Result<Vec<MachineReport>, ClusterError> {
+    let reports = examine_once(cluster).await?;
+    if !reports.iter().any(|it| it.has_problem(Topic::Connections)) {
+        return Ok(reports);
+    }
+
+    // No firewall explains it. A node that has just joined or was promoted may not listen yet.
+    tokio::time::sleep(SECOND_LOOK_AFTER).await;
+    examine_once(cluster).await
+}
+
+async fn examine_once(cluster: &ClusterHandle) -> Result<Vec<MachineReport>, ClusterError> {
     let offsets = cluster.read(clock_offsets).await?;
     let state = cluster.state();
 
