@@ -222,11 +222,12 @@ impl Visit<'_> {
     /// Returns the new home.
     fn move_the_volume(&self, manager: &Host) -> String {
         self.open("/data");
-        let choice = "document.querySelector('[data-action=move] select').value";
-        let target = self.browser.evaluate(choice);
+        let form = "[data-action=move]:has([value=shop_rows])";
+        let choice = format!("document.querySelector('{form} select').value");
+        let target = self.browser.evaluate(&choice);
         let target = target.as_str().expect("a node is chosen").to_owned();
 
-        self.browser.click("[data-action=move] button");
+        self.browser.click(&format!("{form} button"));
         self.browser.confirm();
         self.lab.wait_for("the task has followed", WAIT_LIMIT, || {
             let tasks = running(manager, "shop_db");
