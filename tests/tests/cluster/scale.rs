@@ -6,7 +6,7 @@ use tests::bench::scale::{self, Workload};
 #[test]
 fn tasks_run_after_a_node_loss_a_leader_change_and_an_update() {
     let mut results = tests::bench::Results::default();
-    scale::run(Workload::StacksWithNetworks, 10, 200, &mut results).unwrap();
+    scale::run(Workload::LargeServices, 10, 200, &mut results).unwrap();
     assert!(results.median("10 nodes, 200 tasks", "Deploy: written per task, most") > 0.0);
 }
 
