@@ -1,7 +1,7 @@
 //! Volumes move to other nodes, and standbys take over from them.
 
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form, ready, rows, skep, status, text, wait_running,
+    WAIT_LIMIT, boot, containers, form, ready, rows, skep, status, text, token, wait_running,
 };
 use tests::hosts::{Host, Lab};
 
@@ -196,4 +196,33 @@ fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
         listed.contains("app_rows-old-"),
         "the diverged data is gone: {listed}"
     );
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_home_that_joins_again_gets_a_standby_that_works() {
+    let lab = cluster_with_counter("rejoined-home", "{every: 2s}");
+    let manager = lab.host(1);
+    let home = lab.host(2);
+
+    // Only a complete copy has an age.
+    let complete_copies = || column(&lab, "Standby").matches(" old)").count();
+    lab.wait_for("the standby is complete", WAIT_LIMIT, || {
+        complete_copies() == 1
+    });
+
+    home.skep(&["leave"]).ok();
+    skep(&lab, "node rm --force --yes rasp2").ok();
+    let token = token(manager, "worker");
+    home.skep(&["join", "--token", &token, &manager.current_address()])
+        .ok();
+
+    lab.wait_for("a new one is complete", WAIT_LIMIT, || {
+        complete_copies() == 2
+    });
+    assert_eq!(column(&lab, "Standby").matches("outdated").count(), 1);
+
+    assert!(count_at_start(&lab, 2) > 0);
+    let problems = skep(&lab, "status").stdout;
+    assert!(!problems.contains("standby"), "{problems}");
 }

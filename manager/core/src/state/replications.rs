@@ -581,6 +581,19 @@ impl State {
         self.end_pending_drain(node);
     }
 
+    /// Call this when the machine of a former node has joined again. It may have started from an
+    /// old image of its card, so it gets new standbys, and only a user removes the previous ones.
+    pub(super) fn keep_standbys_of(&mut self, previous: NodeId) {
+        let standbys = self
+            .replications()
+            .filter(|it| it.source == previous && it.step == ReplicationStep::Standby);
+
+        for mut standby in standbys.cloned().collect::<Vec<_>>() {
+            standby.standby = None;
+            self.enter_step(standby, ReplicationStep::Superseded);
+        }
+    }
+
     /// Call this for a recovered state, which may be old. A volume may have moved back since, and
     /// then its newest data would expire as an old copy.
     pub(crate) fn keep_old_copies(&mut self) {

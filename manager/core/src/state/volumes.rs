@@ -281,6 +281,8 @@ impl State {
                 home.node = node;
             }
         }
+
+        self.keep_standbys_of(previous);
         Ok(())
     }
 

@@ -76,3 +76,15 @@ fn removing_the_home_starts_no_failover_for_a_writer_without_a_lease() {
         "data on b: Promoting(Policy)"
     );
 }
+
+/// The previous standby can never sync again, and may have newer data than the machine.
+#[test]
+fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {
+    let removed = format!("{WITH_STANDBY}\ndown a\nremove-node a\nplan\nb refused");
+    let joined = format!("{removed}\nnode a-2 hostname=a\nvolumes a-2 data\nsettle\nb synced");
+
+    assert_eq!(
+        replications_after("", &joined),
+        "data on b: Standby\ndata on b: Superseded"
+    );
+}
