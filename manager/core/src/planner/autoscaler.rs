@@ -282,15 +282,12 @@ fn demand(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> Demand {
                 target,
             } = metric;
             let target = target?;
-            let each = total / f64::from(tasks.max(1));
+            let each = display_load(total / f64::from(tasks.max(1)), target);
 
-            // Rounded to the target, the figure would not explain a change.
-            let is_near_target = (each - f64::from(target)).abs() < 0.5 && each.fract() > 0.0;
-            let decimals = usize::from(is_near_target);
             Some(Demand {
                 replicas: total / f64::from(target),
                 tasks,
-                figures: format!("{name} {each:.decimals$}{unit} per task, target {target}{unit}"),
+                figures: format!("{name} {each}{unit} per task, target {target}{unit}"),
             })
         });
 
@@ -300,6 +297,15 @@ fn demand(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> Demand {
         tasks: 0,
         figures: String::new(),
     })
+}
+
+/// A load that is rounded to its target would not explain a change, so that one gets a decimal.
+fn display_load(load: f64, target: u32) -> String {
+    let rounded = format!("{load:.0}");
+    if rounded == target.to_string() && load.fract() > 0.0 {
+        return format!("{load:.1}");
+    }
+    rounded
 }
 
 /// Returns the sum of the recent loads of warm tasks, and the number of those tasks.
@@ -364,4 +370,15 @@ fn metrics(spec: &TaskSpec, policy: &Autoscale, total: Load) -> [Metric; 3] {
             target: policy.requests,
         },
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_load_is_never_rounded_to_its_target() {
+        let shown = [1.5, 2.0, 2.3, 2.5, 2.6, 93.4].map(|load| display_load(load, 2));
+        assert_eq!(shown, ["1.5", "2", "2.3", "2.5", "3", "93"]);
+    }
 }
