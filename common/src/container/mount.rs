@@ -33,6 +33,16 @@ pub enum Access {
     ReadOnly,
 }
 
+impl Access {
+    pub fn read_only_if(is_read_only: bool) -> Access {
+        if is_read_only {
+            Access::ReadOnly
+        } else {
+            Access::ReadWrite
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MountSource {
     /// A directory or file of the node.

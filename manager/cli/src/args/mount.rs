@@ -45,11 +45,7 @@ pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
         return Err(Invalid::RelativeMountTarget(target));
     }
 
-    let access = if is_read_only {
-        Access::ReadOnly
-    } else {
-        Access::ReadWrite
-    };
+    let access = Access::read_only_if(is_read_only);
     Ok(Mount {
         target,
         access,

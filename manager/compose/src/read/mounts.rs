@@ -106,20 +106,12 @@ fn mount(fields: &Fields<'_>) -> Option<Mount> {
 
     let read_source = fields.choice("type", &types)?;
     let source = read_source(fields)?;
-    let access = access(fields.is_set("read_only"));
+    let access = Access::read_only_if(fields.is_set("read_only"));
     Some(Mount {
         target: target?,
         access,
         source,
     })
-}
-
-fn access(is_read_only: bool) -> Access {
-    if is_read_only {
-        Access::ReadOnly
-    } else {
-        Access::ReadWrite
-    }
 }
 
 fn bind(fields: &Fields<'_>) -> Option<MountSource> {
@@ -208,7 +200,7 @@ fn parse_tmpfs(text: &str) -> Result<Mount, InvalidValue> {
 
     Ok(Mount {
         target: target.to_owned(),
-        access: access(is_read_only),
+        access: Access::read_only_if(is_read_only),
         source: MountSource::Tmpfs(tmpfs),
     })
 }

@@ -23,11 +23,7 @@ pub(super) fn read(given: Fields<'_>, current: &[Mount]) -> Read<Mount> {
         }
     };
 
-    let access = if given.get("ReadOnly")? {
-        Access::ReadOnly
-    } else {
-        Access::ReadWrite
-    };
+    let access = Access::read_only_if(given.get("ReadOnly")?);
     Ok(Mount {
         target,
         access,
