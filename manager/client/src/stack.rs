@@ -117,8 +117,11 @@ impl Client {
     }
 
     /// Ends the tasks of a stack. Its services, addresses and data stay.
-    pub async fn stop_stack(&self, stack: &Name) -> Result<Watched, Error> {
-        let request = deployment::request(stack);
+    pub async fn stop_stack(&self, stack: &Name, risks: Risks) -> Result<Watched, Error> {
+        let request = v1::StopStackRequest {
+            stack: stack.to_string(),
+            is_confirmed: risks.are_accepted(),
+        };
         self.read(self.control().await?.stop_stack(request).await?);
 
         self.watched_stack(stack).await

@@ -124,7 +124,7 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
                 .roll_back_stack(&form.parse("subject")?, version()?, risks)
                 .await?;
         }
-        Action::StopStack => drop(client.stop_stack(&form.parse("subject")?).await?),
+        Action::StopStack => drop(client.stop_stack(&form.parse("subject")?, risks).await?),
         Action::StartStack => drop(client.start_stack(&form.parse("subject")?).await?),
         Action::RemoveStack => {
             client.remove_stacks(&[form.parse("subject")?]).await?;

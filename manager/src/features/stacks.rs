@@ -212,8 +212,15 @@ pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<
     })
 }
 
-pub(crate) async fn stop(cluster: &ClusterHandle, stack: &Name) -> OperationResult {
-    let changes = stacks::stop_services(&cluster.state(), stack)?;
+pub(crate) async fn stop(
+    cluster: &ClusterHandle,
+    stack: &Name,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let state = cluster.state();
+    let changes = stacks::stop_services(&state, stack)?;
+    risks::check(&state, &changes, confirmation)?;
+
     Ok(cluster.commit(changes).await?)
 }
 

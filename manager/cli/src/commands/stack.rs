@@ -106,7 +106,10 @@ Examples:
         stack: StackName,
     },
     /// Stop all tasks of a stack, but keep its services and their data
+    #[command(mut_arg("yes", |it| it.help("Do not ask if a task is out of reach, or could not start again")))]
     Stop {
+        #[command(flatten)]
+        confirm: ConfirmFlag,
         #[command(flatten)]
         waiting: WaitFlags,
         #[command(flatten)]
@@ -193,7 +196,11 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
             let services = service_ids(client, &stack.get(client)?).await?;
             service_logs::print(client, services, &flags).await
         }
-        StackCommand::Stop { waiting, stack } => stop(client, &stack.get(client)?, &waiting).await,
+        StackCommand::Stop {
+            confirm,
+            waiting,
+            stack,
+        } => stop(client, &stack.get(client)?, confirm, &waiting).await,
         StackCommand::Start { waiting, stack } => {
             let stack = stack.get(client)?;
             let watched = client.start_stack(&stack).await?;
@@ -241,28 +248,15 @@ impl Config {
     }
 }
 
-async fn stop(client: &Client, stack: &Name, waiting: &WaitFlags) -> Result<(), CliError> {
-    // The old tasks of a paused update are all that still works.
-    for view in client.stack_services(stack).await? {
-        let name = &view.service.spec.name;
-        if view.service.update.is_some_and(|it| it.state.is_paused()) {
-            out::warning(&format!(
-                "the update of {name} has failed, and a start would use that version: deploy one \
-                 that works, or run `skep stack rollback {stack}`"
-            ));
-        }
-    }
+async fn stop(
+    client: &Client,
+    stack: &Name,
+    confirm: ConfirmFlag,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let send = async |risks| client.stop_stack(stack, risks).await;
+    let watched = confirm.send(send).await?;
 
-    let tasks = client.tasks(&service_ids(client, stack).await?).await?;
-    for task in tasks.value {
-        if task.node_is_down && !task.state.is_terminal() {
-            let name = task.name();
-            let node = &task.node_name;
-            out::warning(&format!("{name} stops only when {node} is back"));
-        }
-    }
-
-    let watched = client.stop_stack(stack).await?;
     waiting
         .wait(client, &wait_target("Stop", stack, watched))
         .await

@@ -123,6 +123,13 @@ pub enum Risk {
         from: String,
         to: String,
     },
+    #[error(
+        "the update of {service} has failed, and a start would use that version: first deploy one \
+         that works, or roll back"
+    )]
+    WorkingTasksStopped { service: Name },
+    #[error("{node} is down, so {service} stops there only when it is back")]
+    StopDelayed { service: Name, node: String },
 }
 
 /// The risks of a request. A request that the state refuses has none.
@@ -142,6 +149,13 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         if let Change::SetNodeSpec { node, .. } | Change::RemoveNode { node, .. } = change {
             nodes.insert(*node);
             services.extend(before.services_on(*node));
+        }
+        if let Change::SetStopped {
+            service,
+            is_stopped: true,
+        } = change
+        {
+            risks.extend(of_stop(before, *service));
         }
         risks.extend(comparison.of_homes(change));
     }
@@ -164,6 +178,34 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
+    }
+    risks
+}
+
+fn of_stop(state: &State, id: ServiceId) -> Vec<Risk> {
+    let Some(service) = state.service(id) else {
+        return Vec::new();
+    };
+    let mut risks = Vec::new();
+
+    // The old tasks of a paused update are all that still works.
+    let update = service.update.as_ref();
+    if update.is_some_and(|it| it.state.is_paused()) {
+        let service = service.spec.name.clone();
+        risks.push(Risk::WorkingTasksStopped { service });
+    }
+
+    // A node that is only cut off goes on writing, while its user may begin to copy the data.
+    let tasks = state
+        .tasks_of(id)
+        .filter(|it| !it.status.state.is_terminal());
+    let nodes: BTreeSet<NodeId> = tasks.filter_map(|it| it.placement.node()).collect();
+
+    for node in nodes.into_iter().filter(|it| !state.is_up(*it)) {
+        risks.push(Risk::StopDelayed {
+            service: service.spec.name.clone(),
+            node: lookup::node_name(state, node),
+        });
     }
     risks
 }

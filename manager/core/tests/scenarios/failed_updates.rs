@@ -107,6 +107,31 @@ fn a_failed_update_pauses_and_keeps_the_other_tasks() {
 }
 
 #[test]
+fn a_stop_asks_before_it_ends_the_last_tasks_that_work() {
+    let questions = |before: &str| {
+        let output = play(&format!(
+            "node a
+             deploy a web replicas=2 delay=1s + db replicas=1 volume=data
+             settle
+             {before}
+             asks stack stop"
+        ));
+        let lines = output.lines().filter(|it| it.starts_with("asks"));
+        lines.collect::<Vec<_>>().join("\n")
+    };
+    let failed_update = "update web image=bad:1\nsettle\nweb.1 failed\nplan";
+    expect!["asks: the update of web has failed, and a start would use that version: first deploy one that works, or roll back"].assert_eq(&questions(failed_update));
+
+    let asked = questions("down a\nplan");
+    expect![[r#"
+        asks: a is down, so db stops there only when it is back
+        asks: a is down, so web stops there only when it is back"#]]
+    .assert_eq(&asked);
+
+    assert_eq!(questions("plan"), "asks nothing");
+}
+
+#[test]
 fn a_rollback_replaces_only_updated_tasks() {
     check(
         "node a

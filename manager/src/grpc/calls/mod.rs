@@ -70,7 +70,7 @@ table::calls! {
             = stacks::read_deployment, Users, Leader, OnlyReads;
         cancel_deployment(DeploymentRequest) -> Deployment
             = stacks::cancel_deployment, Users, Leader, Privileged;
-        stop_stack(DeploymentRequest) -> Empty
+        stop_stack(StopStackRequest) -> Empty
             = stacks::stop, Users, Leader, Privileged;
         start_stack(DeploymentRequest) -> Empty
             = stacks::start, Users, Leader, Privileged;

@@ -60,8 +60,11 @@ pub(crate) async fn cancel_deployment(
     Ok(write_deployment(deployment))
 }
 
-pub(crate) async fn stop(call: &Context, request: v1::DeploymentRequest) -> Reply<v1::Empty> {
-    stacks::stop(call.cluster(), &read_name(&request.stack)?).await?;
+pub(crate) async fn stop(call: &Context, request: v1::StopStackRequest) -> Reply<v1::Empty> {
+    let stack = read_name(&request.stack)?;
+    let confirmation = confirmation(request.is_confirmed);
+
+    stacks::stop(call.cluster(), &stack, confirmation).await?;
     Ok(v1::Empty {})
 }
 
