@@ -107,7 +107,7 @@ async fn plan_or_deploy(client: &Client, form: &Fields) -> Result<Outcome, PageE
     }
 
     Ok(Outcome::Reviewed(Review {
-        plan: Some(prepared.plan().await?),
+        plan: Some(prepared.plan(&[]).await?),
         ..Review::default()
     }))
 }

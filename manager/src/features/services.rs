@@ -2,7 +2,7 @@
 
 use super::dry_run;
 use super::error::OperationResult;
-use super::images::versions;
+use super::images::versions::Resolver;
 use super::keys::new_ids;
 use super::risks::{self, Confirmation};
 use super::time_zones;
@@ -74,7 +74,8 @@ pub(crate) async fn create(
     resolve: ResolveImage,
     confirmation: Confirmation,
 ) -> OperationResult<Created> {
-    let mut warnings = resolve_specs(cluster, slice::from_mut(&mut spec), resolve).await?;
+    let mut warnings =
+        resolve_specs(Resolver::new(cluster), slice::from_mut(&mut spec), resolve).await?;
 
     let state = cluster.state();
     let created = requests::create_service(&state, spec, &mut new_ids())?;
@@ -100,7 +101,8 @@ pub(crate) async fn update(
         old,
         mut new,
     } = edit;
-    let mut warnings = resolve_specs(cluster, slice::from_mut(&mut new), resolve).await?;
+    let mut warnings =
+        resolve_specs(Resolver::new(cluster), slice::from_mut(&mut new), resolve).await?;
 
     let state = cluster.state();
     let (changes, more_warnings) = requests::edit_service(&state, id, base, &old, &new)?;
@@ -157,7 +159,7 @@ pub(crate) async fn remove(
 /// Adds to the specs what depends on the place and time of a deployment: the rules of time zones,
 /// and the versions of images. Returns warnings.
 pub(super) async fn resolve_specs(
-    cluster: &ClusterHandle,
+    mut resolver: Resolver<'_>,
     specs: &mut [ServiceSpec],
     resolve: ResolveImage,
 ) -> OperationResult<Vec<String>> {
@@ -165,7 +167,6 @@ pub(super) async fn resolve_specs(
         time_zones::resolve(zone)?;
     }
 
-    let mut resolver = versions::Resolver::new(cluster);
     Ok(resolver.resolve(specs, resolve).await?)
 }
 

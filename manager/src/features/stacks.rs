@@ -5,12 +5,13 @@
 
 use super::dry_run;
 use super::error::OperationResult;
+use super::images::versions::Resolver;
 use super::keys::new_ids;
 use super::retry::retry_on_conflict;
 use super::risks::{self, Confirmation};
 use super::services;
 use crate::cluster::{ClusterError, ClusterHandle};
-use common::image::ResolveImage;
+use common::image::{ImageRef, ResolveImage};
 use common::stack::{NetworkPlan, ServicePlan, ServiceRevision, StackSpec};
 use common::{Name, ServiceId};
 use manager_core::features::deployments;
@@ -116,8 +117,10 @@ pub(crate) async fn plan(
     cluster: &ClusterHandle,
     mut spec: StackSpec,
     resolve: ResolveImage,
+    images_to_build: Vec<ImageRef>,
 ) -> OperationResult<Planned> {
-    let warnings = services::resolve_specs(cluster, &mut spec.services, resolve).await?;
+    let resolver = Resolver::new(cluster).before_building(images_to_build);
+    let warnings = services::resolve_specs(resolver, &mut spec.services, resolve).await?;
 
     let state = cluster.state();
     let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
@@ -136,7 +139,8 @@ pub(crate) async fn deploy(
     confirmation: Confirmation,
 ) -> OperationResult<Deployed> {
     // The images are resolved only here, so the migrations and the rollout use the same digests.
-    let warnings = services::resolve_specs(cluster, &mut spec.services, resolve).await?;
+    let resolver = Resolver::new(cluster);
+    let warnings = services::resolve_specs(resolver, &mut spec.services, resolve).await?;
 
     // The planner may just have removed a config or network that the stack needs again.
     let attempt = || async {

@@ -42,6 +42,7 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     let run = |script: &str| in_project(host, script);
 
     create_project(host);
+    assert_eq!(run("skep stack plan").stderr, "");
     run("skep stack deploy").ok();
 
     let limit = "docker inspect -f '{{.HostConfig.LogConfig.Config}}' $(docker ps -q)";
@@ -88,7 +89,9 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
 
     // With the old files, the tag means the old image again.
     let tasks = run("skep ps -q").ok();
-    run("mv web/site/other web/site/page; skep stack deploy").ok();
+    let plan = run("mv web/site/other web/site/page; skep stack plan");
+    assert_eq!(plan.stderr, "");
+    run("skep stack deploy").ok();
     assert_eq!(run("skep ps -q").ok(), tasks);
 
     // This version runs, but is wrong, and a restart does not help.

@@ -245,9 +245,10 @@ impl PreparedStack {
     }
 
     /// Returns what the deployment would change, and changes nothing.
-    pub async fn plan(&self) -> Result<StackPlan, Error> {
+    pub async fn plan(&self, images_to_build: &[&ImageRef]) -> Result<StackPlan, Error> {
         let request = v1::DeployStackRequest {
             plan_only: true,
+            images_to_build: images_to_build.iter().map(ToString::to_string).collect(),
             ..request(&self.spec, self.resolve_image, Risks::Refuse)
         };
         let mut plan = StackPlan::read(self.client.send_stack(request).await?)?;
@@ -306,6 +307,7 @@ fn request(spec: &StackSpec, resolve_image: ResolveImage, risks: Risks) -> v1::D
     v1::DeployStackRequest {
         spec: Some(v1::StackSpec::from(spec)),
         plan_only: false,
+        images_to_build: Vec::new(),
         resolve_image: v1::ResolveImage::from(resolve_image).into(),
         is_confirmed: risks.are_accepted(),
     }

@@ -34,6 +34,7 @@ pub(crate) struct Resolver<'a> {
     cluster: &'a ClusterHandle,
     answers: RegistryAnswers,
     has_refreshed: bool,
+    images_to_build: Vec<ImageRef>,
 }
 
 impl<'a> Resolver<'a> {
@@ -42,6 +43,16 @@ impl<'a> Resolver<'a> {
             cluster,
             answers: RegistryAnswers::new(),
             has_refreshed: false,
+            images_to_build: Vec::new(),
+        }
+    }
+
+    /// Leaves these tags at the versions that their services have. The versions that they mean now
+    /// are about to be outdated, so nothing that is known about those concerns the user.
+    pub(crate) fn before_building(self, images: Vec<ImageRef>) -> Resolver<'a> {
+        Resolver {
+            images_to_build: images,
+            ..self
         }
     }
 
@@ -58,8 +69,17 @@ impl<'a> Resolver<'a> {
         }
 
         let given = specs.to_vec();
+        let images_to_build = self.images_to_build.clone();
         let found = self.cluster.read(move |view| {
-            let find = |spec| image_versions::find(view.state, view.reported, spec, resolve);
+            let find = |spec: &ServiceSpec| {
+                let image = spec.task.container.image.full();
+                let resolve = if images_to_build.iter().any(|it| it.full() == image) {
+                    ResolveImage::Never
+                } else {
+                    resolve
+                };
+                image_versions::find(view.state, view.reported, spec, resolve)
+            };
             given.iter().map(find).collect::<Vec<_>>()
         });
         let versions = found.await?;

@@ -4,7 +4,7 @@ use super::convert::{confirmation, read_name, read_spec, service_ids};
 use crate::features::stacks::{self, Deployed, DeploymentView, Plan};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
-use crate::grpc::errors::{Reply, refused};
+use crate::grpc::errors::{Reply, invalid, refused};
 use common::image::ResolveImage;
 use manager_core::requests;
 use proto::v1;
@@ -17,7 +17,10 @@ pub(crate) async fn deploy(
     let spec = read_spec(request.spec)?;
 
     if request.plan_only {
-        let planned = stacks::plan(call.cluster(), spec, resolve).await?;
+        let images = request.images_to_build.iter().map(|it| it.parse());
+        let images_to_build = images.collect::<Result<_, _>>().map_err(invalid)?;
+
+        let planned = stacks::plan(call.cluster(), spec, resolve, images_to_build).await?;
         return Ok(v1::DeployStackResponse {
             risks: planned.risks,
             ..write_plan(planned.plan)

@@ -137,20 +137,16 @@ impl StackFlags {
 pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
     let loaded = given.flags.load(client)?;
     let stack = given.flags.prepare(client, &loaded, Purpose::Plan).await?;
-    let mut plan = stack.plan().await?;
 
     let builds = given.builds.due(client, &loaded).await?;
-    let images = builds.iter().filter_map(|it| it.options.tags.first());
+    let tags = builds.iter().filter_map(|it| it.options.tags.first());
+    let images: Vec<_> = tags.collect();
+    let plan = stack.plan(&images).await?;
 
-    // The managers do not know that these images are about to exist.
-    for image in images.clone() {
-        let about_image = format!("{image} gets no digest");
-        plan.warnings.retain(|it| !it.contains(&about_image));
-    }
     out::warnings(&plan.warnings);
     out::warnings(&plan.risks);
 
-    out::write(stacks::builds(images, given.format))?;
+    out::write(stacks::builds(images.into_iter(), given.format))?;
     print_plan(&plan, given.format)
 }
 
@@ -263,7 +259,7 @@ async fn confirm_existing_stack(
     }
 
     let stack = flags.prepare(client, loaded, Purpose::Plan).await?;
-    let plan = stack.plan().await?;
+    let plan = stack.plan(&[]).await?;
     print_plan(&plan, Format::Table)?;
 
     let mut risks = plan.risks;
