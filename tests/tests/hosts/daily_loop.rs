@@ -121,6 +121,14 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     assert!(deployed.contains("context: "), "{deployed}");
     assert!(deployed.contains("notes_key") && !deployed.contains("swordfish"));
 
+    run("skep volume create notes_data").ok();
+    assert_eq!(
+        run("skep volume inspect -f '{{.Name}}' data").ok(),
+        "notes_data"
+    );
+    let refusal = run("skep volume rm data").refused();
+    assert!(refusal.contains("notes_data"), "{refusal}");
+
     // Elsewhere, a short name is good enough to look, but not to remove.
     assert_eq!(host.shell("skep exec web /busybox cat /page").ok(), "two");
     let refusal = host.shell("skep service rm web").refused();

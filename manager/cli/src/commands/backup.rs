@@ -4,6 +4,7 @@ pub(super) mod target;
 
 use super::confirmation::ConfirmFlag;
 use super::recovery::{self, Passphrase};
+use super::short_names;
 use crate::args::format::ListFormat;
 use crate::error::CliError;
 use crate::render::backups;
@@ -229,7 +230,7 @@ async fn list(
 ) -> Result<(), CliError> {
     let mut status = client.backup_status().await?;
     if let Some(volume) = volume {
-        let volume = volume.trim_end_matches('/').to_owned();
+        let volume = short_names::expand_volume(client, volume.trim_end_matches('/')).await?;
         status.snapshots.retain(|it| it.volumes.contains(&volume));
     }
     out::write(backups::snapshots(&status.snapshots).render(format)?)?;

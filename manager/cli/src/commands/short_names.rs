@@ -1,4 +1,4 @@
-//! Short names of services, such as `web` for `notes_web`.
+//! Short names of services and volumes, such as `web` for `notes_web`.
 //!
 //! Only the command line has them. A program that asks the managers whether `web` exists must not
 //! get another service.
@@ -35,6 +35,29 @@ pub(super) async fn expand_all(client: &Client, given: &[String]) -> Result<Vec<
 
     let names = ShortNames::load(client).await?;
     given.iter().map(|it| names.expand(it)).collect()
+}
+
+/// Returns the full name of a volume of the stack in the current directory. Elsewhere the managers
+/// only suggest it, because a command for the data of the wrong stack may be hard to undo.
+pub(super) async fn expand_volume(client: &Client, given: &str) -> Result<String, CliError> {
+    let Ok(Some(stack)) = project_name(client) else {
+        return Ok(given.to_owned());
+    };
+    let full = format!("{stack}_{given}");
+
+    // A volume that was removed can still be restored.
+    let client = client.silent();
+    let volumes = client.volumes(&[]).await?;
+    let snapshots = client.backup_status().await.map(|it| it.snapshots);
+
+    let mut names: Vec<String> = volumes.into_iter().map(|it| it.name).collect();
+    names.extend(snapshots.into_iter().flatten().flat_map(|it| it.volumes));
+    let exists = |name: &str| names.iter().any(|it| it == name);
+
+    if exists(&full) && !exists(given) {
+        return Ok(full);
+    }
+    Ok(given.to_owned())
 }
 
 impl ShortNames {

@@ -3,6 +3,7 @@
 pub(super) mod moves;
 
 use super::confirmation::ConfirmFlag;
+use super::short_names;
 use crate::args::filter::VolumeFilter;
 use crate::args::objects::{InspectJson, Ls};
 use crate::args::pairs::parse_label;
@@ -151,10 +152,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
         }
         VolumeCommand::Prune { filters, force, .. } => prune(client, &filters, force).await,
         VolumeCommand::Ls(given) => list(client, &given).await,
-        VolumeCommand::Inspect(given) => {
-            let found = client.volumes(&given.names).await?;
-            out::write(volumes::inspect(&found).render(&given.format)?)
-        }
+        VolumeCommand::Inspect(given) => inspect(client, &given).await,
         VolumeCommand::Mv(given) => moves::move_volume(client, given).await,
         VolumeCommand::Failover(given) => moves::fail_over(client, given).await,
         VolumeCommand::Restore(given) => moves::restore(client, given).await,
@@ -205,7 +203,20 @@ async fn list(client: &Client, given: &Ls<VolumeFilter>) -> Result<(), CliError>
     out::write(volumes::list(&found).render(&given.format)?)
 }
 
-async fn update(client: &Client, given: Update) -> Result<(), CliError> {
+async fn inspect(client: &Client, given: &InspectJson) -> Result<(), CliError> {
+    let mut names = Vec::new();
+    for name in &given.names {
+        names.push(short_names::expand_volume(client, name).await?);
+    }
+
+    let found = client.volumes(&names).await?;
+    out::write(volumes::inspect(&found).render(&given.format)?)
+}
+
+async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
+    if let Some(name) = &mut given.name {
+        *name = short_names::expand_volume(client, name).await?;
+    }
     let volume = given.name.as_deref();
 
     if let (Some(home), Some(volume)) = (&given.home, volume) {

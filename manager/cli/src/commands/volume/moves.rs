@@ -2,6 +2,7 @@
 
 use crate::args::moment::Moment;
 use crate::commands::confirmation::ConfirmFlag;
+use crate::commands::short_names;
 use crate::commands::waiting::{WaitFlags, WaitTarget};
 use crate::error::CliError;
 use crate::render::progress::Line;
@@ -68,7 +69,7 @@ pub(in crate::commands) struct Restore {
 }
 
 pub(super) async fn move_volume(client: &Client, given: Move) -> Result<(), CliError> {
-    let volume = &given.volume;
+    let volume = &short_names::expand_volume(client, &given.volume).await?;
     let Some(node) = &given.node else {
         client.cancel_volume_move(volume).await?;
         return out::line(volume);
@@ -87,7 +88,7 @@ pub(super) async fn move_volume(client: &Client, given: Move) -> Result<(), CliE
 }
 
 pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), CliError> {
-    let volume = &given.volume;
+    let volume = &short_names::expand_volume(client, &given.volume).await?;
     let before = client.volumes(std::slice::from_ref(volume)).await?;
 
     let send = async |risks| {
@@ -110,10 +111,11 @@ pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliEr
                 .saturating_add(999),
         )
     };
+    let volume = short_names::expand_volume(client, &given.volume).await?;
     let name = given.new_name.as_ref().map(ToString::to_string);
-    let name = name.unwrap_or_else(|| given.volume.clone());
+    let name = name.unwrap_or_else(|| volume.clone());
     let request = VolumeRestore {
-        volume: given.volume,
+        volume,
         snapshot: given.snapshot,
         not_after: given.at.map(end_of_second),
         new_name: given.new_name,
