@@ -159,9 +159,12 @@ pub(super) fn problem(
             Some(failure(summary, reason.to_string()))
         }
         DeploymentStep::Rollout(revisions) => {
-            let Progress::Failed { reason, .. } = rollout(view, revisions) else {
+            if !matches!(rollout(view, revisions), Progress::Failed { .. }) {
                 return None;
-            };
+            }
+
+            // The problem of the failed service has the cause.
+            let reason = "the data may not fit the version that runs now".to_owned();
             let summary = format!("the rollout of stack {stack} has failed after its migration");
             Some(failure(summary, reason))
         }
