@@ -159,3 +159,9 @@ impl Client {
         Ok(())
     }
 }
+
+/// Whether all services of a stack are stopped. A stop leaves the job of a migration alone.
+pub fn is_stopped(services: &[ServiceView]) -> bool {
+    let mut services = services.iter().map(|it| &it.service);
+    services.all(|it| it.stop.is_stopped || it.spec.is_update_hook())
+}

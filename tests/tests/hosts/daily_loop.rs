@@ -114,6 +114,7 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     let status = run("skep status").ok();
     assert!(!status.contains("notes_web"), "{status}");
     assert!(run("skep restart web").refused().contains("is stopped"));
+    assert!(run("skep stack watch").refused().contains("is stopped"));
     run("skep stack start").ok();
     assert_eq!(run(pages).ok(), "two\ntwo\ntwo");
 

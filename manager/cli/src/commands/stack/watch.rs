@@ -22,6 +22,15 @@ pub(super) async fn watch(
     flags: &WaitFlags,
 ) -> Result<(), CliError> {
     let deployment = client.deployment(stack).await?;
+    let services = client.stack_services(stack).await?;
+
+    // A stopped stack needs no task, so it would count as converged. A migration still runs there.
+    if client::stack::is_stopped(&services) && deployment.jobs().is_empty() {
+        return Err(CliError::Failed(format!(
+            "stack {stack} is stopped: `skep stack start {stack}` starts it"
+        )));
+    }
+
     follow(client, stack, &deployment, flags).await
 }
 
