@@ -186,13 +186,13 @@ impl Run {
         vec![
             ("Create 12 replicas", Unit::Seconds, created),
             (
-                "Create 12 replicas, of the engines' own time",
+                "Create 12 replicas, relative to Docker alone",
                 Unit::Percent,
                 100.0 * created / created_directly,
             ),
             ("Scale from 12 to 36", Unit::Seconds, scaled),
             (
-                "Scale from 12 to 36, of the engines' own time",
+                "Scale from 12 to 36, relative to Docker alone",
                 Unit::Percent,
                 100.0 * scaled / scaled_directly,
             ),
