@@ -113,6 +113,11 @@ pub fn restore(draft: &Draft<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Ans
         Some(node) => lookup::node(state, node)?.id,
         None => state.home(&name).unwrap_or(snapshot.node),
     };
+    if state.node(target).is_none() {
+        return conflict(format!(
+            "the node that had {name} was removed: choose another one with --node"
+        ));
+    }
     if !state.is_up(target) {
         return conflict(format!(
             "{} is down: start it, or choose another node with --node",
