@@ -46,7 +46,7 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
 }
 
 fn head(session: &Session, name: &Name, services: &[ServiceView]) -> Markup {
-    let is_stopped = services.iter().any(|it| it.service.stop.is_stopped);
+    let can_start = services.iter().any(|it| it.service.stop.is_stopped);
     let start = Button::new(Action::StartStack, name, "Start").primary(true);
     let stop = Button::new(Action::StopStack, name, "Stop")
         .question(format!("Stop all tasks of {name}? Its data stays."));
@@ -61,7 +61,8 @@ fn head(session: &Session, name: &Name, services: &[ServiceView]) -> Markup {
             }
             div.actions {
                 @if session.is_admin() { a.button href={ "deploy/" (name) } { "Edit" } }
-                @if is_stopped { (start.render(session)) } @else { (stop.render(session)) }
+                @if can_start { (start.render(session)) }
+                @if !client::stack::is_stopped(services) { (stop.render(session)) }
                 (remove.render(session))
             }
         }
