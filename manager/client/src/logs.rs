@@ -13,7 +13,7 @@ use tonic::Streaming;
 
 const LAST_LINES: u32 = 5;
 /// A diagnosis is useful without the log.
-const LAST_LINES_LIMIT: Duration = Duration::from_secs(1);
+const LAST_LINES_LIMIT: Duration = Duration::from_secs(5);
 
 /// The last lines of the logs of failed tasks.
 pub type LastLines = BTreeMap<TaskId, Vec<String>>;

@@ -14,7 +14,7 @@ use client::{Client, Watch, Watched};
 use common::Name;
 use std::time::Duration;
 
-const EXPLANATION_LIMIT: Duration = Duration::from_secs(3);
+const EXPLANATION_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn watch(
     client: &Client,
