@@ -11,7 +11,7 @@ services:
     build: web
     stop_grace_period: 1s
     secrets: [key]
-    deploy: {replicas: 3, update_config: {monitor: 2s, parallelism: 0}}
+    deploy: {replicas: 3, update_config: {monitor: '${MONITOR:-2s}', parallelism: 0}}
 ";
 
 /// The image prints its page, or crashes if there is none.
@@ -65,7 +65,8 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
 
     assert_eq!(run("skep logs --raw -n 5 web").ok(), "two\ntwo\ntwo");
 
-    let failed = run("mv web/site/page web/site/other; skep stack deploy").refused();
+    // A busy engine may report the crash late.
+    let failed = run("mv web/site/page web/site/other; MONITOR=1m skep stack deploy").refused();
     assert!(failed.contains("can't open '/page'"), "{failed}");
     assert!(run("skep stack ls").ok().ends_with("failed: notes_web"));
     assert!(run("skep service ls").ok().contains("(update failed)"));

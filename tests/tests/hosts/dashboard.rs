@@ -1,7 +1,7 @@
 //! The dashboard in Chromium. With `SKEP_SCREENSHOTS=FOLDER`, the test saves every page that it
 //! checks in that folder.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::PathBuf;
 use tests::browser::Browser;
 use tests::cluster::{WAIT_LIMIT, boot, form, rows, running, skep, text, wait_running};
@@ -160,7 +160,10 @@ impl Visit<'_> {
     fn diagnose_and_roll_back_an_update(&self, manager: &Host) {
         let browser = &self.browser;
         self.open("/deploy/shop");
-        self.plan(&STACK.replace(WORKING_COMMAND, FAILING_COMMAND));
+
+        // A busy engine may report the crash late.
+        let patient = STACK.replace("monitor: 2s", "monitor: 1m");
+        self.plan(&patient.replace(WORKING_COMMAND, FAILING_COMMAND));
         browser.wait_for_text("#review ins", "exit 1");
         self.check_page("plan");
         browser.click("#deploy");
@@ -168,7 +171,7 @@ impl Visit<'_> {
 
         self.open("/");
         browser.wait_for_text("#problems .log", "table orders does not exist");
-        browser.wait_for_text("h1", "One thing needs attention");
+        browser.wait_for_text("#problems", "update of service shop_api has failed");
         self.check_page("failed-update");
 
         self.open("/services/shop_api");
@@ -341,6 +344,7 @@ fn a_stack_is_deployed_repaired_and_moved_in_the_browser() {
     browser.evaluate("window.isSamePage = true");
     let holder = lab.hosts().find(|it| it.holds_address(&address));
     let victim = holder.expect("a node holds the address").index();
+    let database = running(manager, "shop_db").remove(0);
     lab.power_off(victim);
     browser.wait_for_text("#problems", &format!("rasp{victim} has been down"));
     assert_eq!(browser.evaluate("window.isSamePage"), true);
@@ -349,8 +353,16 @@ fn a_stack_is_deployed_repaired_and_moved_in_the_browser() {
     lab.power_on(victim);
     let manager = lab.host(victim % 3 + 1);
     browser.wait_for_text("#head", "3 of 3 nodes");
-    wait_running(&lab, manager, "shop_db", 1);
-    assert_eq!(text(&running(manager, "shop_db")[0], "Node"), home);
+
+    // A task that has lost its power counts as running until its node has reported otherwise.
+    let has_survived = home != lab.host(victim).name();
+    lab.wait_for("the database runs at its home", WAIT_LIMIT, || {
+        let is_alive = |task: &Value| has_survived || text(task, "ID") != text(&database, "ID");
+        let tasks = running(manager, "shop_db");
+        tasks
+            .iter()
+            .any(|it| is_alive(it) && text(it, "Node") == home)
+    });
     visit.run_in_the_database("cat /rows/first", "row 42");
 
     visit.check_viewer(manager);
