@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use manager::raft::snapshot_store::SnapshotStore;
 use runtime::autolock::KeyFiles;
 use runtime::codec::SealContext;
 use runtime::store::{KeyRange, Record, Store, Tree};
@@ -283,7 +284,7 @@ fn decrypted_values(folder: &Path) -> Vec<(Tree, Vec<u8>)> {
     let (store, _writer) =
         Store::open(folder, &KeyFiles::default()).expect("the copy can be opened");
     let mut values = Vec::new();
-    for tree in [Tree::RaftState, Tree::RaftLog, Tree::RaftSnapshot] {
+    for tree in [Tree::RaftState, Tree::RaftLog] {
         let records = store.disk().scan(tree, &KeyRange::all(), usize::MAX);
         for Record { key, value } in records.expect("the database can be read") {
             // Log entries are bound to their index, the first 8 bytes of the key. Their values
@@ -301,6 +302,12 @@ fn decrypted_values(folder: &Path) -> Vec<(Tree, Vec<u8>)> {
             );
             values.push((tree, clear.expect("the node's key decrypts the value")));
         }
+    }
+
+    // A snapshot is compressed and split into pieces, which would hide a text from the search.
+    let snapshots = SnapshotStore::open(store).expect("the snapshots can be opened");
+    if let Some((_, state)) = snapshots.load().expect("the snapshot can be read") {
+        values.push((Tree::RaftSnapshot, state));
     }
     values
 }
