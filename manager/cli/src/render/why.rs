@@ -89,13 +89,6 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         text += &wrapped(&format!("  {node:width$}   "), reason, columns);
     }
 
-    // Such an error may contain a port or a time, which differs with each attempt.
-    let without_digits = |it: &str| it.replace(|letter: char| letter.is_ascii_digit(), "");
-    let is_repeated = |error: &str, earlier: &str| {
-        error == earlier
-            || error.len() > LONG_ERROR && without_digits(earlier).contains(&without_digits(error))
-    };
-
     let mut previous = cause;
     for task in failures {
         let age = display_age(task.since.age(now)).to_lowercase();
@@ -115,6 +108,14 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
     // A command stays on one line, so that it can be copied.
     let remedy = |it: &Remedy| format!("  To {}:\n    {}\n", it.purpose, one_line(&it.command));
     text + &remedies.iter().map(remedy).collect::<String>()
+}
+
+/// A long error may contain a port or a time, which differs with each attempt.
+fn is_repeated(error: &str, earlier: &str) -> bool {
+    let without_digits = |it: &str| it.replace(|letter: char| letter.is_ascii_digit(), "");
+
+    error == earlier
+        || error.len() > LONG_ERROR && without_digits(earlier).contains(&without_digits(error))
 }
 
 pub(crate) fn json(services: &[Diagnosis], logs: &LastLines) -> String {
@@ -163,4 +164,22 @@ fn failure_as_json(task: &TaskView, logs: &LastLines) -> Value {
         "ExitCode": code,
         "Log": logs.get(&task.id).cloned().unwrap_or_default(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_error_is_the_same_with_other_numbers() {
+        let refused = |port| {
+            format!(
+                "cannot pull the image web:1: lookup registry.test: read udp 10.0.0.2:{port}: \
+                 connection refused"
+            )
+        };
+
+        assert!(is_repeated(&refused(40_123), &refused(51_007)));
+        assert!(!is_repeated("non-zero exit (1)", "non-zero exit (137)"));
+    }
 }
