@@ -317,8 +317,8 @@ mod tests {
     use crate::render::samples::full_service;
     use common::config::{ConfigKind, ConfigRef};
     use common::network::NetworkSpec;
-    use common::service::Mode;
-    use common::service::update::Ratio;
+    use common::service::update::{Ratio, UpdateOrder};
+    use common::service::{Mode, STACK_DIRECTORY_LABEL};
     use common::status::VolumeLocation;
     use common::{ConfigId, TaskId};
     use expect_test::expect;
@@ -443,6 +443,31 @@ mod tests {
             ports[0].x-allow-from[0]: (none) -> 10.0.0.0/8
             secrets[password]: content -> new content
             deploy.update_config.max_failure_ratio: 0 -> 0.25"#]]
+        .assert_eq(&lines.join("\n"));
+    }
+
+    #[test]
+    fn a_plan_has_the_words_of_compose_files_and_no_internal_field() {
+        let mut old = full_service().service.spec;
+        old.update.order = UpdateOrder::StopFirst;
+
+        let mut new = old.clone();
+        new.update.order = UpdateOrder::StartFirst;
+        new.labels
+            .insert(STACK_DIRECTORY_LABEL.to_owned(), "/srv".to_owned());
+        let task = Arc::make_mut(&mut new.task);
+        task.limits.memory_bytes = 0;
+        let name = "password".parse().expect("a name");
+        task.container.config_refs = vec![ConfigRef::of(ConfigId(1), ConfigKind::Secret, name)];
+
+        let lines: Vec<String> = differences(&old, &new)
+            .iter()
+            .map(|it| format!("{}: {}", it.compose_key(), it.change()))
+            .collect();
+        expect![[r#"
+            deploy.resources.limits.memory: 64MiB -> (none)
+            secrets[password].name: (none) -> password
+            deploy.update_config.order: stop-first -> start-first"#]]
         .assert_eq(&lines.join("\n"));
     }
 
