@@ -1,7 +1,7 @@
 //! Each cause has one alert and one end, although leaders change.
 
 use super::{Cluster, spec};
-use common::cluster::alert::{Problem, ProblemKind, Receiver, ReceiverKind};
+use common::cluster::alert::{Notification, Problem, ProblemKind, Receiver, ReceiverKind};
 use common::doctor::{Check, Fix, Outcome, Topic};
 use common::node::load::NodeLoad;
 use common::service::Mode;
@@ -38,7 +38,7 @@ fn blocked_port(commands: &[&str]) -> Check {
 }
 
 /// Returns the notifications, sorted by their cause.
-fn play(seed: u64) -> String {
+fn play(seed: u64) -> Vec<Notification> {
     let mut web = spec(Mode::Replicated { replicas: 3 });
     Arc::make_mut(&mut web.task).replicas_max_per_node = Some(1);
     let mut cluster = Cluster::new(web, Stamp::default());
@@ -101,12 +101,16 @@ fn play(seed: u64) -> String {
     }
     let mut sent = Vec::from_iter(&cluster.state.alerts().outbox);
     sent.sort_by_key(|it| &it.cause);
-    sent.iter().map(|it| it.title() + "\n").collect()
+    sent.into_iter().cloned().collect()
+}
+
+fn titles(seed: u64) -> String {
+    play(seed).iter().map(|it| it.title() + "\n").collect()
 }
 
 #[test]
 fn each_cause_fires_once_and_is_resolved_once() {
-    let first = play(0);
+    let first = titles(0);
     expect![[r#"
         [firing] certificate rasp1
         [resolved] certificate rasp1
@@ -128,7 +132,33 @@ fn each_cause_fires_once_and_is_resolved_once() {
         [resolved] under-voltage rasp1
     "#]]
     .assert_eq(&first);
-    (1..20).for_each(|seed| assert_eq!(play(seed), first, "seed {seed}"));
+    (1..20).for_each(|seed| assert_eq!(titles(seed), first, "seed {seed}"));
+}
+
+#[test]
+fn the_end_of_an_alert_says_what_is_over() {
+    let texts: String = play(0).into_iter().map(|it| it.text + "\n").collect();
+    expect![[r#"
+        node rasp1 has not renewed its certificate: 3 days are left
+        this is over: node rasp1 has not renewed its certificate: 3 days are left
+        service web keeps failing, and runs 0 of 3 tasks
+        this is over: service web keeps failing, and runs 0 of 3 tasks
+        the disk of node rasp1 is almost full: 512MiB of 8GiB are free
+        this is over: the disk of node rasp1 is almost full: 512MiB of 8GiB are free
+        on node rasp1, ufw blocks 7373/tcp
+        this is over: on node rasp1, ufw blocks 7373/tcp
+        node rasp3 has been down for 10 seconds
+        node rasp3 is no longer down
+        the cluster loses its quorum if one more manager fails
+        this is over: the cluster loses its quorum if one more manager fails
+        service web runs 2 of 3 tasks
+        this is over: service web runs 2 of 3 tasks
+        node rasp1 is too hot: 83 °C
+        this is over: node rasp1 is too hot: 83 °C
+        the voltage of node rasp1 is too low: check its power supply
+        this is over: the voltage of node rasp1 is too low: check its power supply
+    "#]]
+    .assert_eq(&texts);
 }
 
 #[test]
