@@ -23,6 +23,13 @@ fn main() -> anyhow::Result<()> {
         ),
     };
 
+    // The managers are nodes too, and would leave their tunnel and firewall on this machine.
+    let has_routes = std::fs::read_to_string("/proc/net/route")?.lines().count() > 1;
+    anyhow::ensure!(
+        workload == Workload::LargeServices || !has_routes,
+        "stacks with networks need a network namespace of their own: use deploy/dev/bench"
+    );
+
     let nodes = number("SKEP_BENCH_NODES", 0).try_into()?;
     let size = [(nodes, number("SKEP_BENCH_TASKS", 10_000).try_into()?)];
     let sizes = if nodes == 0 { &sizes[..] } else { &size };

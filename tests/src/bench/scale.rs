@@ -74,13 +74,6 @@ pub fn run(
     tasks: u32,
     results: &mut Results,
 ) -> anyhow::Result<()> {
-    // The managers are nodes too, and would leave their tunnel and firewall on this machine.
-    let has_routes = std::fs::read_to_string("/proc/net/route")?.lines().count() > 1;
-    ensure!(
-        workload == Workload::LargeServices || !has_routes,
-        "stacks with networks need a network namespace of their own: use deploy/dev/bench"
-    );
-
     let mut cluster = LoopbackCluster::new(3);
     cluster.form();
     let column = format!("{nodes} nodes, {tasks} tasks");
