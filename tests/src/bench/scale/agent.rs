@@ -3,6 +3,7 @@
 use agent_core::manager_selector::ManagerSelector;
 use anyhow::{Context as _, ensure};
 use common::cluster::token::JoinToken;
+use common::node::resources::Resources;
 use common::node::{HEARTBEAT_PERIOD, Role};
 use common::task::assignment::AssignedTasks;
 use common::{ClusterId, IdGen, NodeId, TaskId, WallTime};
@@ -23,6 +24,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 const QUEUE_MAX: usize = 16;
+/// If the leader suspects the network, it moves tasks only to nodes with free memory.
+const RESOURCES: Resources = Resources {
+    cpu_nanos: 0,
+    memory_bytes: 64 << 30,
+};
 
 /// What the benchmark reads.
 #[derive(Debug, Default)]
@@ -266,6 +272,7 @@ impl Agent {
         let description = common::node::NodeDescription {
             platform,
             feature_level,
+            resources: RESOURCES,
             ..Default::default()
         };
         v1::Hello {
