@@ -11,7 +11,7 @@ use tests::torture::number;
 
 /// Each size is a number of nodes and one of tasks.
 const SIZES: [(u32, u32); 3] = [(100, 10_000), (1_000, 100_000), (5_000, 1_000_000)];
-const SIZES_WITH_NETWORKS: [(u32, u32); 3] = [(20, 400), (50, 1_000), (100, 2_000)];
+const SIZES_WITH_NETWORKS: [(u32, u32); 3] = [(20, 400), (100, 2_000), (200, 4_000)];
 
 fn main() -> anyhow::Result<()> {
     let (name, workload, sizes) = match number("SKEP_BENCH_NETWORKS", 0) {
