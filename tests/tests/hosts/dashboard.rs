@@ -172,6 +172,7 @@ impl Visit<'_> {
         self.open("/");
         browser.wait_for_text("#problems .log", "table orders does not exist");
         browser.wait_for_text("#problems", "update of service shop_api has failed");
+        browser.wait_for_text("h1", "One thing needs attention");
         self.check_page("failed-update");
 
         self.open("/services/shop_api");
