@@ -284,7 +284,7 @@ fn decrypted_values(folder: &Path) -> Vec<(Tree, Vec<u8>)> {
     let (store, _writer) =
         Store::open(folder, &KeyFiles::default()).expect("the copy can be opened");
     let mut values = Vec::new();
-    for tree in [Tree::RaftState, Tree::RaftLog] {
+    for tree in [Tree::RaftState, Tree::RaftLog, Tree::RaftSnapshot] {
         let records = store.disk().scan(tree, &KeyRange::all(), usize::MAX);
         for Record { key, value } in records.expect("the database can be read") {
             // Log entries are bound to their index, the first 8 bytes of the key. Their values
@@ -304,7 +304,7 @@ fn decrypted_values(folder: &Path) -> Vec<(Tree, Vec<u8>)> {
         }
     }
 
-    // A snapshot is compressed and split into pieces, which would hide a text from the search.
+    // A snapshot is compressed and split into pieces, which can hide a text from the search.
     let snapshots = SnapshotStore::open(store).expect("the snapshots can be opened");
     if let Some((_, state)) = snapshots.load().expect("the snapshot can be read") {
         values.push((Tree::RaftSnapshot, state));
