@@ -1,5 +1,6 @@
 //! What a user must confirm before a request is carried out: a task that would start beside empty
-//! data, a second writer, or a task that stops and cannot run anywhere else.
+//! data, a second writer, a task that stops and cannot run anywhere else, or a stop that cannot be
+//! finished or undone.
 //!
 //! The risks follow from comparing the state before and after the changes. So they are the same
 //! whether a flag, a Compose file or a rollback causes them.

@@ -47,8 +47,8 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Leaves these tags at the versions that their services have. The versions that they mean now
-    /// are about to be outdated, so nothing that is known about those concerns the user.
+    /// Does not resolve these tags. A build will replace their images, so a warning about the
+    /// current ones would be wrong.
     pub(crate) fn before_building(self, images: Vec<ImageRef>) -> Resolver<'a> {
         Resolver {
             images_to_build: images,
