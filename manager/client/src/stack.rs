@@ -160,8 +160,10 @@ impl Client {
     }
 }
 
-/// Whether all services of a stack are stopped. A stop leaves the job of a migration alone.
-pub fn is_stopped(services: &[ServiceView]) -> bool {
-    let mut services = services.iter().map(|it| &it.service);
-    services.all(|it| it.stop.is_stopped || it.spec.is_update_hook())
+/// Whether a stack is stopped. A stop leaves the job of a migration alone.
+pub fn is_stopped<'a>(services: impl IntoIterator<Item = &'a ServiceView>) -> bool {
+    let services = services.into_iter().map(|it| &it.service);
+    let mut stoppable = services.filter(|it| !it.spec.is_update_hook()).peekable();
+
+    stoppable.peek().is_some() && stoppable.all(|it| it.stop.is_stopped)
 }

@@ -82,7 +82,7 @@ fn group_head(session: &Session, stack: Option<&Name>, services: &[&ServiceView]
 
     html! {
         (widgets::link("stacks", stack))
-        @if services.iter().all(|it| it.service.stop.is_stopped) {
+        @if client::stack::is_stopped(services.iter().copied()) {
             (Button::new(Action::StartStack, stack, "Start").render(session))
         }
     }
