@@ -234,6 +234,9 @@ where
         .initial_connection_window_size(window_bytes)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(PING_TIMEOUT)
+        // hyper counts a connection as idle if its only stream has outlived the `Channel`. Without
+        // pings, that stream would wait forever for a machine that has lost power.
+        .keep_alive_while_idle(true)
         .buffer_size(REQUESTS_WAITING_MAX)
         .connect_with_connector(once)
         .await

@@ -26,6 +26,8 @@ const CREATE: [&str; 8] = [
 const SPEED: &str = "40mbit";
 const COPY_LIMIT: Duration = Duration::from_secs(120);
 const CUT: Duration = Duration::from_secs(3);
+/// Long enough for the data in flight to arrive.
+const PAUSE: Duration = Duration::from_secs(1);
 /// More than the changed layer and the messages between the managers and nodes need.
 const UPDATE_BYTES_MAX: u64 = 1_000_000;
 
@@ -98,7 +100,12 @@ fn another_node_continues_the_copy_of_a_failed_source() {
     let size = load(&lab, &[2, 3]);
     create(&lab, &["node.hostname==rasp1"]);
     let failed = wait_half_sent(&lab, &[2, 3], size);
+
+    // After a pause, the receiver has nothing more to send, so only its pings reveal the failure.
+    lab.host(failed).kill_daemon(Signal::SIGSTOP);
+    std::thread::sleep(PAUSE);
     lab.power_off(failed);
+
     wait_copied(&lab, lab.host(1), 1);
     let other = if failed == 2 { 3 } else { 2 };
     let sent = lab.host(other).sent_bytes();

@@ -1,6 +1,9 @@
-//! Tests of the daemon's Unix socket.
+//! Tests of the daemon's Unix socket, and of connections that stall.
 
 use crate::world::{CallerService, ask, outcome, variant_name};
+use proto::v1;
+use proto::v1::image_source_client::ImageSourceClient;
+use proto::v1::image_source_server::{ImageSource, ImageSourceServer};
 use proto::v1::local_server::LocalServer;
 use runtime::net::{connect_local, connect_tunnel, server, unix_incoming};
 use runtime::supervisor::{OnFailure, Scope};
@@ -9,7 +12,8 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::io::{copy_bidirectional, duplex};
 use tokio::time::{sleep, timeout};
-use tokio_stream::StreamExt as _;
+use tokio_stream::{Pending, StreamExt as _};
+use tonic::{Request, Response, Status};
 
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -103,5 +107,60 @@ async fn a_call_survives_a_pause_of_its_tunnel() {
         ended = server => panic!("the server has ended: {ended:?}"),
         ended = tunnel => panic!("the tunnel was closed: {ended:?}"),
         () = calls => {}
+    }
+}
+
+/// Opens a stream, and never sends anything in it.
+struct SilentSource;
+
+#[tonic::async_trait]
+impl ImageSource for SilentSource {
+    async fn describe(
+        &self,
+        _: Request<v1::ImageName>,
+    ) -> Result<Response<v1::StoredImage>, Status> {
+        Err(Status::unimplemented("describe"))
+    }
+
+    type ExportStream = Pending<Result<v1::ExportPart, Status>>;
+
+    async fn export(
+        &self,
+        _: Request<v1::ExportRequest>,
+    ) -> Result<Response<Self::ExportStream>, Status> {
+        Ok(Response::new(tokio_stream::pending()))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_notices_a_dead_server_after_its_client_was_dropped() {
+    let (client_end, mut near) = duplex(1 << 16);
+    let (server_end, mut far) = duplex(1 << 16);
+
+    let connection = tokio_stream::once(Ok::<_, std::io::Error>(server_end));
+    let server = server()
+        .add_service(ImageSourceServer::new(SilentSource))
+        .serve_with_incoming(connection.chain(tokio_stream::pending()));
+
+    // Like a machine without power, the tunnel stops without closing the connection.
+    let tunnel = async {
+        let works_for = Duration::from_secs(1);
+        drop(timeout(works_for, copy_bidirectional(&mut near, &mut far)).await);
+        sleep(Duration::from_secs(60)).await;
+    };
+
+    let call = async {
+        let channel = connect_tunnel("tunnel", client_end).await.unwrap();
+        let mut client = ImageSourceClient::new(channel);
+        let response = client.export(v1::ExportRequest::default()).await.unwrap();
+        drop(client);
+
+        response.into_inner().message().await.unwrap_err();
+    };
+
+    tokio::select! {
+        ended = server => panic!("the server has ended: {ended:?}"),
+        () = tunnel => panic!("the stream still waits for the dead server"),
+        () = call => {}
     }
 }
