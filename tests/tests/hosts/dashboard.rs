@@ -70,6 +70,9 @@ const FAULTS: &str = "({
     foreign: performance.getEntriesByType('resource').filter(it => !it.name.startsWith(origin)).length,
     heavy: performance.getEntries().reduce((sum, it) => sum + (it.decodedBodySize ?? 0), 0) > 100000,
 })";
+/// A full disk or a high load of the machine that runs the tests is a problem of the nodes.
+const PROBLEMS_BESIDE_NODES: &str =
+    "document.querySelectorAll('#problems h3:not(:has([href^=nodes]))').length";
 
 /// A browser that has logged in at the floating address.
 struct Visit<'a> {
@@ -172,8 +175,19 @@ impl Visit<'_> {
         self.open("/");
         browser.wait_for_text("#problems .log", "table orders does not exist");
         browser.wait_for_text("#problems", "update of service shop_api has failed");
-        browser.wait_for_text("h1", "One thing needs attention");
+        browser.wait_for_text("h1", "attention");
+        self.lab.wait_for("it is one problem", WAIT_LIMIT, || {
+            browser.evaluate(PROBLEMS_BESIDE_NODES) == 1
+        });
         self.check_page("failed-update");
+
+        // A start would bring the failed version back.
+        self.open("/stacks/shop");
+        browser.click("[data-action=stop-stack] button");
+        browser.confirm();
+        browser.wait_for_text("#confirmation", "a start would use that version");
+        browser.click("#confirmation a");
+        browser.wait_for_text("#services", "3 of 3");
 
         self.open("/services/shop_api");
         browser.wait_for_text("#versions ins", "exit 1");
