@@ -113,6 +113,17 @@ fn a_failed_rollout_keeps_its_job_but_not_the_leader_busy() {
 
     assert!(deployments::any_unfinished(case.state()));
     assert!(!deployments::any_in_progress(case.view().unwrap()));
+
+    let problems = status::problems(case.view().unwrap(), Quorum::default());
+    let of_stack = problems.iter().find(|it| it.subject == JOB).unwrap();
+    assert_eq!(
+        of_stack.summary,
+        "the rollout of stack shop has failed after its migration"
+    );
+    assert_eq!(
+        of_stack.reason.as_deref(),
+        Some("the data may not fit the version that runs now")
+    );
 }
 
 #[test]
