@@ -199,6 +199,7 @@ fn copy_locally(
         }],
         max_pause: Duration::ZERO,
         scratch_folder: scratch.to_owned(),
+        generation_files: Vec::new(),
     };
 
     thread::scope(|scope| {

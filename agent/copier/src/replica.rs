@@ -19,7 +19,7 @@ mod tree;
 
 use crate::format::FormatError;
 use crate::format::connection::{Connection, ConnectionError};
-use crate::format::entry::{Manifest, Point, Root};
+use crate::format::entry::{Generation, Manifest, Point, Root};
 use crate::format::messages::{Reply, Request};
 use checkout::Probe;
 use disk::{Disk, DiskOperation};
@@ -172,8 +172,12 @@ impl Replica {
                     data,
                 } => self.store.write_block(object, index, data)?,
                 Request::Truncate { object, blocks } => self.store.truncate(object, blocks)?,
-                Request::Commit { time_ms, roots } => {
-                    let point = self.commit(time_ms, roots)?;
+                Request::Commit {
+                    time_ms,
+                    generation,
+                    roots,
+                } => {
+                    let point = self.commit(time_ms, generation, roots)?;
                     connection.send(&Reply::Committed(point))?;
                     connection.flush()?;
 
@@ -185,7 +189,12 @@ impl Replica {
         Ok(())
     }
 
-    fn commit(&mut self, time_ms: u64, roots: Vec<Root>) -> Result<Point, ReplicaError> {
+    fn commit(
+        &mut self,
+        time_ms: u64,
+        generation: Generation,
+        roots: Vec<Root>,
+    ) -> Result<Point, ReplicaError> {
         let sizes = tree::walk(&self.store, &roots, |visit| match visit {
             Visit::Entry { entry, .. } => self.probe.check(&self.store.disk, entry),
             Visit::FolderEnd(_) => Ok(()),
@@ -195,7 +204,12 @@ impl Replica {
             number: self.store.point_number() + 1,
             time_ms,
         };
-        self.store.commit(Manifest { point, roots }, sizes)?;
+        let manifest = Manifest {
+            point,
+            generation,
+            roots,
+        };
+        self.store.commit(manifest, sizes)?;
         Ok(point)
     }
 }

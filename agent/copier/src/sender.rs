@@ -12,6 +12,7 @@
 
 mod erasure;
 pub(crate) mod error;
+mod generation;
 mod hashes;
 mod inventory;
 mod mirror;
@@ -54,6 +55,9 @@ pub struct Options {
     pub max_pause: Duration,
     /// Hashes and changed blocks that do not fit into memory go to nameless files in this folder.
     pub scratch_folder: PathBuf,
+    /// A replica that outlives its connection needs these files, in which the sender counts its
+    /// commits: one on each disk with volumes, but outside of them. The paths have no symlinks.
+    pub generation_files: Vec<PathBuf>,
 }
 
 /// How far a round is with the files that it copies.
@@ -121,6 +125,11 @@ impl<S: Read + Write> Sender<S> {
         else {
             return Err(inventory::refusal(reply));
         };
+
+        // This comes before the inventory, so that each further attempt costs little.
+        if let Some(manifest) = &manifest {
+            erasure::check_not_older(manifest, &sources, &options.generation_files)?;
+        }
 
         let mut mirror = Mirror::new(hasher, next_object, &options.scratch_folder);
         let mut spool = Spool::new(&options.scratch_folder);
@@ -349,8 +358,13 @@ impl<S: Read + Write> Sender<S> {
             return Ok(Outcome::Unchanged(point));
         }
 
+        let previous = self.manifest.as_ref().map(|it| it.generation);
+        let generation =
+            generation::advance(&self.options.generation_files, previous.unwrap_or_default());
+
         self.connection.send(&Request::Commit {
             time_ms,
+            generation,
             roots: roots.clone(),
         })?;
         self.connection.flush()?;
@@ -361,7 +375,11 @@ impl<S: Read + Write> Sender<S> {
         };
 
         self.mirror.has_changes = false;
-        self.manifest = Some(Manifest { point, roots });
+        self.manifest = Some(Manifest {
+            point,
+            generation,
+            roots,
+        });
         Ok(Outcome::Committed(point))
     }
 

@@ -13,7 +13,7 @@ pub(super) use local::copy_locally;
 pub(crate) use process::run_if_requested;
 pub(crate) use process::thaw_after_crash;
 
-use super::{Context, Orders};
+use super::{COPIES, Context, Orders, on_host_thread};
 use crate::engine::EngineError;
 use crate::engine::docker::Writer;
 use crate::transfer::REQUEST_BYTES_MAX;
@@ -25,10 +25,11 @@ use proto::v1::volume_source_server::{VolumeSource, VolumeSourceServer};
 use proto::v1::{self, from_volume_source, to_volume_source};
 use protocol::{FromProcess, Setup, SourceVolume, ToProcess};
 use runtime::supervisor::{OnFailure, Scope};
-use std::io;
+use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -41,6 +42,8 @@ use tonic::{Request, Response, Status, Streaming};
 const ORDER_WAIT: Duration = Duration::from_secs(10);
 const CONTENT_BYTES_MAX: usize = 64 << 10;
 const MESSAGES_MAX: usize = 4;
+/// In the node's data directory, this folder has the counts for bind mounts on the same disk.
+const GENERATIONS: &str = "generations";
 
 type ToTarget = mpsc::Sender<Result<v1::FromVolumeSource, Status>>;
 
@@ -75,6 +78,8 @@ pub(super) enum SourceError {
     NoSpace { needed_bytes: u64, free_bytes: u64 },
     #[error(transparent)]
     Replica(#[from] copier::ReplicaError),
+    #[error(transparent)]
+    Path(#[from] copier::InstallError),
 }
 
 pub(super) struct Service {
@@ -206,6 +211,7 @@ impl Connection {
         for volume in &order.volumes {
             volumes.push(locate(&context, &volume.name).await?);
         }
+        let generation_files = generation_files(&context, order).await?;
 
         let (control, content) = start_process(child)?;
         let (from_process, to_process) = control.into_split();
@@ -222,6 +228,7 @@ impl Connection {
         let setup = Setup {
             volumes,
             scratch_folder: connection.context.data_dir.clone(),
+            generation_files,
             run_dir: connection.context.run_dir.clone(),
         };
         connection.instruct(&ToProcess::Setup(setup)).await?;
@@ -356,6 +363,47 @@ async fn locate(context: &Context, name: &VolumeName) -> Result<SourceVolume, So
 
     let name = name.clone();
     Ok(SourceVolume { name, path })
+}
+
+/// Returns the files in which the commits of the replication are counted. Each shares the fate of
+/// some volumes, so an old image of the card does not matter for data on a USB disk.
+async fn generation_files(
+    context: &Context,
+    order: &ReplicationOrder,
+) -> Result<Vec<PathBuf>, SourceError> {
+    let data_root = Box::pin(context.docker.free_space()).await?.folder;
+    let data_dir = context.data_dir.clone();
+    let volumes = order.volumes.clone();
+    let file_name = format!("{}.generation", order.id);
+
+    let find = move || {
+        let mut files = BTreeSet::new();
+        for volume in &volumes {
+            let folder = generation_folder(&volume.name, &data_root, &data_dir)?;
+            files.insert(folder.join(&file_name));
+        }
+        Ok(files.into_iter().collect())
+    };
+    on_host_thread(find).await?
+}
+
+/// The count of a bind mount is never in the engine's data root, which people move and delete.
+fn generation_folder(
+    volume: &VolumeName,
+    data_root: &Path,
+    data_dir: &Path,
+) -> Result<PathBuf, SourceError> {
+    if volume.kind() == VolumeKind::Named {
+        return Ok(fs::canonicalize(data_root)?.join(COPIES));
+    }
+
+    let in_data_dir = fs::canonicalize(data_dir)?.join(GENERATIONS);
+    let mount = copier::mount_point(Path::new(volume.source()))?;
+    if mount == copier::mount_point(&in_data_dir)? {
+        Ok(in_data_dir)
+    } else {
+        Ok(mount.join(COPIES))
+    }
 }
 
 /// Returns the sockets for the process's instructions and for its content.

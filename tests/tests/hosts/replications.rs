@@ -3,7 +3,7 @@
 use tests::cluster::{
     WAIT_LIMIT, boot, containers, form, ready, rows, skep, status, text, token, wait_running,
 };
-use tests::hosts::{Host, Lab};
+use tests::hosts::{Daemon, Host, Lab, Signal};
 
 /// The counter has a named volume, a folder and a single file, which form one group.
 const COMPOSE: &str = r#"
@@ -60,6 +60,23 @@ fn count_on(host: &Host) -> u64 {
     let folder = "$(docker volume inspect -f '{{.Mountpoint}}' app_rows)";
     let count = host.shell(&format!("od -An -tu8 {folder}/count")).ok();
     count.trim().parse().expect("the file has one number")
+}
+
+/// Waits until the standby has all that was written so far.
+fn wait_synced(lab: &Lab) {
+    let manager = lab.host(1);
+    let format = "{{range .Copies}}{{if .CompleteUntil}}{{.CompleteUntil}}{{end}}{{end}}";
+    let complete_until = || {
+        manager
+            .skep(&["volume", "inspect", "-f", format, "app_rows"])
+            .ok()
+    };
+
+    // The stated time is rounded down, so a later one follows all that was written before.
+    let written_at = manager.shell("date -u +%Y-%m-%dT%H:%M:%SZ").ok();
+    lab.wait_for("the standby is newer", WAIT_LIMIT, || {
+        complete_until() > written_at
+    });
 }
 
 /// Waits for the counter's start with this number, and returns the count that it has found.
@@ -142,21 +159,8 @@ fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
         has_standby_on("rasp3")
     });
 
-    // The stated time is rounded down, so a later one follows all that was written before.
     let count_before = count_on(lab.host(2));
-    let written_at = manager.shell("date -u +%Y-%m-%dT%H:%M:%SZ").ok();
-    let complete_until = [
-        "volume",
-        "inspect",
-        "-f",
-        "{{range .Copies}}{{.CompleteUntil}}{{end}}",
-    ];
-    lab.wait_for("the standby is newer", WAIT_LIMIT, || {
-        manager
-            .skep(&[&complete_until[..], &["app_rows"]].concat())
-            .ok()
-            > written_at
-    });
+    wait_synced(&lab);
 
     lab.power_off(2);
     lab.wait_for("the home is down", WAIT_LIMIT, || {
@@ -225,4 +229,32 @@ fn a_home_that_joins_again_gets_a_standby_that_works() {
     assert!(count_at_start(&lab, 2) > 0);
     let problems = skep(&lab, "status").stdout;
     assert!(!problems.contains("standby"), "{problems}");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_home_with_an_old_image_of_its_card_does_not_overwrite_the_standby() {
+    let lab = cluster_with_counter("old-card", "{every: 2s}");
+    let home = lab.host(2);
+    wait_synced(&lab);
+
+    // The image has the bind mounts. The named volume is on another disk, and stays as it is.
+    home.shell("cp -a /var/lib/skep/generations /root/image")
+        .ok();
+    home.shell("echo newer >/var/lib/app/settings").ok();
+    wait_synced(&lab);
+
+    home.kill_daemon(Signal::SIGKILL);
+    home.shell("cp /root/image/* /var/lib/skep/generations")
+        .ok();
+    home.shell("echo setting >/var/lib/app/settings").ok();
+    home.start_daemon(Daemon::Full);
+
+    lab.wait_for("the status names the cause", WAIT_LIMIT, || {
+        let problems = skep(&lab, "status").stdout;
+        problems.contains("seems to have older data than the copy")
+    });
+
+    skep(&lab, "volume failover --yes app_rows").ok();
+    assert_eq!(lab.host(3).shell("cat /var/lib/app/settings").ok(), "newer");
 }

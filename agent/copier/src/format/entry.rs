@@ -23,10 +23,15 @@ pub struct Point {
     pub time_ms: u64,
 }
 
+/// How many commits the source had recorded on its own disk at a point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Generation(pub(crate) u64);
+
 /// A point, with the entries from which all its objects can be reached.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub(crate) point: Point,
+    pub(crate) generation: Generation,
     pub(crate) roots: Vec<Root>,
 }
 

@@ -5,7 +5,7 @@
 //! the replica answers only a `Commit`.
 
 use super::block::Hasher;
-use super::entry::{Content, Manifest, ObjectId, Point, Root};
+use super::entry::{Content, Generation, Manifest, ObjectId, Point, Root};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -27,6 +27,7 @@ pub(crate) enum Request<'a> {
     /// Makes all changes since the last commit a point. Objects that it cannot reach are deleted.
     Commit {
         time_ms: u64,
+        generation: Generation,
         roots: Vec<Root>,
     },
 }

@@ -184,7 +184,12 @@ fn the_files_and_the_replies_match_the_golden_files() {
         let roots = vec![root(top.clone())];
         let sizes = tree::walk(&store, &roots, |_| Ok(())).unwrap();
         let point = Point { number, time_ms: 5 };
-        store.commit(Manifest { point, roots }, sizes).unwrap();
+        let manifest = Manifest {
+            point,
+            generation: Generation(number),
+            roots,
+        };
+        store.commit(manifest, sizes).unwrap();
     }
     drop(store);
 
@@ -222,8 +227,11 @@ impl Script {
     }
 
     fn commit(self, top: Entry) -> Self {
-        let roots = vec![root(top)];
-        self.request(&Request::Commit { time_ms: 5, roots })
+        self.request(&Request::Commit {
+            time_ms: 5,
+            generation: Generation(3),
+            roots: vec![root(top)],
+        })
     }
 
     fn request(mut self, request: &Request<'_>) -> Self {

@@ -4,8 +4,10 @@
 //! have created new files. After a mistaken `rm`, it leads to the same folder without files.
 
 use super::error::SendError;
+use super::generation;
 use super::source::{FILE_SUFFIX, Source};
-use crate::format::entry::Root;
+use crate::format::entry::{Manifest, Root};
+use std::path::PathBuf;
 
 /// Checks that each volume of the replica is still the folder from which it was copied.
 pub(super) fn check_origins(protected: &[Root], sources: &[Source<'_>]) -> Result<(), SendError> {
@@ -30,6 +32,22 @@ pub(super) fn check_not_emptied(protected: &[Root], scanned: &[Root]) -> Result<
         }
     }
     Ok(())
+}
+
+/// Checks that the replica has no files from a time that the source does not know.
+pub(super) fn check_not_older(
+    replica: &Manifest,
+    sources: &[Source<'_>],
+    generation_files: &[PathBuf],
+) -> Result<(), SendError> {
+    let has_files = replica.roots.iter().any(|it| it.has_files);
+    if !has_files || !generation::is_behind(generation_files, replica.generation)? {
+        return Ok(());
+    }
+
+    // A disk that is not mounted lacks the generation too, and has another remedy.
+    check_origins(&replica.roots, sources)?;
+    Err(SendError::OlderThanReplica)
 }
 
 fn volume_name(root: &Root) -> String {

@@ -33,6 +33,8 @@ pub enum SendError {
     Replaced(String),
     #[error("volume {0} is in the copy, but not in the group (add it, or make a new copy)")]
     Omitted(String),
+    #[error("the volumes are older than their copy (use the copy, or make a new one)")]
+    OlderThanReplica,
     #[error(transparent)]
     Pause(#[from] PauseError),
     #[error("cannot use a temporary file in {path} (free space there, or choose another folder)")]
@@ -69,6 +71,7 @@ impl SendError {
             | Self::Omitted(_)
             | Self::Pause(_) => false,
             Self::VolumeName(_)
+            | Self::OlderThanReplica
             | Self::Scratch { .. }
             | Self::Random(_)
             | Self::Connection(_)

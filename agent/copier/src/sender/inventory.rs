@@ -1,8 +1,8 @@
 //! Receives what the replica has at the start of a connection.
 //!
 //! An object of the replica is assigned to the inode that now has its path. A wrong guess only
-//! costs time, because each block is compared later. So the sender stores nothing between
-//! connections, and can continue a replica that another node has written.
+//! costs time, because each block is compared later. So the sender stores no hashes between
+//! connections.
 
 use super::error::SendError;
 use super::mirror::{Mirror, Output};

@@ -1,7 +1,7 @@
 //! A source that has lost its data does not erase the replica.
 
-use crate::support::Group;
 use crate::support::mount::Mount;
+use crate::support::{GENERATION_FILE, Group};
 use copier::SendError;
 use std::fs;
 
@@ -47,6 +47,93 @@ fn a_lost_volume_is_refused() {
         link.close().unwrap();
         group.stored().assert_equals(&previous);
     }
+}
+
+/// Changes a file, and copies it with a connection of its own.
+fn copy(group: &Group, content: &str) {
+    group.write("a/file", content);
+    let mut link = group.connect();
+    link.sync(group);
+    link.close().unwrap();
+}
+
+#[test]
+fn a_source_from_an_old_image_is_refused() {
+    let mut group = Group::new();
+    let file = group.outside(GENERATION_FILE);
+    let on_other_disk = group.outside("other-disk");
+    group.options.generation_files.insert(0, on_other_disk);
+
+    copy(&group, "old");
+    let in_image = fs::read(&file).unwrap();
+
+    copy(&group, "new");
+    let newest = group.snapshot();
+
+    group.write("a/file", "old");
+    fs::write(&file, in_image).unwrap();
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+
+    // The image may be older than the first copy.
+    fs::remove_file(&file).unwrap();
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+
+    // Without its disk, a volume is another folder.
+    fs::rename(group.path("a"), group.outside("away")).unwrap();
+    group.write("a/file", "a new database");
+    assert!(matches!(group.refusal(), SendError::Replaced(_)));
+
+    group.stored().assert_equals(&newest);
+}
+
+#[test]
+fn a_replica_that_is_behind_is_brought_up_to_date() {
+    let group = Group::new();
+    copy(&group, "first");
+
+    // The source has recorded commits that the replica has lost, or never got.
+    fs::write(group.outside(GENERATION_FILE), 9_u64.to_le_bytes()).unwrap();
+    copy(&group, "second");
+    copy(&group, "third");
+}
+
+#[test]
+fn a_deleted_count_does_not_start_again() {
+    let group = Group::new();
+    let file = group.outside(GENERATION_FILE);
+    copy(&group, "old");
+    let in_image = fs::read(&file).unwrap();
+
+    let mut link = group.connect();
+    fs::remove_file(&file).unwrap();
+    group.write("a/file", "new");
+    link.sync(&group);
+    link.close().unwrap();
+
+    fs::write(&file, in_image).unwrap();
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+}
+
+#[test]
+fn the_count_is_not_written_through_a_symlink() {
+    let group = Group::new();
+    let victim = group.outside("victim");
+    fs::create_dir(&victim).unwrap();
+    fs::write(victim.join("generation"), "untouched").unwrap();
+    std::os::unix::fs::symlink(&victim, group.outside("copies")).unwrap();
+
+    copy(&group, "content");
+    assert_eq!(fs::read(victim.join("generation")).unwrap(), b"untouched");
+}
+
+#[test]
+fn a_source_that_cannot_record_its_commits_is_still_copied() {
+    let mut group = Group::new();
+    // Not even root can create a folder there.
+    group.options.generation_files = vec!["/proc/copies/generation".into()];
+
+    copy(&group, "first");
+    copy(&group, "second");
 }
 
 #[test]

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 pub(crate) const BLOCK: usize = 16 << 10;
+pub(crate) const GENERATION_FILE: &str = "copies/generation";
 /// No test depends on this time. It only ends one that would hang.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
 
@@ -68,6 +69,7 @@ impl Group {
                 volumes: vec![volume("a"), volume("b")],
                 max_pause: WAIT_LIMIT,
                 scratch_folder: folder.path().to_owned(),
+                generation_files: vec![folder.path().join(GENERATION_FILE)],
             },
             replica: folder.path().join("replica"),
             folder,
@@ -119,6 +121,17 @@ impl Group {
 
     pub(crate) fn connect(&self) -> Link {
         self.connect_with(Replica::open(&self.replica).unwrap(), |it| it)
+    }
+
+    /// Returns why the sender does not accept the replica.
+    pub(crate) fn refusal(&self) -> SendError {
+        let (near, far) = UnixStream::pair().unwrap();
+        let replica = Replica::open(&self.replica).unwrap();
+
+        thread::scope(|scope| {
+            scope.spawn(|| replica.receive(far, |_| {}));
+            Sender::connect(near, self.options.clone()).unwrap_err()
+        })
     }
 
     pub(crate) fn connect_with<S: Read + Write>(

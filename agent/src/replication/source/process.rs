@@ -24,6 +24,10 @@ pub(super) const SUBCOMMAND: &str = "send-volumes";
 const FROZEN: &str = "frozen";
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+const OLDER_THAN_COPY: &str = "the home seems to have older data than the copy, as after a start \
+                               from an old image of its card, so the copy stays as it is (use it \
+                               with `skep volume failover`; if the home has the right data, remove \
+                               the copy with `skep volume rm --node`)";
 
 /// The connection to the agent.
 struct Agent {
@@ -143,6 +147,7 @@ fn connect(setup: &Setup, content: UnixStream) -> Result<Sender<UnixStream>, Sen
         volumes: setup.volumes.iter().enumerate().map(volume).collect(),
         max_pause: Duration::ZERO,
         scratch_folder: setup.scratch_folder.clone(),
+        generation_files: setup.generation_files.clone(),
     };
     Sender::connect(content, options)
 }
@@ -169,6 +174,10 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
 
 /// Returns the message for users, who do not know the names of the volumes in the copy.
 fn explain(error: &SendError, volumes: &[SourceVolume]) -> String {
+    if matches!(error, SendError::OlderThanReplica) {
+        return OLDER_THAN_COPY.to_owned();
+    }
+
     let (SendError::Emptied(name) | SendError::Replaced(name) | SendError::Omitted(name)) = error
     else {
         return describe(error);

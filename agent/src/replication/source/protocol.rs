@@ -27,6 +27,7 @@ pub(super) enum ToProcess {
 pub(super) struct Setup {
     pub(super) volumes: Vec<SourceVolume>,
     pub(super) scratch_folder: PathBuf,
+    pub(super) generation_files: Vec<PathBuf>,
     pub(super) run_dir: PathBuf,
 }
 

@@ -1,0 +1,114 @@
+//! Keeps a source that has gone back in time from overwriting the replica.
+//!
+//! After a start from an old image of a card, the volumes are the same folders with older files, so
+//! nothing in them shows the loss. Therefore the source counts its commits in a file on each disk
+//! with volumes, and the replica stores the count with its point. The files are written first, so
+//! the replica can only be ahead if one of them has gone back in time too.
+
+use super::error::SendError;
+use super::source::{file_type, status_of};
+use crate::format::entry::Generation;
+use crate::xattrs::proc_path;
+use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
+use std::fs::{DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::path::{Path, PathBuf};
+
+/// Whether one of the files has counted fewer commits than the replica.
+pub(super) fn is_behind(files: &[PathBuf], of_replica: Generation) -> Result<bool, SendError> {
+    // No commit was counted, so the files may be out of reach.
+    if of_replica == Generation::default() {
+        return Ok(false);
+    }
+
+    for path in files {
+        let counted = match open(path, OFlags::RDONLY) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Generation::default()),
+            opened => opened.and_then(|it| read(&it)),
+        };
+        let counted = counted.map_err(|source| SendError::Source {
+            path: path.clone(),
+            source,
+        })?;
+
+        if counted < of_replica {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Counts a commit, and returns a generation that all files have reached on their disks.
+///
+/// A failure does not stop the copy: a failing card becomes read-only, and then its data needs the
+/// copy most.
+pub(super) fn advance(files: &[PathBuf], of_replica: Generation) -> Generation {
+    let advanced = files
+        .iter()
+        .map(|it| advance_file(it, of_replica).unwrap_or(of_replica));
+    advanced.min().unwrap_or(of_replica)
+}
+
+fn advance_file(path: &Path, of_replica: Generation) -> io::Result<Generation> {
+    let file = match open(path, OFlags::RDWR) {
+        Err(error) if error.kind() == ErrorKind::NotFound => create(path)?,
+        opened => opened?,
+    };
+
+    // The sender of a broken connection may still run, and must not turn the count back.
+    file.try_lock()?;
+    let next = read(&file)?.max(of_replica).0.saturating_add(1);
+
+    // A write in place needs no free space, and a power cut does not tear one sector.
+    file.write_all_at(&next.to_le_bytes(), 0)?;
+    file.sync_data()?;
+    Ok(Generation(next))
+}
+
+/// A power cut or a full disk can leave a new file empty.
+fn read(file: &File) -> io::Result<Generation> {
+    let mut bytes = [0; size_of::<u64>()];
+
+    match file.read_exact_at(&mut bytes, 0) {
+        Ok(()) => Ok(Generation(u64::from_le_bytes(bytes))),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(Generation::default()),
+        Err(error) => Err(error),
+    }
+}
+
+fn create(path: &Path) -> io::Result<File> {
+    let folder = path.parent().ok_or(ErrorKind::InvalidInput)?;
+    match DirBuilder::new().mode(0o700).create(folder) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+        created => created?,
+    }
+
+    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
+    let file = open_without_symlinks(path, flags, Mode::RUSR | Mode::WUSR)?;
+
+    // The names of the file and of its folder must survive a power cut too.
+    for folder in folder.ancestors().take(2) {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY;
+        rustix::fs::fsync(open_without_symlinks(folder, flags, Mode::empty())?)?;
+    }
+    Ok(file.into())
+}
+
+/// A container that mounts the whole disk could have put a symlink, a FIFO or a device there.
+fn open(path: &Path, access: OFlags) -> io::Result<File> {
+    let handle = open_without_symlinks(path, OFlags::PATH, Mode::empty())?;
+    if file_type(&status_of(handle.as_fd())?) != FileType::RegularFile {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+
+    let flags = access | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(proc_path(handle.as_fd()), flags, Mode::empty())?.into())
+}
+
+fn open_without_symlinks(path: &Path, flags: OFlags, mode: Mode) -> Result<OwnedFd, Errno> {
+    let flags = flags | OFlags::CLOEXEC;
+    rustix::fs::openat2(CWD, path, flags, mode, ResolveFlags::NO_SYMLINKS)
+}
