@@ -128,6 +128,11 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
         run("skep volume inspect -f '{{.Name}}' data").ok(),
         "notes_data"
     );
+    run("echo row >../row && skep cp ../row data:/").ok();
+    assert_eq!(
+        run("skep cp notes_data:/row ../copy && cat ../copy").ok(),
+        "row"
+    );
     let refusal = run("skep volume rm data").refused();
     assert!(refusal.contains("notes_data"), "{refusal}");
 

@@ -3,6 +3,7 @@
 mod archive;
 
 use super::find::find_task;
+use crate::commands::short_names;
 use crate::commands::volume::is_named;
 use crate::error::CliError;
 use crate::terminal::out;
@@ -111,7 +112,7 @@ pub(super) async fn run(client: &Client, given: Cp) -> Result<(), CliError> {
 async fn find(client: &Client, name: &str, given: &Cp) -> Result<FileSystem, CliError> {
     if !given.volume && given.node.is_none() {
         // The full name of a volume counts more than the short name of a service.
-        let full_name = crate::commands::short_names::expand(client, name).await;
+        let full_name = short_names::expand(client, name).await;
         if !full_name.is_ok_and(|it| it == name) {
             let volumes = client.volumes(&[]).await?;
             if volumes.iter().any(|it| is_named(it) && it.name == name) {
@@ -124,7 +125,9 @@ async fn find(client: &Client, name: &str, given: &Cp) -> Result<FileSystem, Cli
             result => return result.map(FileSystem::Task),
         }
     }
-    find_volume(client, name, given.node.as_deref()).await
+
+    let name = short_names::expand_volume(client, name).await?;
+    find_volume(client, &name, given.node.as_deref()).await
 }
 
 async fn find_volume(
