@@ -3,7 +3,7 @@
 use crate::connection::{Client, Risks};
 use crate::error::Error;
 use common::Name;
-use common::volume::standby::StandbyPolicyUpdate;
+use common::volume::standby::{CopyFilter, StandbyPolicyUpdate};
 use proto::v1;
 use std::collections::BTreeMap;
 
@@ -68,12 +68,13 @@ impl Client {
     pub async fn fail_over_volume(
         &self,
         volume: &str,
-        node: Option<&str>,
+        filter: &CopyFilter,
         risks: Risks,
     ) -> Result<(), Error> {
-        let request = v1::MoveVolumeRequest {
+        let request = v1::FailOverVolumeRequest {
             volume: volume.to_owned(),
-            node: node.unwrap_or_default().to_owned(),
+            node: filter.node.clone().unwrap_or_default(),
+            only_outdated: filter.only_outdated,
             is_confirmed: risks.are_accepted(),
         };
         let response = self.control().await?.fail_over_volume(request).await?;

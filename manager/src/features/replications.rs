@@ -5,7 +5,7 @@ use super::retry::retry_on_conflict;
 use super::risks::Confirmation;
 use crate::cluster::ClusterHandle;
 use common::IdGen;
-use common::volume::standby::StandbyPolicyUpdate;
+use common::volume::standby::{CopyFilter, StandbyPolicyUpdate};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::RequestError;
 use manager_core::requests::replications::{self, Proposal};
@@ -36,12 +36,11 @@ pub(crate) async fn empty_node(
 pub(crate) async fn fail_over(
     cluster: &ClusterHandle,
     volume: String,
-    node: Option<String>,
+    filter: CopyFilter,
     confirmation: Confirmation,
 ) -> OperationResult {
-    let decide = move |draft: &Draft<'_>, _: &mut IdGen| {
-        replications::fail_over(draft, &volume, node.as_deref())
-    };
+    let decide =
+        move |draft: &Draft<'_>, _: &mut IdGen| replications::fail_over(draft, &volume, &filter);
     propose(cluster, confirmation, decide).await
 }
 

@@ -215,7 +215,12 @@ fn a_home_that_joins_again_gets_a_standby_that_works() {
         complete_copies() == 1
     });
 
+    let refusal = skep(&lab, "volume failover --outdated app_rows").refused();
+    assert!(refusal.contains("has no outdated copy"), "{refusal}");
+
     home.skep(&["leave"]).ok();
+    home.shell("echo from an old image >/var/lib/app/settings")
+        .ok();
     skep(&lab, "node rm --force --yes rasp2").ok();
     let token = token(manager, "worker");
     home.skep(&["join", "--token", &token, &manager.current_address()])
@@ -229,6 +234,11 @@ fn a_home_that_joins_again_gets_a_standby_that_works() {
     assert!(count_at_start(&lab, 2) > 0);
     let problems = skep(&lab, "status").stdout;
     assert!(!problems.contains("standby"), "{problems}");
+
+    // Both copies are on the same node.
+    skep(&lab, "volume failover --yes --outdated app_rows").ok();
+    let settings = lab.host(3).shell("cat /var/lib/app/settings").ok();
+    assert_eq!(settings, "setting");
 }
 
 #[test]

@@ -16,7 +16,7 @@ use common::node::{Availability, Node, NodeSpec};
 use common::task::Task;
 use common::time::calendar::rfc3339;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
-use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
+use common::volume::standby::{CopyFilter, StandbyPolicy, StandbyPolicyUpdate};
 use common::volume::{Home, HomeReason, VolumeName};
 use common::{IdGen, NodeId};
 use std::collections::BTreeSet;
@@ -152,8 +152,8 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
     })])
 }
 
-/// Makes a standby the home: the newest one, or that on `node`.
-pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<Proposal> {
+/// Makes the newest copy that matches the filter the home.
+pub fn fail_over(draft: &Draft<'_>, given: &str, filter: &CopyFilter) -> Answer<Proposal> {
     let state = draft.state;
     let name = &volumes::find(state, given)?.name;
     let group = find_group(state, given)?;
@@ -161,17 +161,25 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
 
     let mut candidates = failover::candidates(draft, &group);
     candidates.retain(|it| it.replication.volumes.contains(name));
-    if let Some(node) = node {
+    if let Some(node) = &filter.node {
         let node = lookup::node(state, node)?.id;
         candidates.retain(|it| it.replication.target == node);
+    }
+    if filter.only_outdated {
+        candidates.retain(|it| it.replication.step == ReplicationStep::Superseded);
     }
 
     let can_run = |it: &&failover::Candidate<'_>| {
         target::check_can_run(draft, &group, it.replication.target).is_ok()
     };
     let Some(chosen) = candidates.iter().find(can_run).or(candidates.first()) else {
+        let wanted = if filter.only_outdated {
+            "outdated copy"
+        } else {
+            "complete standby"
+        };
         return conflict(format!(
-            "{name} has no complete standby on a node that is up (see `skep volume inspect {name}`)"
+            "{name} has no {wanted} on a node that is up (see `skep volume inspect {name}`)"
         ));
     };
 

@@ -101,7 +101,7 @@ table::calls! {
             = volumes::update, Users, Leader, Privileged;
         move_volume(MoveVolumeRequest) -> Empty
             = volumes::start_move, Users, Leader, Privileged;
-        fail_over_volume(MoveVolumeRequest) -> Empty
+        fail_over_volume(FailOverVolumeRequest) -> Empty
             = volumes::fail_over, Users, Leader, Privileged;
         empty_node(EmptyNodeRequest) -> Empty
             = volumes::empty_node, Users, Leader, Privileged;

@@ -7,6 +7,7 @@ use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, refused};
 use common::volume::replication::ReplicationStep;
+use common::volume::standby::CopyFilter;
 use common::volume::{PathState, Retirement, Volume, VolumeHolderPhase};
 use common::{NodeId, WallTime};
 use manager_core::requests::volumes::VolumeRemoval;
@@ -37,11 +38,17 @@ pub(crate) async fn start_move(call: &Context, request: v1::MoveVolumeRequest) -
     Ok(v1::Empty {})
 }
 
-pub(crate) async fn fail_over(call: &Context, request: v1::MoveVolumeRequest) -> Reply<v1::Empty> {
-    let node = (!request.node.is_empty()).then(|| call.resolve_node(&request.node));
+pub(crate) async fn fail_over(
+    call: &Context,
+    request: v1::FailOverVolumeRequest,
+) -> Reply<v1::Empty> {
+    let filter = CopyFilter {
+        node: (!request.node.is_empty()).then(|| call.resolve_node(&request.node)),
+        only_outdated: request.only_outdated,
+    };
     let confirmation = confirmation(request.is_confirmed);
 
-    replications::fail_over(call.cluster(), request.volume, node, confirmation).await?;
+    replications::fail_over(call.cluster(), request.volume, filter, confirmation).await?;
     Ok(v1::Empty {})
 }
 

@@ -12,6 +12,7 @@ use crate::terminal::progress::Screen;
 use clap::Args;
 use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, VolumeRestore, Watched};
 use common::backup::SnapshotId;
+use common::volume::standby::CopyFilter;
 use common::{Name, WallTime};
 use proto::v1::VolumeView;
 use std::collections::BTreeMap;
@@ -38,6 +39,9 @@ pub(in crate::commands) struct Failover {
     /// Use the standby on this node, instead of the newest one
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
+    /// Use a copy that is listed as outdated, such as the one from before the home joined again
+    #[arg(long)]
+    outdated: bool,
     #[command(flatten)]
     confirm: ConfirmFlag,
     #[command(flatten)]
@@ -91,11 +95,11 @@ pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), Cl
     let volume = &short_names::expand_volume(client, &given.volume).await?;
     let before = client.volumes(std::slice::from_ref(volume)).await?;
 
-    let send = async |risks| {
-        client
-            .fail_over_volume(volume, given.to.as_deref(), risks)
-            .await
+    let filter = CopyFilter {
+        node: given.to,
+        only_outdated: given.outdated,
     };
+    let send = async |risks| client.fail_over_volume(volume, &filter, risks).await;
     given.confirm.send(send).await?;
     follow_with_services(client, before, &given.waiting).await
 }

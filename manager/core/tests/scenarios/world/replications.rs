@@ -32,7 +32,7 @@ impl World {
             }
             ["failover", volume] => {
                 let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut self.ids);
-                let proposal = replications::fail_over(&draft, volume, None);
+                let proposal = replications::fail_over(&draft, volume, &Default::default());
                 self.commit(proposal.expect("it has a copy").changes);
             }
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
