@@ -58,6 +58,9 @@ enum TargetError {
     /// The source has sent this text.
     #[error("{0}")]
     Source(String),
+    /// The source has refused the sync with this text.
+    #[error("{0}")]
+    AheadOfHome(String),
     #[error("cannot reach the home: {0}")]
     Unreachable(String),
     #[error(transparent)]
@@ -374,6 +377,7 @@ impl Target {
             text,
             attempts,
             is_target_unsuitable: error.is_target_unsuitable(),
+            is_ahead_of_home: matches!(error, TargetError::AheadOfHome(_)),
         });
         self.publish();
         attempts

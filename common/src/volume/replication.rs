@@ -25,6 +25,8 @@ pub struct Replication {
     /// Without it, no newer standby replaces the copy.
     pub standby: Option<StandbyPolicy>,
     pub restore: Option<Restore>,
+    /// The copy has data that its home has lost, so no newer standby replaces it either.
+    pub is_ahead_of_home: bool,
     pub step: ReplicationStep,
     /// When the step has begun.
     pub since: Stamp,
@@ -168,6 +170,8 @@ pub struct ReplicationFailure {
     pub attempts: u32,
     /// The target lacks space or has other data in the way, so another node may do better.
     pub is_target_unsuitable: bool,
+    /// The home has lost data that the copy has, and refuses to overwrite it.
+    pub is_ahead_of_home: bool,
 }
 
 /// What the target has changed outside of its copy.
@@ -231,6 +235,11 @@ impl Replication {
             Some(_) => format!("being restored on {target_name}"),
             None => format!("moving to {target_name}"),
         }
+    }
+
+    /// Whether it is a standby that its home does not update, because that would lose data.
+    pub fn is_refused_standby(&self) -> bool {
+        self.step == ReplicationStep::Standby && self.is_ahead_of_home
     }
 
     pub fn overlaps(&self, volumes: &BTreeSet<VolumeName>) -> bool {

@@ -262,7 +262,7 @@ fn a_home_with_an_old_image_of_its_card_does_not_overwrite_the_standby() {
 
     lab.wait_for("the status names the cause", WAIT_LIMIT, || {
         let problems = skep(&lab, "status").stdout;
-        problems.contains("seems to have older data than the copy")
+        problems.contains("has data that its home lacks") && problems.contains("an old image")
     });
 
     skep(&lab, "volume failover --yes app_rows").ok();

@@ -56,6 +56,14 @@ pub enum SendError {
 }
 
 impl SendError {
+    /// Whether the sender has refused to overwrite data that only the replica has.
+    pub fn is_replica_ahead(&self) -> bool {
+        matches!(
+            self,
+            Self::Emptied(_) | Self::Replaced(_) | Self::Omitted(_) | Self::OlderThanReplica
+        )
+    }
+
     /// Whether the sender is unusable after this error. The others leave it in step with the
     /// replica, so it can try again without comparing all blocks.
     pub fn ends_connection(&self) -> bool {

@@ -99,7 +99,9 @@ async fn sync(
                 instructions.push(request());
             }
             FromProcess::Synced { .. } => return Err(SourceError::TooBusy(max_pause)),
-            FromProcess::Failure(text) => return Err(SourceError::Reading(text)),
+            FromProcess::Failure(text) | FromProcess::Refusal(text) => {
+                return Err(SourceError::Reading(text));
+            }
         }
     }
 }

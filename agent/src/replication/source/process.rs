@@ -96,7 +96,7 @@ fn run() -> io::Result<()> {
 
     let mut sender = match connect(&setup, socket(io::stdout())?) {
         Ok(sender) => sender,
-        Err(error) => return agent.send(&FromProcess::Failure(explain(&error, &setup.volumes))),
+        Err(error) => return agent.send(&failure(&error, &setup.volumes)),
     };
 
     while let Some(instruction) = agent.receive()? {
@@ -123,7 +123,7 @@ fn run() -> io::Result<()> {
                 size_bytes: report.size_bytes,
                 pause: report.pauses.iter().copied().max().unwrap_or_default(),
             },
-            Err(error) => FromProcess::Failure(explain(error, &setup.volumes)),
+            Err(error) => failure(error, &setup.volumes),
         };
 
         // The agent closes the sockets to cancel a copy.
@@ -169,6 +169,15 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
         });
         // Without the agent, the copy fails too.
         drop(protocol::line(&message).and_then(|it| agent.write_all(&it)));
+    }
+}
+
+fn failure(error: &SendError, volumes: &[SourceVolume]) -> FromProcess {
+    let text = explain(error, volumes);
+    if error.is_replica_ahead() {
+        FromProcess::Refusal(text)
+    } else {
+        FromProcess::Failure(text)
     }
 }
 

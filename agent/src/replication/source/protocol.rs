@@ -47,6 +47,8 @@ pub(super) enum FromProcess {
         pause: Duration,
     },
     Failure(String),
+    /// Like a failure, but the copy has data that the volumes have lost.
+    Refusal(String),
 }
 
 pub(super) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {

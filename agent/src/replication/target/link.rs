@@ -161,6 +161,7 @@ async fn follow_source(
             },
             Some(Of::Synced(synced)) => Event::Synced(synced),
             Some(Of::Failure(text)) => Event::Failed(TargetError::Source(text)),
+            Some(Of::Refusal(text)) => Event::Failed(TargetError::AheadOfHome(text)),
             None => continue,
         };
         drop(to_target.send(event).await);

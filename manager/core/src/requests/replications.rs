@@ -152,7 +152,7 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
     })])
 }
 
-/// Makes the newest copy that matches the filter the home.
+/// Makes a copy that matches the filter the home, usually the newest one.
 pub fn fail_over(draft: &Draft<'_>, given: &str, filter: &CopyFilter) -> Answer<Proposal> {
     let state = draft.state;
     let name = &volumes::find(state, given)?.name;
@@ -167,6 +167,11 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, filter: &CopyFilter) -> Answer<
     }
     if filter.only_outdated {
         candidates.retain(|it| it.replication.step == ReplicationStep::Superseded);
+    }
+
+    // While the home is up, a failover is for the data that it has lost. A newer copy lacks it too.
+    if state.is_up(group.home) {
+        candidates.sort_by_key(|it| !it.replication.is_refused_standby());
     }
 
     let can_run = |it: &&failover::Candidate<'_>| {
@@ -397,18 +402,24 @@ fn failover_risks(
     };
 
     let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();
+    let is_outdated = chosen.replication.step == ReplicationStep::Superseded;
+    let copy = if is_outdated {
+        "outdated copy"
+    } else {
+        "standby"
+    };
     let mut risks = vec![format!(
-        "the standby on {node} becomes the home of {}, without the changes after {after}, {when}",
+        "the {copy} on {node} becomes the home of {}, without the changes after {after}, {when}",
         names.join(", ")
     )];
 
-    if state.is_up(group.home) {
+    if !state.is_up(group.home) {
+        risks.extend(unleased_writer_risks(draft, group, volumes));
+    } else if !is_outdated && !chosen.replication.is_ahead_of_home {
         let name = group.name();
         risks.push(format!(
             "{home} is up: if its data is intact, `skep volume mv {name} {node}` loses nothing"
         ));
-    } else {
-        risks.extend(unleased_writer_risks(draft, group, volumes));
     }
 
     for missing in group.volumes.difference(volumes) {

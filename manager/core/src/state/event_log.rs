@@ -428,6 +428,7 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
         ReplicationChange::GiveUpDrain(node) => entry(ObjectKind::Node, "abort", name_of(*node))
             .with("the drain: it has got other data"),
         ReplicationChange::Configure { .. }
+        | ReplicationChange::SetAheadOfHome { .. }
         | ReplicationChange::Drop { .. }
         | ReplicationChange::RequestDrain(_) => return None,
     })

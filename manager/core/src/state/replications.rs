@@ -61,6 +61,11 @@ pub enum ReplicationChange {
         id: ReplicationId,
         policy: StandbyPolicy,
     },
+    /// The home has refused to overwrite the copy, or has updated it again.
+    SetAheadOfHome {
+        id: ReplicationId,
+        is_ahead: bool,
+    },
     /// The target has installed the volumes, and becomes their home.
     Complete {
         id: ReplicationId,
@@ -223,6 +228,7 @@ impl State {
                     target: *target,
                     standby: *standby,
                     restore: None,
+                    is_ahead_of_home: false,
                     step,
                     since: self.clock(),
                     version: self.version(),
@@ -242,6 +248,10 @@ impl State {
             ReplicationChange::Configure { id, policy } => {
                 let found = self.replications_mut().by_id.get_mut(id);
                 found.ok_or(Conflict::Outdated)?.standby = Some(*policy);
+            }
+            ReplicationChange::SetAheadOfHome { id, is_ahead } => {
+                let found = self.replications_mut().by_id.get_mut(id);
+                found.ok_or(Conflict::Outdated)?.is_ahead_of_home = *is_ahead;
             }
             ReplicationChange::Complete {
                 id,
@@ -340,6 +350,7 @@ impl State {
             target,
             standby: None,
             restore: Some(restore.clone()),
+            is_ahead_of_home: false,
             step,
             since: self.clock(),
             version: self.version(),

@@ -234,6 +234,11 @@ fn of_group(draft: &Draft<'_>, groups: &[VolumeGroup], group: &VolumeGroup) -> O
         return of_down_home(draft, group, policy);
     }
 
+    // Other standbys may work, but they follow the home.
+    if let Some(standby) = group.replications(state).find(|it| it.is_refused_standby()) {
+        return Some(of_refused_standby(draft, group, standby));
+    }
+
     let policy = policy.filter(|it| it.copies > 0 && group.exists(state))?;
     of_standbys(draft, group, policy).or_else(|| of_fencing(draft, group, policy))
 }
@@ -283,6 +288,19 @@ fn of_down_home(
         command: format!("skep volume failover {}", quoted(name)),
         ..problem(ProblemKind::FailoverPossible, group, summary)
     })
+}
+
+fn of_refused_standby(draft: &Draft<'_>, group: &VolumeGroup, standby: &Replication) -> Problem {
+    let name = group.name();
+    let node = node_name(draft.state, standby.target);
+    let summary = format!("the standby of {name} on {node} has data that its home lacks");
+
+    let report = draft.reported.replication_report(standby);
+    let failure = report.and_then(|it| it.failure.as_ref());
+    Problem {
+        reason: failure.map(|it| it.text.clone()),
+        ..problem(ProblemKind::Standby, group, summary)
+    }
 }
 
 fn of_standbys(draft: &Draft<'_>, group: &VolumeGroup, policy: StandbyPolicy) -> Option<Problem> {

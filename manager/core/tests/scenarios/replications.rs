@@ -88,3 +88,36 @@ fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {
         "data on b: Standby\ndata on b: Superseded"
     );
 }
+
+/// Meanwhile, `c` has got a standby with the data that the home has now.
+const B_IS_AHEAD: &str = "b refused\nplan\nnode c\ndown b\nadvance 11m\nplan\nc synced\nplan";
+
+#[test]
+fn a_failover_prefers_the_standby_with_the_data_that_the_home_has_lost() {
+    let returns = "up b\nb refused\nadvance 1m\nc synced\nplan";
+    let commands = format!("{WITH_STANDBY}\n{B_IS_AHEAD}\n{returns}\nfailover data");
+
+    assert_eq!(
+        replications_after("", &commands),
+        "data on b: Fencing(User)\ndata on c: Standby"
+    );
+}
+
+#[test]
+fn such_a_standby_is_kept_when_the_volume_gets_another_home() {
+    let failover = "failover data\nplan\ndb.1 shutdown\nplan\nc installed\nplan";
+    let new_standby = "volumes c data\nc installed\nsettle\na synced";
+    let after = |report: &str| {
+        let commands = format!("{WITH_STANDBY}\n{report}\n{failover}\n{new_standby}");
+        replications_after("", &commands)
+    };
+
+    assert_eq!(
+        after(B_IS_AHEAD),
+        "data on a: Standby\ndata on b: Superseded"
+    );
+
+    // The disk of the home was only not mounted.
+    let recovers = B_IS_AHEAD.replace("node c", "b synced\nplan\nnode c");
+    assert_eq!(after(&recovers), "data on a: Standby\ndata on b: Removing");
+}

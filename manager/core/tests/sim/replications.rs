@@ -309,6 +309,7 @@ impl Case {
                 text: "the copy has failed".to_owned(),
                 attempts: copy.failures,
                 is_target_unsuitable: false,
+                is_ahead_of_home: false,
             }),
             result,
             ..ReplicationReport::default()

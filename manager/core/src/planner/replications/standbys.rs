@@ -22,6 +22,10 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
         return None;
     }
 
+    for replication in group.replications(state) {
+        record_whether_ahead(draft, replication);
+    }
+
     let policy = group.standby_policy(state).map(|(policy, _)| policy);
     let mut has_superseded = false;
     for replication in group.replications(state) {
@@ -51,6 +55,23 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
             }
             None
         }
+    }
+}
+
+/// This is stored, because the copy's node may be down when the volumes get another home.
+fn record_whether_ahead(draft: &mut Draft<'_>, replication: &Replication) {
+    let report = draft.reported.replication_report(replication);
+    let failure = report.and_then(|it| it.failure.as_ref());
+
+    let is_ahead = if replication.is_ahead_of_home {
+        !is_in_sync(draft, replication)
+    } else {
+        failure.is_some_and(|it| it.is_ahead_of_home)
+    };
+
+    if replication.step == ReplicationStep::Standby && is_ahead != replication.is_ahead_of_home {
+        let id = replication.id;
+        push(draft, ReplicationChange::SetAheadOfHome { id, is_ahead });
     }
 }
 
@@ -155,8 +176,9 @@ fn remove_superseded(draft: &mut Draft<'_>, group: &VolumeGroup) {
         // After a group has split, its standbys lack some of the copy's volumes.
         let is_replaced = replication.volumes.is_subset(&group.volumes);
         let was_standby = replication.standby.is_some();
+        let is_unneeded = was_standby && is_replaced && !replication.is_ahead_of_home;
 
-        if replication.step == ReplicationStep::Superseded && was_standby && is_replaced {
+        if replication.step == ReplicationStep::Superseded && is_unneeded {
             set_step(draft, replication, ReplicationStep::Removing);
         }
     }

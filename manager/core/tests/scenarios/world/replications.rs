@@ -75,6 +75,7 @@ impl World {
                 text: text.to_owned(),
                 attempts: 1,
                 is_target_unsuitable: false,
+                is_ahead_of_home: true,
             }),
             ..ReplicationReport::default()
         };
