@@ -63,6 +63,7 @@ run on their previous node again."
     #[command(after_help = "\
 Examples:
   skep volume failover shop_data    # says what will be lost, and asks")]
+    #[command(mut_arg("yes", |it| it.help("Do not ask before the latest changes are given up")))]
     Failover(moves::Failover),
     /// Restore a volume from a backup, in its place or under a new name
     #[command(after_help = "\
