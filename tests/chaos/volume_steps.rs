@@ -310,9 +310,12 @@ impl<'a> Cluster<'a> {
     /// The process that is left must thaw the ledger. If there is none, the next agent must.
     fn kill_in_pause(&self, source: &Host, killed: Killed) {
         let copier = source.shell("pgrep -f 'send-volume[s]'").ok();
+
+        // A pause can be over before `sleep` has started, so the shell counts instead.
         let stop_in_pause = format!(
-            "timeout 10 sh -c 'until [ -e /run/skep/frozen ]; do :; done; sleep 0.00$0
-             kill -STOP {copier}' $(shuf -i 0-9 -n 1)"
+            "timeout 10 sh -c 'until [ -e /run/skep/frozen ]; do :; done
+             count=$0; while [ $count -gt 0 ]; do count=$((count - 1)); done
+             kill -STOP {copier}' $(shuf -i 0-1000 -n 1)"
         );
         let is_frozen = || {
             let count = self.ledger.last_commit().count;
