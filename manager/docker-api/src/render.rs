@@ -9,7 +9,7 @@ use common::NetworkId;
 use common::network::{INGRESS, Port};
 use common::service::{Service, TaskSpec};
 use common::status::TaskView;
-use common::task::{DesiredState, Failure, Slot, TaskState, assignment};
+use common::task::{Failure, Slot, TaskState, assignment};
 use common::time::calendar::rfc3339;
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -112,10 +112,7 @@ pub(crate) fn task(
 }
 
 pub(crate) fn desired_state(task: &TaskView) -> String {
-    if task.is_job && task.desired == DesiredState::Running {
-        return "complete".to_owned();
-    }
-    task.desired.as_str().to_lowercase()
+    task.docker_desired_state().as_str().to_lowercase()
 }
 
 /// A task that waits for its node is not running, and a proxy must not send requests to it.

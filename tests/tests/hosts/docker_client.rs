@@ -222,3 +222,19 @@ fn an_update_keeps_what_only_skep_has() {
     let secrets = docker(host, "docker secret ls --format {{.Name}}").ok();
     assert_eq!(secrets, "shop_password");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_failed_task_is_not_listed_as_meant_to_run() {
+    let lab = boot("dockerfl", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+
+    let create = "docker service create -d --name once --restart-condition none box:1 exit 1";
+    docker(host, create).ok();
+    let states = "docker service ps --format '{{.DesiredState}}, {{.CurrentState}}' once";
+    wait_for_line(&lab, states, "Shutdown, Failed");
+
+    let meant_to_run = docker(host, "docker service ps -q -f desired-state=running once");
+    assert_eq!(meant_to_run.ok(), "");
+}
