@@ -177,7 +177,11 @@ impl Visit<'_> {
         browser.wait_for_text("#problems", "update of service shop_api has failed");
         browser.wait_for_text("h1", "attention");
         self.lab.wait_for("it is one problem", WAIT_LIMIT, || {
-            browser.evaluate(PROBLEMS_BESIDE_NODES) == 1
+            let all = browser.evaluate("document.querySelectorAll('#problems h3').length");
+            let heading = browser.evaluate("document.querySelector('h1').innerText");
+            let says_one = heading.to_string().contains("One thing needs attention");
+
+            browser.evaluate(PROBLEMS_BESIDE_NODES) == 1 && says_one == (all == 1)
         });
         self.check_page("failed-update");
 
