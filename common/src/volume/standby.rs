@@ -69,7 +69,7 @@ pub enum BadStandbyPolicy {
     LossWithinInterval,
 }
 
-/// Which copies a failover may use. By default, it takes the newest one.
+/// Which copies a failover may use. By default, it may use all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CopyFilter {
     /// A name, an ID or a prefix of an ID.

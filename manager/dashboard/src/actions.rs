@@ -143,8 +143,8 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
         }
         Action::CancelMove => client.cancel_volume_move(subject).await?,
         Action::FailOver => {
-            let newest = CopyFilter::default();
-            client.fail_over_volume(subject, &newest, risks).await?;
+            let any_copy = CopyFilter::default();
+            client.fail_over_volume(subject, &any_copy, risks).await?;
         }
         Action::BackUp => drop(client.start_backup().await?),
         Action::PruneImages => return prune_images(client).await,
