@@ -312,6 +312,10 @@ impl ManagerLifecycle for NoManager {
 
     async fn hand_over(&self) {}
 
+    fn has_applied_demotion(&self) -> bool {
+        false
+    }
+
     fn other_voters(&self) -> Option<usize> {
         None
     }

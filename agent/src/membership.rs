@@ -1,5 +1,6 @@
 //! What the managers report about this node. The session with the leader keeps it up to date.
 
+use common::cluster::MembershipVersion;
 use common::{node::Role, secret::Secret};
 use std::net::SocketAddr;
 
@@ -11,6 +12,8 @@ pub struct Membership {
     /// The address that the agent has reported.
     pub address: SocketAddr,
     pub managers: Vec<String>,
+    /// The node follows no leader whose membership of Raft is older than this one.
+    pub version: Option<MembershipVersion>,
     /// The desired role. The certificate may still contain the previous one.
     pub role: Role,
     /// A certificate with a lower serial number must be renewed, because the CA is rotated.

@@ -291,6 +291,7 @@ where
             data_dir: self.options.data_dir.clone(),
             socket: self.options.socket.clone(),
             managers: record.managers.clone(),
+            membership_version: record.membership_version,
             images: self.options.images,
             usage: self.options.usage.clone(),
             unresponsive_peers: self.options.unresponsive_peers.clone(),
@@ -317,6 +318,7 @@ where
         let role = member.credentials.current().role;
         let before = member.record.clone();
         member.record.managers = membership.managers;
+        member.record.membership_version = membership.version;
         if !membership.node_name.is_empty() {
             member.record.name = membership.node_name;
         }
@@ -359,11 +361,7 @@ where
             return;
         };
         let before = member.credentials.current();
-        let Membership {
-            first_serial,
-            role: desired,
-            ..
-        } = *member.agent.membership.borrow();
+        let first_serial = member.agent.membership.borrow().first_serial;
 
         let renewed = join::renew(&member.credentials, &member.record.managers, first_serial).await;
         // Its first use revokes the old certificate, so it must be on the disk before.
@@ -399,7 +397,7 @@ where
         match (before.role, role) {
             (Role::Worker, Role::Manager) => {
                 tracing::info!("this node becomes a manager");
-                self.managers.stop(RaftLog::Erase).await;
+                self.managers.stop(RaftLog::SetAside).await;
                 self.start_manager().await;
             }
             (Role::Manager, Role::Worker) => {
@@ -408,17 +406,15 @@ where
                 // This comes first, so that clients are redirected before the manager stops.
                 let managers = member.record.managers.clone();
                 self.managers.set_role(NonManagerRole::Worker { managers });
-                self.managers.stop(RaftLog::Erase).await;
-            }
-            // It was demoted and promoted again. Its log may be from before a disaster recovery.
-            (Role::Manager, Role::Manager) if desired == Role::Worker => {
-                if join::leave_raft(&member.credentials, &member.record.managers)
-                    .await
-                    .is_ok()
-                {
-                    self.managers.stop(RaftLog::Replace).await;
-                    self.start_manager().await;
-                }
+
+                // A worker should not have the cluster's keys. But the word of another manager is
+                // not enough to erase a log, which may have changes that that manager lacks.
+                let log = if self.managers.has_applied_demotion() {
+                    RaftLog::Erase
+                } else {
+                    RaftLog::SetAside
+                };
+                self.managers.stop(log).await;
             }
             (Role::Worker, Role::Worker) | (Role::Manager, Role::Manager) => {}
         }

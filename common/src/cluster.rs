@@ -28,6 +28,17 @@ pub struct Cluster {
     pub peer_key: Secret,
 }
 
+/// The entry of the Raft log that has last changed the members of Raft.
+///
+/// It shows which of two histories is older. An old image of the first manager's card may be from a
+/// time when that was the only voter, so it can elect itself and write any number of entries. But
+/// its membership stays the old one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MembershipVersion {
+    pub term: u64,
+    pub index: u64,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateAuthority {
     pub certificate_pem: String,

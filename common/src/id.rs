@@ -89,6 +89,8 @@ id! {
     ClusterId cluster
     /// Identifies a node, for as long as it keeps its data directory.
     NodeId node
+    /// Identifies a manager's store with its Raft log. An empty store always gets a new ID.
+    StoreId store
     ServiceId service
     /// Identifies a task: one run of one container. Tasks are never restarted, only replaced.
     TaskId task

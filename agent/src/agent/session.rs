@@ -329,6 +329,7 @@ impl Session {
             kind: v1::NodeKind::from(self.kind).into(),
             address: address.to_string(),
             peers_digest: self.peers_digest,
+            membership_version: self.membership.version.map(Into::into),
             assignments_digest: self.assigned.as_ref().map(AssignedTasks::digest),
         }
     }
@@ -341,6 +342,7 @@ pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Mem
         address: config.address,
         managers: config.managers.clone(),
         role: credentials.current().role,
+        version: config.membership_version,
         first_serial: 0,
         unlock_key: None,
     }

@@ -2,6 +2,7 @@
 
 use crate::network::UnresponsivePeers;
 use crate::usage::Usage;
+use common::cluster::MembershipVersion;
 use common::{ClusterId, NodeId, node::NodeKind};
 use runtime::command_line::ImageOptions;
 use std::{net::SocketAddr, path::PathBuf};
@@ -20,6 +21,8 @@ pub struct AgentConfig {
     /// The socket on which the daemon accepts commands.
     pub socket: PathBuf,
     pub managers: Vec<String>,
+    /// The node follows no leader whose membership of Raft is older than this one.
+    pub membership_version: Option<MembershipVersion>,
     pub images: ImageOptions,
     pub usage: Usage,
     pub unresponsive_peers: UnresponsivePeers,

@@ -146,11 +146,12 @@ where
             listen,
             name: joined.name.clone(),
             managers: joined.managers,
+            membership_version: None,
         };
         let node = joined.identity.node.0;
         let role = joined.identity.role;
 
-        self.managers.stop(RaftLog::Replace).await;
+        self.managers.stop(RaftLog::SetAside).await;
         self.forget_network_keys();
         // The keys of a manager must not reach the disk unencrypted.
         let saved = self

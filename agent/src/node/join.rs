@@ -30,6 +30,11 @@ pub enum JoinError {
     NoAnswer,
     #[error("cannot reach any manager: {0}")]
     NoManager(String),
+    #[error(
+        "the other managers have no quorum: start them, or run `skep init --force-new-cluster` on \
+         one of them"
+    )]
+    NoQuorum,
 }
 
 #[derive(Debug)]
@@ -113,13 +118,17 @@ async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
     Err(refusal.unwrap_or(JoinError::NoManager(unreachable)))
 }
 
-/// Gives up this manager's vote.
-pub async fn leave_raft(credentials: &Credentials, managers: &[String]) -> Result<(), JoinError> {
+/// Checks that the other managers have a quorum, and so all committed entries.
+pub async fn check_quorum(credentials: &Credentials, managers: &[String]) -> Result<(), JoinError> {
     let request = |channel| async {
-        call(RaftClient::new(channel).remove_member(v1::RemoveMemberRequest {})).await
+        let answer = call(RaftClient::new(channel).get_quorum(v1::QuorumRequest {})).await?;
+        if answer.has_quorum {
+            Ok(())
+        } else {
+            Err(JoinError::NoQuorum)
+        }
     };
-    with_any_manager(credentials, managers, request).await?;
-    Ok(())
+    with_any_manager(credentials, managers, request).await
 }
 
 /// Requests a new certificate. One with a serial number below `first_serial` comes from a replaced

@@ -62,6 +62,9 @@ pub trait ManagerLifecycle: Send + 'static {
     /// Transfers Raft leadership to another manager. Called before this one stops.
     fn hand_over(&self) -> impl Future<Output = ()> + Send;
 
+    /// Whether the manager's own log has the change that makes this node a worker.
+    fn has_applied_demotion(&self) -> bool;
+
     /// Returns how many other managers vote in Raft, or `None` if no manager runs on this node.
     fn other_voters(&self) -> Option<usize>;
 }
@@ -70,21 +73,21 @@ pub trait ManagerLifecycle: Send + 'static {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RaftLog {
     Keep,
-    /// Erases the log, but keeps the daily backups.
-    Replace,
+    /// The next start has an empty log. The previous one and the daily backups stay on the disk.
+    SetAside,
     Erase,
 }
 
 impl RaftLog {
-    /// Erases the files that are not kept. The database must be closed.
+    /// Moves or erases the files. The database must be closed.
     pub fn apply_to(self, files: &ManagerFiles) {
-        let erased = match self {
+        let applied = match self {
             RaftLog::Keep => Ok(()),
-            RaftLog::Replace => files.erase_store(),
+            RaftLog::SetAside => files.set_store_aside(),
             RaftLog::Erase => files.erase(),
         };
-        if let Err(error) = erased {
-            tracing::error!(%error, "cannot erase the Raft log");
+        if let Err(error) = applied {
+            tracing::error!(%error, "cannot remove the Raft log from its place");
         }
     }
 }

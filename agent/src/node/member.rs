@@ -1,5 +1,6 @@
 //! `member.json`: the addresses and the name of a member. Its certificate is stored separately.
 
+use common::cluster::MembershipVersion;
 use runtime::files;
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, path::PathBuf};
@@ -15,6 +16,8 @@ pub struct MemberRecord {
     pub name: String,
     /// The last known managers.
     pub managers: Vec<String>,
+    /// The node follows no leader whose membership of Raft is older than this one.
+    pub membership_version: Option<MembershipVersion>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -136,6 +136,8 @@ where
         if !request.manager.is_empty() {
             let manager = address::resolve(&address::with_port(&request.manager)).await?;
             record.managers.insert(0, manager.to_string());
+            // The user has chosen this manager, however old its state is.
+            record.membership_version = None;
         }
         self.record.save(&record)?;
 
@@ -143,9 +145,8 @@ where
             if member.start_manager_at.is_none() {
                 return Err(NodeError::Refused(NOT_DAMAGED.to_owned()));
             }
-            // This succeeds only if the other managers have a quorum, and so all committed entries.
-            join::leave_raft(&credentials, &record.managers).await?;
-            self.managers.stop(RaftLog::Replace).await;
+            join::check_quorum(&credentials, &record.managers).await?;
+            self.managers.stop(RaftLog::SetAside).await;
         }
 
         self.shut_down(ShutdownReason::Restart).await;

@@ -93,6 +93,7 @@ impl Cluster {
     ) -> TestAgent {
         let scope = Scope::root("agent");
         let config = AgentConfig {
+            membership_version: None,
             node: NODE,
             cluster: CLUSTER,
             kind: NodeKind::AgentOnly,
@@ -412,6 +413,7 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
         agent_message::Of::Hello(hello) => (Received::Hello(hello), None),
         agent_message::Of::Heartbeat(heartbeat) => {
             let answer = v1::HeartbeatResponse {
+                membership_version: None,
                 number: heartbeat.number,
                 lease: true,
             };

@@ -4,6 +4,7 @@
 //! unlock key changes a single file, and a power cut cannot leave files with different keys.
 
 use crate::codec::{SealContext, SealKey};
+use crate::manager_files::ManagerFiles;
 use crate::{clock, files};
 use common::secret::Secret;
 use ring::digest::{SHA256, digest};
@@ -13,7 +14,7 @@ use std::{fs, io};
 
 /// Contains the encrypted file key. Autolock is on while it exists.
 const LOCK_FILE: &str = "autolock";
-const KEY_FILES: [&str; 2] = ["store.key", "identity/node.pem"];
+const NODE_KEY_FILE: &str = "identity/node.pem";
 const HEADER: &[u8] = b"skep autolock 1\n";
 const CONTEXT: SealContext<'static> = SealContext {
     tree: "autolock",
@@ -152,7 +153,10 @@ impl KeyFiles {
 
     /// Encrypts the key files that are in clear text. Without a key, decrypts the encrypted ones.
     fn convert_files(&self, file_key: Option<&Secret>) -> io::Result<()> {
-        for path in KEY_FILES.map(|it| self.data_dir.join(it)) {
+        let mut paths = ManagerFiles::at(&self.data_dir).store_keys()?;
+        paths.push(self.data_dir.join(NODE_KEY_FILE));
+
+        for path in paths {
             let Some(stored) = files::if_exists(fs::read(&path))? else {
                 continue;
             };

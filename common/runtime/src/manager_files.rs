@@ -2,6 +2,7 @@
 //! it may have replaced `skep` on a manager.
 
 use crate::files::{self, if_exists};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -34,16 +35,60 @@ impl ManagerFiles {
         self.data_dir.join("backups")
     }
 
-    /// Erases the database and its key. Without the key, what remains on the disk is unreadable.
-    pub fn erase_store(&self) -> io::Result<()> {
-        if_exists(fs::remove_dir_all(self.store_folder()))?;
-        files::erase(&self.store_key())
+    /// Moves the database and its key into a new folder of `set-aside`. It must be closed.
+    pub fn set_store_aside(&self) -> io::Result<()> {
+        if !fs::exists(self.store_folder())? {
+            return if_exists(fs::remove_file(self.store_key())).map(drop);
+        }
+
+        let mut folders = (1_u32..).map(|it| self.set_aside_folder().join(it.to_string()));
+        let folder = folders
+            .find(|it| !it.exists())
+            .expect("some number is free");
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder)?;
+        let aside = ManagerFiles::at(&folder);
+
+        // In this order, a crash leaves no database without its key.
+        if_exists(fs::hard_link(self.store_key(), aside.store_key()))?;
+        fs::rename(self.store_folder(), aside.store_folder())?;
+        files::sync_folder_of(&aside.store_folder())?;
+        if_exists(fs::remove_file(self.store_key()))?;
+
+        tracing::warn!("set this manager's database aside, in {}", folder.display());
+        files::sync_folder_of(&self.store_folder())
     }
 
-    /// Erases the database, the reserve and the daily backups.
+    /// Returns the keys of the database, and of those that were set aside.
+    pub fn store_keys(&self) -> io::Result<Vec<PathBuf>> {
+        let mut keys = vec![self.store_key()];
+        for entry in if_exists(fs::read_dir(self.set_aside_folder()))?
+            .into_iter()
+            .flatten()
+        {
+            keys.push(ManagerFiles::at(&entry?.path()).store_key());
+        }
+        Ok(keys)
+    }
+
+    /// Erases all databases, the reserve and the daily backups. Without the keys, what remains of
+    /// the databases on the disk is unreadable.
     pub fn erase(&self) -> io::Result<()> {
-        self.erase_store()?;
+        if if_exists(fs::remove_dir_all(self.store_folder()))?.is_some() {
+            tracing::info!("erased this manager's database");
+        }
+        for key in self.store_keys()? {
+            files::erase(&key)?;
+        }
+
+        if_exists(fs::remove_dir_all(self.set_aside_folder()))?;
         if_exists(fs::remove_file(self.reserve()))?;
         if_exists(fs::remove_dir_all(self.backups())).map(drop)
+    }
+
+    fn set_aside_folder(&self) -> PathBuf {
+        self.data_dir.join("set-aside")
     }
 }

@@ -19,7 +19,7 @@ use manager::manager::Manager;
 use manager::raft;
 use manager::raft::log_store::LogStore;
 use manager::raft::snapshot_store::SnapshotStore;
-use manager::raft::{Parts, Start};
+use manager::raft::{Parts, RaftId, Start};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
 use runtime::identity::{Identity, has_expired, request_certificate};
@@ -46,6 +46,9 @@ pub(crate) struct FullNode {
     unresponsive_peers: UnresponsivePeers,
     store: Option<(Store, WriterThread)>,
     running: Option<(Scope, Manager)>,
+    /// The address of the manager because of which the log was set aside. An old image of a card
+    /// may have no other way to find the cluster.
+    outdated_by: Option<String>,
 }
 
 impl FullNode {
@@ -60,6 +63,7 @@ impl FullNode {
             unresponsive_peers,
             store: None,
             running: None,
+            outdated_by: None,
         }
     }
 
@@ -85,7 +89,7 @@ impl FullNode {
         let listener = bind(record.listen)?;
 
         let scope = Scope::root("manager");
-        let started = self.start_parts(&scope, record, credentials, start).await;
+        let started = Box::pin(self.start_parts(&scope, record, credentials, start)).await;
         if started.is_err() {
             stop(&scope).await;
         }
@@ -141,7 +145,7 @@ impl FullNode {
         start: Start,
     ) -> Result<Manager, LifecycleError> {
         let parts = Parts {
-            node: credentials.current().node,
+            id: RaftId::of_store(&self.store()?, credentials.current().node).await?,
             address: record.address,
             log: LogStore::open(self.store()?)?,
             snapshots: SnapshotStore::open(self.store()?)?,
@@ -149,13 +153,15 @@ impl FullNode {
             random: IdGen::from_seed(runtime::clock::seed()),
             unresponsive_peers: self.unresponsive_peers.subscribe(),
         };
-        let manager = Manager::start(scope, parts, start, record.managers.clone()).await?;
-        Ok(manager)
+
+        let mut managers = record.managers.clone();
+        managers.extend(self.outdated_by.clone());
+        Ok(Manager::start(scope, parts, start, managers).await?)
     }
 
-    async fn erase_store(&mut self) -> Result<(), LifecycleError> {
+    async fn set_store_aside(&mut self) -> Result<(), LifecycleError> {
         self.stop(RaftLog::Keep).await;
-        self.data_dir.files.erase_store()?;
+        self.data_dir.files.set_store_aside()?;
         Ok(())
     }
 
@@ -171,6 +177,7 @@ impl FullNode {
             address: parameters.advertise,
             listen: parameters.listen,
             name: String::new(),
+            membership_version: None,
             managers: vec![parameters.advertise.to_string()],
         };
 
@@ -244,7 +251,7 @@ impl ManagerLifecycle for FullNode {
         self.check_store_is_dispensable().await?;
 
         let (identity, changes) = first_manager::new_cluster(&parameters)?;
-        self.erase_store().await?;
+        self.set_store_aside().await?;
         Box::pin(self.run_first_manager(&parameters, identity, Start::NewCluster, changes)).await
     }
 
@@ -267,7 +274,7 @@ impl ManagerLifecycle for FullNode {
         let (identity, recovered) = first_manager::recovered_cluster(&state, &recovery)?;
 
         if recovery.backup.is_some() {
-            self.erase_store().await?;
+            self.set_store_aside().await?;
         }
         let address = parameters.advertise;
         raft::recovery::write_state(self.store()?, &recovered.state, identity.node, address)
@@ -298,7 +305,7 @@ impl ManagerLifecycle for FullNode {
             .map(drop)
     }
 
-    async fn stop(&mut self, log: RaftLog) {
+    async fn stop(&mut self, mut log: RaftLog) {
         if let Some((scope, manager)) = self.running.take() {
             let is_manager = matches!(*self.local_role.borrow(), LocalRole::Manager(_));
             if is_manager {
@@ -306,6 +313,11 @@ impl ManagerLifecycle for FullNode {
             }
             stop(&scope).await;
             manager.stop().await;
+
+            self.outdated_by = manager.cluster().raft_node().outdated_by();
+            if self.outdated_by.is_some() && log == RaftLog::Keep {
+                log = RaftLog::SetAside;
+            }
         }
 
         // Stop the writer last: the tasks above may write while they stop.
@@ -327,7 +339,13 @@ impl ManagerLifecycle for FullNode {
     }
 
     fn set_role(&self, role: NonManagerRole) {
+        let running = self.running.as_ref();
+        let is_outdated =
+            running.is_some_and(|(_, it)| it.cluster().raft_node().outdated_by().is_some());
+
         let role = match role {
+            // It is back in a second, and needs nothing from the user.
+            NonManagerRole::FailedManager { .. } if is_outdated => LocalRole::Starting,
             NonManagerRole::FailedManager { reason } => LocalRole::FailedManager { reason },
             NonManagerRole::Locked => LocalRole::Locked,
             NonManagerRole::NotMember => LocalRole::None,
@@ -348,6 +366,18 @@ impl ManagerLifecycle for FullNode {
         if let Some((_, manager)) = &self.running {
             manager.cluster().transfer_leadership().await;
         }
+    }
+
+    fn has_applied_demotion(&self) -> bool {
+        let Some((_, manager)) = &self.running else {
+            return false;
+        };
+
+        let cluster = manager.cluster();
+        let state = cluster.state();
+        state
+            .node(cluster.node())
+            .is_some_and(|it| it.spec.role == Role::Worker)
     }
 
     fn other_voters(&self) -> Option<usize> {

@@ -14,7 +14,7 @@ impl ClusterHandle {
         start: Start,
         bootstrap_managers: Vec<String>,
     ) -> Result<ClusterHandle, RaftNodeError> {
-        let node = parts.node;
+        let node = parts.id.node;
         let start_address = parts.address;
         let raft_node = RaftNode::start(scope, parts, start).await?;
 

@@ -6,9 +6,9 @@
 use super::error::ClusterError;
 use super::handle::ClusterHandle;
 use crate::raft::channel_pool::CallError;
-use crate::raft::{Leadership, MembershipError};
+use crate::raft::{Leadership, MembershipError, RaftId};
 use common::NodeId;
-use common::cluster::FEATURE_LEVEL;
+use common::cluster::{FEATURE_LEVEL, MembershipVersion};
 use futures_util::future::join_all;
 use manager_core::leader::membership::{self, MembershipChange};
 use proto::v1::{self, raft_client::RaftClient};
@@ -28,6 +28,12 @@ pub(crate) enum VoterError {
     AgentNotConnected,
     #[error("the other managers are newer: upgrade skep")]
     LearnerTooOld,
+    #[error(
+        "this manager does not lead with a committed membership that is as new as the caller's"
+    )]
+    NotAuthoritative,
+    #[error("another machine responds as this manager")]
+    OtherStoreResponds,
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     #[error(transparent)]
@@ -37,9 +43,19 @@ pub(crate) enum VoterError {
 /// A manager that asks to be added to Raft.
 #[derive(Debug)]
 pub(crate) struct Learner {
-    pub(crate) node: NodeId,
+    pub(crate) id: RaftId,
+    /// It is `None` if the log is empty.
+    pub(crate) membership_version: Option<MembershipVersion>,
     pub(crate) address: SocketAddr,
     pub(crate) feature_level: u32,
+}
+
+/// The leader's answer to a [`Learner`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Member,
+    /// Raft has removed this log, or has never had it. It may be from another history.
+    LogOutdated,
 }
 
 /// While this manager leads, changes Raft's voters to match the managers in the state.
@@ -51,6 +67,7 @@ pub(super) async fn reconcile(cluster: ClusterHandle) {
     let mut leader_watch = cluster.leader.clone();
 
     loop {
+        let reversion = raft_node.next_reversion();
         let mut is_pending = false;
 
         // The leader loop starts a moment later than the leadership in Raft.
@@ -73,6 +90,7 @@ pub(super) async fn reconcile(cluster: ClusterHandle) {
             changed = metrics.changed() => changed,
             changed = states.changed() => changed,
             changed = leader_watch.changed() => changed,
+            () = reversion => Ok(()),
             // An unreachable voter may respond again.
             () = tokio::time::sleep(VOTERS_RETRY), if is_pending => Ok(()),
         };
@@ -89,8 +107,8 @@ async fn take_step(cluster: &ClusterHandle, step: MembershipChange) -> Result<()
     };
 
     // A removal first waits for heartbeats, and a user may promote the node again in that time.
-    let is_demoted = || !membership::is_manager(&cluster.state(), node);
-    raft_node.remove_voter(node, is_demoted).await
+    let must_leave = || membership::must_leave(&cluster.state(), &raft_node.voters(), node);
+    raft_node.remove_voter(node, must_leave).await
 }
 
 /// Asks to be added as a learner while no leader sends heartbeats. The own log is not enough to
@@ -99,7 +117,7 @@ pub(super) async fn register_as_learner(cluster: ClusterHandle, bootstrap_manage
     let raft_node = cluster.raft_node();
 
     loop {
-        if raft_node.is_member(cluster.node()) {
+        if raft_node.member_on(cluster.node()) == Some(raft_node.id()) {
             cluster.without_leadership().await;
             tokio::time::sleep(MEMBERSHIP_CHECK_PERIOD).await;
             if raft_node.leadership() != Leadership::Unknown {
@@ -117,27 +135,55 @@ pub(super) async fn register_as_learner(cluster: ClusterHandle, bootstrap_manage
 }
 
 async fn request_add_learner(cluster: &ClusterHandle, manager: &str) -> Result<(), CallError> {
-    let channels = &cluster.raft_node().channels;
-    let mut client = RaftClient::new(channels.connect_to_manager(manager).await?);
+    let raft_node = cluster.raft_node();
+    let mut client = RaftClient::new(raft_node.channels.connect_to_manager(manager).await?);
 
     let request = v1::AddLearnerRequest {
         address: cluster.start_address.to_string(),
         feature_level: FEATURE_LEVEL,
+        store: raft_node.id().store.0,
+        membership_version: raft_node.membership_version().map(Into::into),
     };
-    client.add_learner(request).await.map_err(CallError::of)?;
+    let response = client.add_learner(request).await.map_err(CallError::of)?;
+
+    if response.get_ref().is_log_outdated {
+        raft_node.give_up_log(manager.to_owned());
+    }
     Ok(())
 }
 
+/// Admits an empty log, in place of the one that its node has had before.
 pub(crate) async fn add_learner(
     cluster: &ClusterHandle,
     learner: Learner,
-) -> Result<(), VoterError> {
+) -> Result<Admission, VoterError> {
     let state = cluster.state();
     let raft_node = cluster.raft_node();
+    let node = learner.id.node;
+
+    if raft_node.member_on(node) == Some(learner.id) {
+        return Ok(Admission::Member);
+    }
+
+    let leads = raft_node.leads() && raft_node.is_confirmed_leader();
+    let version = raft_node.committed_membership_version();
+    if version < learner.membership_version {
+        raft_node.suspect_newer_membership();
+        return Err(VoterError::NotAuthoritative);
+    }
+    if !leads || version.is_none() {
+        return Err(VoterError::NotAuthoritative);
+    }
+
+    if raft_node.voters().answering.contains(&node) {
+        return Err(VoterError::OtherStoreResponds);
+    }
+    if learner.membership_version.is_some() {
+        return Ok(Admission::LogOutdated);
+    }
 
     // New features wait only for managers that have reported their version.
-    let node = state.node(learner.node);
-    if node.is_some_and(|it| !it.has_connected()) {
+    if state.node(node).is_some_and(|it| !it.has_connected()) {
         return Err(VoterError::AgentNotConnected);
     }
 
@@ -148,22 +194,26 @@ pub(crate) async fn add_learner(
         return Err(VoterError::LearnerTooOld);
     }
 
-    raft_node.add_learner(learner.node, learner.address).await?;
-    Ok(())
+    remove(cluster, node).await?;
+    raft_node.add_learner(learner.id, learner.address).await?;
+    Ok(Admission::Member)
 }
 
-/// Removes a voter that has lost its log, so that it starts again as a learner. As a voter, it
-/// could elect a leader that lacks committed entries.
+/// Removes the member of a node that no longer has its store.
 pub(crate) async fn remove(cluster: &ClusterHandle, node: NodeId) -> Result<(), VoterError> {
     let raft_node = cluster.raft_node();
-    if !raft_node.is_voter(node) {
+    if !raft_node.is_member(node) {
         return Ok(());
     }
     if !raft_node.has_quorum() {
         return Err(ClusterError::NoQuorum.into());
     }
 
-    let removal = MembershipChange::RemoveVoter(node);
+    let removal = if raft_node.is_voter(node) {
+        MembershipChange::RemoveVoter(node)
+    } else {
+        MembershipChange::RemoveLearner(node)
+    };
     raft_node.change_membership(removal).await?;
     Ok(())
 }

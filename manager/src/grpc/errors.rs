@@ -60,7 +60,10 @@ impl From<ClusterError> for Status {
 impl From<VoterError> for Status {
     fn from(error: VoterError) -> Status {
         let code = match &error {
-            VoterError::AgentNotConnected | VoterError::Raft(_) => Code::Unavailable,
+            VoterError::AgentNotConnected
+            | VoterError::NotAuthoritative
+            | VoterError::OtherStoreResponds
+            | VoterError::Raft(_) => Code::Unavailable,
             VoterError::LearnerTooOld => Code::FailedPrecondition,
             VoterError::Cluster(cause) => cluster_code(cause),
         };

@@ -4,6 +4,7 @@
 //! with similar timeouts could split the votes forever. It also raises the term before it knows
 //! whether other managers would vote for it.
 
+use super::RaftId;
 use super::channel_pool::ChannelKind;
 use super::heartbeats::peers;
 use super::pre_vote::is_quorum;
@@ -81,16 +82,26 @@ impl RaftNode {
                 if let Some(heartbeat) = self.heartbeats.last_heartbeat()
                     && heartbeat.at > timer.since
                 {
-                    let voters = current.membership_config.voter_ids();
+                    let voters = current.membership_config.voter_ids().map(|it| it.node);
                     timer = ElectionTimer {
                         since: heartbeat.at,
-                        timeout_ms: timeout_range(heartbeat.leader, current.id, voters),
+                        timeout_ms: timeout_range(heartbeat.leader, current.id.node, voters),
                     };
                     continue;
                 }
 
                 if !self.wins_pre_vote(started).await {
                     timer = ElectionTimer::starting_now(ELECTION_RETRY_MS);
+                    continue;
+                }
+            } else {
+                self.search_newer_membership().await;
+                if self.outdated_by().is_some() {
+                    return std::future::pending().await;
+                }
+
+                // The first manager of a new cluster has an election under way from its start.
+                if metrics.borrow().state == ServerState::Leader {
                     continue;
                 }
             }
@@ -119,18 +130,18 @@ impl RaftNode {
     /// return with a higher term and depose a leader that the others follow.
     async fn has_majority(&self, started: Instant) -> bool {
         let metrics = self.raft.metrics().borrow().clone();
-        let request = self.pre_vote.request(&metrics);
 
         let mut requests = FuturesUnordered::new();
-        for (node, peer) in peers(&metrics) {
-            if is_voter(&metrics, node) {
-                requests.push(self.request_pre_vote(node, peer, request));
+        for (id, peer) in peers(&metrics) {
+            if is_voter(&metrics, id) {
+                let request = self.pre_vote.request(&metrics, id);
+                requests.push(self.request_pre_vote(id.node, peer, request));
             }
         }
 
         let needs_newest_log =
             started.elapsed() < NEWEST_LOG_TIME && self.heartbeats.last_heartbeat().is_none();
-        let mut granted = BTreeSet::from([metrics.id]);
+        let mut granted = BTreeSet::from([metrics.id.node]);
         loop {
             let waits_for_all = needs_newest_log && !requests.is_empty();
             if !waits_for_all && is_quorum(&metrics, |it| granted.contains(&it)) {
@@ -184,8 +195,8 @@ fn timeout_range(leader: NodeId, own: NodeId, voters: impl Iterator<Item = NodeI
     }
 }
 
-pub(super) fn is_voter(metrics: &Metrics, node: NodeId) -> bool {
-    metrics.membership_config.voter_ids().any(|it| it == node)
+fn is_voter(metrics: &Metrics, id: RaftId) -> bool {
+    metrics.membership_config.voter_ids().any(|it| it == id)
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@
 //! safe: a leader acts only after its own first entry is committed, and a majority then refuses
 //! every candidate without that entry.
 
-use super::channel_pool::{ChannelKind, ChannelPool};
+use super::RaftId;
+use super::channel_pool::ChannelKind;
 use super::clock::ClusterClock;
 use super::pre_vote::is_quorum;
 use super::raft_node::RaftNode;
@@ -151,7 +152,7 @@ impl HeartbeatTracker {
 
     /// Whether a quorum still responds. The result is valid only on the leader.
     pub(super) fn has_quorum(&self, metrics: &Metrics) -> bool {
-        is_quorum(metrics, |it| it == metrics.id || self.is_reachable(it))
+        is_quorum(metrics, |it| it == metrics.id.node || self.is_reachable(it))
     }
 
     /// Returns the latest time at which this manager was certainly the leader: a majority confirmed
@@ -160,7 +161,7 @@ impl HeartbeatTracker {
     pub(super) fn quorum_at(&self, metrics: &Metrics, now: Timestamp) -> Timestamp {
         let confirmed = self.confirmed.borrow();
         let confirmed_at = |node: NodeId| {
-            if node == metrics.id {
+            if node == metrics.id.node {
                 return Some(now);
             }
             let heartbeat = confirmed.get(&node)?;
@@ -172,7 +173,7 @@ impl HeartbeatTracker {
         };
 
         let voters = metrics.membership_config.membership().voter_ids();
-        let candidates = voters.filter_map(confirmed_at);
+        let candidates = voters.filter_map(|it| confirmed_at(it.node));
         candidates.filter(has_quorum_at).max().unwrap_or_default()
     }
 
@@ -190,10 +191,10 @@ impl HeartbeatTracker {
     }
 
     /// A new leader has no responses yet, so all peers count as reachable at first.
-    fn start_term(&self, peers: &BTreeMap<NodeId, Peer>) {
+    fn start_term(&self, peers: &BTreeMap<RaftId, Peer>) {
         let now = Instant::now();
         self.responses
-            .send_replace(peers.keys().map(|node| (*node, now)).collect());
+            .send_replace(peers.keys().map(|it| (it.node, now)).collect());
     }
 }
 
@@ -228,7 +229,7 @@ impl RaftNode {
 
     /// Sends heartbeats to all other managers while this manager leads in `term`.
     async fn send_heartbeats(&self, tasks: &Scope, term: u64) {
-        let mut streams: BTreeMap<NodeId, HeartbeatStream> = BTreeMap::new();
+        let mut streams: BTreeMap<RaftId, HeartbeatStream> = BTreeMap::new();
         let mut stepping_down = self.heartbeats.is_stepping_down.subscribe();
 
         loop {
@@ -239,17 +240,20 @@ impl RaftNode {
             }
 
             let peers = peers(&current);
-            streams.retain(|node, it| !it.ended.is_cancelled() && peers.contains_key(node));
+            streams.retain(|id, it| !it.ended.is_cancelled() && peers.contains_key(id));
 
-            let heartbeat = RaftHeartbeatRequest {
-                leader: current.id.0,
-                term,
-                cluster_millis: self.clock.now().at.0,
-                is_stepping_down,
-            };
-            for (node, peer) in peers {
+            for (id, peer) in peers {
+                let node = id.node;
+                let heartbeat = RaftHeartbeatRequest {
+                    to_store: id.store.0,
+                    leader: current.id.node.0,
+                    term,
+                    cluster_millis: self.clock.now().at.0,
+                    is_stepping_down,
+                };
+
                 let stream = streams
-                    .entry(node)
+                    .entry(id)
                     .or_insert_with(|| self.open_stream(tasks, node, peer, term));
                 // Heartbeats do not pile up for a slow peer.
                 if stream.heartbeats.try_send(heartbeat).is_err() {
@@ -267,14 +271,13 @@ impl RaftNode {
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
         let (heartbeats, to_send) = mpsc::channel(HEARTBEATS_QUEUED_MAX);
-        let channels = self.channels.clone();
-        let tracker = self.heartbeats.clone();
+        let raft_node = self.clone();
 
         tasks.spawn("heartbeats to a manager", OnFailure::Log, async move {
             let _end = end;
-            let exchanged = exchange(&channels, &tracker, node, peer, term, to_send).await;
+            let exchanged = exchange(&raft_node, node, peer, term, to_send).await;
             if exchanged.is_none() {
-                channels.drop_channel(node, ChannelKind::Raft);
+                raft_node.channels.drop_channel(node, ChannelKind::Raft);
             }
             Ok::<(), Infallible>(())
         });
@@ -283,32 +286,34 @@ impl RaftNode {
 }
 
 /// Returns all other managers in the Raft membership.
-pub(super) fn peers(metrics: &Metrics) -> BTreeMap<NodeId, Peer> {
+pub(super) fn peers(metrics: &Metrics) -> BTreeMap<RaftId, Peer> {
     let members = metrics.membership_config.nodes();
-    let others = members.filter(|(node, _)| **node != metrics.id);
-    others.map(|(node, peer)| (*node, peer.clone())).collect()
+    let others = members.filter(|(id, _)| **id != metrics.id);
+    others.map(|(id, peer)| (*id, peer.clone())).collect()
 }
 
 /// Sends the heartbeats, and records the responses. Returns `None` if the call fails or the peer
 /// does not respond in time.
 async fn exchange(
-    channels: &ChannelPool,
-    tracker: &HeartbeatTracker,
+    raft_node: &RaftNode,
     node: NodeId,
     peer: Peer,
     term: u64,
     heartbeats: mpsc::Receiver<RaftHeartbeatRequest>,
 ) -> Option<()> {
     let call = async {
-        let mut client = channels.raft(node, peer.address).await.ok()?;
+        let mut client = raft_node.channels.raft(node, peer.address).await.ok()?;
         let response = client.heartbeats(ReceiverStream::new(heartbeats)).await;
         Some(response.ok()?.into_inner())
     };
     let mut responses = tokio::time::timeout(HEARTBEAT_TIMEOUT, call).await.ok()??;
 
+    // The peer may have restarted with an older log. Only an append shows that, even an empty one.
+    raft_node.raft.trigger().heartbeat().await.ok()?;
+
     loop {
         match tokio::time::timeout(HEARTBEAT_TIMEOUT, responses.message()).await {
-            Ok(Ok(Some(response))) => tracker.on_response(node, term, &response),
+            Ok(Ok(Some(response))) => raft_node.heartbeats.on_response(node, term, &response),
             Ok(Ok(None)) => return Some(()),
             Ok(Err(_)) | Err(_) => return None,
         }

@@ -119,14 +119,17 @@ impl LogCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::NodeId;
+    use crate::raft::RaftId;
     use openraft::testing::blank_ent;
 
     /// Entries 5 to 14, shrunk while the entries before `durable_end` are durable.
     fn cache(bytes_each: usize, durable_end: u64) -> LogCache {
         let mut cache = LogCache::starting_at(5);
         for index in 5..15 {
-            cache.push(blank_ent::<TypeConfig>(1, NodeId(1), index), bytes_each);
+            cache.push(
+                blank_ent::<TypeConfig>(1, RaftId::from(1), index),
+                bytes_each,
+            );
         }
         cache.shrink(durable_end);
         cache
@@ -215,7 +218,7 @@ mod tests {
             assert_eq!(located(&cache, 0..u64::MAX, usize::MAX).1, cached, "{name}");
             assert_eq!(cache.bytes, cached.len() * quarter, "{name}");
             let next = cache.log().end;
-            cache.push(blank_ent::<TypeConfig>(2, NodeId(1), next), 1);
+            cache.push(blank_ent::<TypeConfig>(2, RaftId::from(1), next), 1);
             assert_eq!(cache.log().end, next + 1, "{name}");
         }
     }

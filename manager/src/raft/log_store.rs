@@ -11,7 +11,7 @@ mod recovery;
 
 use super::log_cache::{Located, LogCache};
 use super::types::{StorageResult, TypeConfig};
-use common::NodeId;
+use crate::raft::RaftId;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{
     Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
@@ -59,12 +59,12 @@ impl LogError {
 #[derive(Debug)]
 pub struct LogStore {
     reader: LogReader,
-    vote: Option<Vote<NodeId>>,
-    purged: Option<LogId<NodeId>>,
-    committed: Option<LogId<NodeId>>,
+    vote: Option<Vote<RaftId>>,
+    purged: Option<LogId<RaftId>>,
+    committed: Option<LogId<RaftId>>,
     /// The ID of the newest entry. It is published, so that readers do not wait while the core task
     /// waits for the disk.
-    last: watch::Sender<Option<LogId<NodeId>>>,
+    last: watch::Sender<Option<LogId<RaftId>>>,
     /// The first index that is not durable. The writer thread updates it.
     durable_end: Arc<AtomicU64>,
 }
@@ -79,11 +79,11 @@ pub struct LogReader {
 
 impl LogStore {
     /// Returns a receiver for the ID of the newest entry, durable or not.
-    pub fn watch_last_log_id(&self) -> watch::Receiver<Option<LogId<NodeId>>> {
+    pub fn watch_last_log_id(&self) -> watch::Receiver<Option<LogId<RaftId>>> {
         self.last.subscribe()
     }
 
-    fn last(&self) -> Option<LogId<NodeId>> {
+    fn last(&self) -> Option<LogId<RaftId>> {
         *self.last.borrow()
     }
 
@@ -103,7 +103,7 @@ impl LogStore {
     }
 
     /// Returns the ID of the entry before `index`, which is in the log or was the last purged one.
-    fn log_id_before(&self, index: u64) -> Result<Option<LogId<NodeId>>, LogError> {
+    fn log_id_before(&self, index: u64) -> Result<Option<LogId<RaftId>>, LogError> {
         let Some(before) = index.checked_sub(1) else {
             return Ok(None);
         };
@@ -119,7 +119,7 @@ impl LogStore {
         Ok(self.delete(index..u64::MAX, index).await?)
     }
 
-    async fn purge_upto(&mut self, log_id: LogId<NodeId>) -> Result<(), StoreError> {
+    async fn purge_upto(&mut self, log_id: LogId<RaftId>) -> Result<(), StoreError> {
         let end = log_id.index + 1;
         self.purged = self.purged.max(Some(log_id));
         self.last.send_replace(self.last().max(Some(log_id)));
@@ -251,7 +251,7 @@ fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
     start..end
 }
 
-fn write_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
+fn write_error(error: impl std::error::Error + 'static) -> StorageError<RaftId> {
     StorageIOError::write_logs(&error).into()
 }
 
@@ -293,8 +293,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.reader.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> StorageResult<()> {
-        let failed = |error: StoreError| StorageIOError::<NodeId>::write_vote(&error);
+    async fn save_vote(&mut self, vote: &Vote<RaftId>) -> StorageResult<()> {
+        let failed = |error: StoreError| StorageIOError::<RaftId>::write_vote(&error);
         let store = &self.reader.store;
 
         let mut writes = self.batch(u64::MAX).map_err(failed)?;
@@ -306,16 +306,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> StorageResult<Option<Vote<NodeId>>> {
+    async fn read_vote(&mut self) -> StorageResult<Option<Vote<RaftId>>> {
         Ok(self.vote)
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> StorageResult<()> {
+    async fn save_committed(&mut self, committed: Option<LogId<RaftId>>) -> StorageResult<()> {
         self.committed = committed;
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> StorageResult<Option<LogId<NodeId>>> {
+    async fn read_committed(&mut self) -> StorageResult<Option<LogId<RaftId>>> {
         Ok(self.committed)
     }
 
@@ -330,11 +330,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .map_err(write_error)
     }
 
-    async fn truncate(&mut self, log_id: LogId<NodeId>) -> StorageResult<()> {
+    async fn truncate(&mut self, log_id: LogId<RaftId>) -> StorageResult<()> {
         self.truncate_from(log_id.index).await.map_err(write_error)
     }
 
-    async fn purge(&mut self, log_id: LogId<NodeId>) -> StorageResult<()> {
+    async fn purge(&mut self, log_id: LogId<RaftId>) -> StorageResult<()> {
         self.purge_upto(log_id).await.map_err(write_error)
     }
 }

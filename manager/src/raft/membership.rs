@@ -1,8 +1,8 @@
 //! Reads and changes Raft's membership, and transfers the leadership. `cluster::voters` decides
 //! when.
 
+use super::RaftId;
 use super::channel_pool::CallError;
-use super::elections::is_voter;
 use super::heartbeats::QUORUM_LOST_AFTER;
 use super::raft_node::RaftNode;
 use super::types::Peer;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
 const TRANSFER_LIMIT: Duration = Duration::from_secs(2);
 
-type WriteError = RaftError<NodeId, ClientWriteError<NodeId, Peer>>;
+type WriteError = RaftError<RaftId, ClientWriteError<RaftId, Peer>>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
@@ -44,15 +44,25 @@ impl From<WriteError> for MembershipError {
 
 impl RaftNode {
     pub fn is_voter(&self, node: NodeId) -> bool {
-        is_voter(&self.raft.metrics().borrow(), node)
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        metrics
+            .membership_config
+            .voter_ids()
+            .any(|it| it.node == node)
     }
 
     /// Whether the Raft membership contains the node, as a voter or a learner.
     pub fn is_member(&self, node: NodeId) -> bool {
+        self.member_on(node).is_some()
+    }
+
+    /// Returns the identity with which the node is a voter or a learner. It has at most one.
+    pub fn member_on(&self, node: NodeId) -> Option<RaftId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        let membership = metrics.membership_config.membership();
-        membership.get_node(&node).is_some()
+        let mut members = metrics.membership_config.nodes().map(|(id, _)| *id);
+        members.find(|it| it.node == node)
     }
 
     /// Returns the members, and which of them respond. Only the leader sends heartbeats, so for a
@@ -63,20 +73,26 @@ impl RaftNode {
         let membership = metrics.membership_config.membership();
 
         let last = metrics.last_log_index.unwrap_or(0);
-        let lag = |node: NodeId| {
-            let replicated = (*metrics.replication.as_ref()?.get(&node)?)?;
-            Some((node, last.saturating_sub(replicated.index)))
+        let lag = |id: RaftId| {
+            let replicated = (*metrics.replication.as_ref()?.get(&id)?)?;
+            Some((id.node, last.saturating_sub(replicated.index)))
         };
 
         let leads = metrics.state == ServerState::Leader;
-        let answers = |it: &NodeId| *it == metrics.id || leads && self.heartbeats.is_reachable(*it);
+        let answers =
+            |it: &NodeId| *it == metrics.id.node || leads && self.heartbeats.is_reachable(*it);
+        let voters = || membership.voter_ids().map(|it| it.node);
+
+        let members = membership.nodes().map(|(id, _)| *id);
+        let reverted = members.filter(|it| self.acknowledgements.has_reverted(metrics.vote, *it));
 
         Voters {
-            leader: metrics.id,
-            voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            leader: metrics.id.node,
+            voters: voters().collect(),
+            learners: membership.learner_ids().map(|it| it.node).collect(),
             lags: membership.learner_ids().filter_map(lag).collect(),
-            answering: membership.voter_ids().filter(answers).collect(),
+            answering: voters().filter(answers).collect(),
+            reverted: reverted.map(|it| it.node).collect(),
             is_joint: membership.get_joint_config().len() > 1,
         }
     }
@@ -84,17 +100,17 @@ impl RaftNode {
     /// Does not wait until the learner has the log.
     pub async fn add_learner(
         &self,
-        node: NodeId,
+        id: RaftId,
         address: SocketAddr,
     ) -> Result<(), MembershipError> {
-        if !self.is_member(node) {
-            self.raft.add_learner(node, Peer { address }, false).await?;
+        if !self.is_member(id.node) {
+            self.raft.add_learner(id, Peer { address }, false).await?;
         }
         Ok(())
     }
 
     pub async fn change_membership(&self, step: MembershipChange) -> Result<(), MembershipError> {
-        let one = |node| BTreeSet::from([node]);
+        let one = |node| BTreeSet::from_iter(self.member_on(node));
         let change = match step {
             MembershipChange::TransferLeadership => return self.transfer_leadership().await,
             MembershipChange::RemoveVoter(node) => return self.remove_voter(node, || true).await,
@@ -115,10 +131,11 @@ impl RaftNode {
         node: NodeId,
         is_still_wanted: impl FnOnce() -> bool,
     ) -> Result<(), MembershipError> {
+        let voter = BTreeSet::from_iter(self.member_on(node));
         self.wait_for_majority_without(node).await?;
 
         if is_still_wanted() {
-            let change = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
+            let change = ChangeMembers::RemoveVoters(voter);
             self.raft.change_membership(change, false).await?;
         }
         Ok(())
@@ -154,18 +171,18 @@ impl RaftNode {
 
         let metrics = self.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
-        let replicated = |node: &NodeId| metrics.replication.as_ref()?.get(node).copied();
+        let replicated = |id: &RaftId| metrics.replication.as_ref()?.get(id).copied();
 
         let others = membership.voter_ids().filter(|it| *it != metrics.id);
-        let reachable = others.filter(|it| self.heartbeats.is_reachable(*it));
-        let node = reachable
+        let reachable = others.filter(|it| self.heartbeats.is_reachable(it.node));
+        let id = reachable
             .max_by_key(replicated)
             .ok_or(MembershipError::NoOtherVoter)?;
         let peer = membership
-            .get_node(&node)
+            .get_node(&id)
             .ok_or(MembershipError::NoOtherVoter)?;
 
-        let mut client = self.channels.raft(node, peer.address).await?;
+        let mut client = self.channels.raft(id.node, peer.address).await?;
         let accepted = client.transfer_leadership(v1::TransferLeadershipRequest {});
         accepted.await.map_err(CallError::of)?;
 

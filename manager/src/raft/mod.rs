@@ -1,11 +1,13 @@
 //! The replicated log: openraft with its storage and network. Only this module uses openraft.
 
+mod acknowledgements;
 mod addresses;
 mod async_runtime;
 pub mod channel_pool;
 pub mod clock;
 mod elections;
 mod heartbeats;
+mod identity;
 pub mod log_cache;
 pub mod log_store;
 mod membership;
@@ -20,6 +22,7 @@ pub mod state_machine;
 pub mod types;
 
 pub use channel_pool::ChannelKind;
+pub use identity::{NotTheRecipient, RaftId};
 pub use membership::MembershipError;
 pub use proposer::{Committed, ProposeError, Proposer};
 pub use raft_node::{Leadership, Parts, RaftNode, RaftNodeError, Start};

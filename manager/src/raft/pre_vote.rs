@@ -3,6 +3,7 @@
 //! A real vote needs a disk sync. If two candidates start within the time of one sync, neither may
 //! win. A pre-vote needs only memory, so it selects one of them before any disk is involved.
 
+use super::RaftId;
 use super::elections::{CAMPAIGN_LIMIT, ELECTION_TIMEOUT_MS};
 use super::heartbeats::HeartbeatTracker;
 use super::types::Metrics;
@@ -14,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The ID of this manager's last log entry. A query to openraft would wait for the disk.
-pub(super) type LastLogId = watch::Receiver<Option<LogId<NodeId>>>;
+pub(super) type LastLogId = watch::Receiver<Option<LogId<RaftId>>>;
 
 #[derive(Debug)]
 pub(super) struct PreVote {
@@ -88,10 +89,11 @@ impl PreVote {
         })
     }
 
-    pub(super) fn request(&self, metrics: &Metrics) -> PreVoteRequest {
+    pub(super) fn request(&self, metrics: &Metrics, to: RaftId) -> PreVoteRequest {
         let log_end = self.log_end();
         PreVoteRequest {
-            candidate: metrics.id.0,
+            to_store: to.store.0,
+            candidate: metrics.id.node.0,
             term: metrics.current_term + 1,
             last_log_term: log_end.term,
             last_log_index: log_end.index,
@@ -105,7 +107,7 @@ impl PreVote {
         let has_leader = self.heartbeats.recent_heartbeat(leader_limit).is_some();
         let leads = metrics.state == ServerState::Leader && self.heartbeats.has_quorum(metrics);
 
-        let granted = !has_leader && !leads && self.prefers(metrics.id, request);
+        let granted = !has_leader && !leads && self.prefers(metrics.id.node, request);
         let has_newer_log = self.log_end() > LogEnd::of_candidate(request);
         PreVoteResponse {
             granted,
@@ -148,8 +150,8 @@ impl PreVote {
 /// be a majority of the old voters and of the new ones.
 pub(super) fn is_quorum(metrics: &Metrics, counts: impl Fn(NodeId) -> bool) -> bool {
     let membership = metrics.membership_config.membership();
-    let is_majority = |voters: &std::collections::BTreeSet<NodeId>| {
-        voters.iter().filter(|it| counts(**it)).count() * 2 > voters.len()
+    let is_majority = |voters: &std::collections::BTreeSet<RaftId>| {
+        voters.iter().filter(|it| counts(it.node)).count() * 2 > voters.len()
     };
     membership.get_joint_config().iter().all(is_majority)
 }
@@ -167,7 +169,7 @@ mod tests {
 
     fn pre_vote() -> PreVote {
         let last = LogId {
-            leader_id: openraft::LeaderId::new(2, NodeId(1)),
+            leader_id: openraft::LeaderId::new(2, RaftId::from(1)),
             index: 20,
         };
         let last_log_id = watch::Sender::new(Some(last)).subscribe();
@@ -223,7 +225,7 @@ mod tests {
                 Asked(6, same, true),
             ],
         ];
-        let metrics = Metrics::new_initial(NodeId(OWN));
+        let metrics = Metrics::new_initial(RaftId::from(OWN));
         for steps in cases {
             let pre_vote = pre_vote();
             for step in steps {
@@ -238,6 +240,7 @@ mod tests {
                         let request = PreVoteRequest {
                             candidate: *candidate,
                             term: 3,
+                            to_store: OWN,
                             last_log_term: *last_log_term,
                             last_log_index: *last_log_index,
                         };
@@ -253,8 +256,11 @@ mod tests {
     /// third one is being removed.
     #[test]
     fn a_quorum_needs_a_majority_of_old_and_new_voters() {
-        let ids = |digits: &str| -> BTreeSet<NodeId> {
-            digits.bytes().map(|it| NodeId(u64::from(it))).collect()
+        let ids = |digits: &str| -> BTreeSet<RaftId> {
+            digits
+                .bytes()
+                .map(|it| RaftId::from(u64::from(it)))
+                .collect()
         };
         let cases = [
             ("123", "12", true),
@@ -266,9 +272,9 @@ mod tests {
         ];
         for (configs, counted, expected) in cases {
             let membership = Membership::new(configs.split(' ').map(ids).collect(), ());
-            let mut metrics = Metrics::new_initial(NodeId(1));
+            let mut metrics = Metrics::new_initial(RaftId::from(1));
             metrics.membership_config = Arc::new(StoredMembership::new(None, membership));
-            let found = is_quorum(&metrics, |it| ids(counted).contains(&it));
+            let found = is_quorum(&metrics, |it| ids(counted).contains(&RaftId::from(it.0)));
             assert_eq!(found, expected, "{counted} of {configs}");
         }
     }

@@ -1,7 +1,8 @@
 //! Proposes changes to Raft. Simultaneous batches share one log entry, and so one disk sync.
 
 use super::types::{Command, Peer, Raft};
-use common::{NodeId, Version};
+use crate::raft::RaftId;
+use common::Version;
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Conflict;
 use openraft::error::{ClientWriteError, RaftError};
@@ -117,7 +118,7 @@ async fn write_entry(
     Ok((Version(written.log_id.index), written.data.refused))
 }
 
-fn propose_error(error: RaftError<NodeId, ClientWriteError<NodeId, Peer>>) -> ProposeError {
+fn propose_error(error: RaftError<RaftId, ClientWriteError<RaftId, Peer>>) -> ProposeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ProposeError::NotLeader,
         error => ProposeError::Storage(error.to_string()),

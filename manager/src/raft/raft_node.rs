@@ -1,9 +1,12 @@
 //! This manager's Raft node: openraft with the log, the network, elections and heartbeats.
 
+use super::RaftId;
+use super::acknowledgements::Acknowledgements;
 use super::channel_pool::ChannelPool;
 use super::clock::ClusterClock;
 use super::heartbeats::HeartbeatTracker;
 use super::log_store::LogStore;
+use super::network::Network;
 use super::pre_vote::PreVote;
 use super::proposer::Proposer;
 use super::snapshot_store::SnapshotStore;
@@ -21,7 +24,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// A snapshot is taken after this many entries.
 const ENTRIES_PER_SNAPSHOT: u64 = 2_000;
@@ -37,6 +40,11 @@ pub enum RaftNodeError {
     Storage(String),
     #[error("Raft has stopped: {0}")]
     Stopped(String),
+    #[error(
+        "its Raft log is outdated, according to the manager at {manager}; it sets the log aside, \
+         and gets a new one by itself"
+    )]
+    Outdated { manager: String },
 }
 
 type RaftResult<T = ()> = Result<T, RaftNodeError>;
@@ -67,6 +75,11 @@ pub struct RaftNode {
     pub(crate) proposer: Proposer,
     pub(crate) clock: ClusterClock,
     pub(super) pre_vote: Arc<PreVote>,
+    pub(super) acknowledgements: Acknowledgements,
+    /// Another node seems to have a newer membership.
+    pub(super) suspicion: Arc<Notify>,
+    /// The address of a manager that continues the cluster without this log.
+    pub(super) outdated_by: watch::Sender<Option<String>>,
 }
 
 impl fmt::Debug for RaftNode {
@@ -78,7 +91,7 @@ impl fmt::Debug for RaftNode {
 /// The parts of a new [`RaftNode`].
 #[derive(Debug)]
 pub struct Parts {
-    pub node: NodeId,
+    pub id: RaftId,
     pub address: SocketAddr,
     pub log: LogStore,
     pub snapshots: SnapshotStore,
@@ -100,14 +113,20 @@ impl RaftNode {
         let last_log_id = parts.log.watch_last_log_id();
         let pre_vote = Arc::new(PreVote::new(last_log_id, heartbeats.clone()));
 
+        let acknowledgements = Acknowledgements::default();
+        let network = Network {
+            channels: channels.clone(),
+            acknowledgements: acknowledgements.clone(),
+        };
+
         let config = Arc::new(config());
-        let raft = Raft::new(parts.node, config, channels.clone(), parts.log, machine).await;
+        let raft = Raft::new(parts.id, config, network, parts.log, machine).await;
         let raft = raft.map_err(|error| RaftNodeError::Stopped(error.to_string()))?;
         if let Start::NewCluster = start {
             let own = Peer {
                 address: parts.address,
             };
-            let first = BTreeMap::from([(parts.node, own)]);
+            let first = BTreeMap::from([(parts.id, own)]);
             raft.initialize(first).await.map_err(|it| storage(&it))?;
         }
 
@@ -122,7 +141,17 @@ impl RaftNode {
             proposer,
             clock,
             pre_vote,
+            acknowledgements,
+            suspicion: Arc::default(),
+            outdated_by: watch::Sender::default(),
         };
+
+        let outdated = scope
+            .token()
+            .run_until_cancelled_owned(node.clone().wait_until_outdated());
+        scope.spawn("Raft identity", OnFailure::StopScope, async move {
+            outdated.await.map_or(Ok(()), Err)
+        });
 
         let heartbeats = node.clone().send_heartbeats_while_leading(scope.clone());
         scope.spawn_until_cancelled("heartbeats to managers", OnFailure::StopScope, heartbeats);
@@ -156,8 +185,9 @@ impl RaftNode {
             return Leadership::Unknown;
         };
         let node = heartbeat.leader;
-        match metrics.membership_config.membership().get_node(&node) {
-            Some(peer) => Leadership::Other {
+        let mut members = metrics.membership_config.nodes();
+        match members.find(|(id, _)| id.node == node) {
+            Some((_, peer)) => Leadership::Other {
                 node,
                 address: self.channels.addresses.of(node, peer.address),
             },
@@ -231,7 +261,11 @@ impl RaftNode {
     /// Whether the node is the leader of this manager's current term.
     pub fn follows(&self, node: NodeId) -> bool {
         let vote = self.raft.metrics().borrow().vote;
-        vote.is_committed() && vote.leader_id().voted_for() == Some(node)
+        vote.is_committed()
+            && vote
+                .leader_id()
+                .voted_for()
+                .is_some_and(|it| it.node == node)
     }
 
     pub async fn on_append(&self, payload: &[u8]) -> Result<Vec<u8>, CodecError> {

@@ -1,5 +1,6 @@
 //! Disaster recovery: reads and replaces the stored state while Raft is stopped.
 
+use super::RaftId;
 use super::log_store::LogStore;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
@@ -30,20 +31,29 @@ pub async fn find_quorum(
     own: Option<NodeId>,
 ) -> Option<String> {
     let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
-    let mut addresses: Vec<String> = managers.map(|it| it.address.to_string()).collect();
+    let addresses = managers.map(|it| it.address.to_string()).collect();
 
+    let mut answers = ask_managers(addresses, credentials).await.into_iter();
+    let (address, _) = answers.find(|(_, it)| it.has_quorum && Some(NodeId(it.node)) != own)?;
+    Some(address)
+}
+
+/// Asks the managers at these addresses, and those that a broadcast finds. Returns their answers by
+/// their addresses.
+pub(super) async fn ask_managers(
+    mut addresses: Vec<String>,
+    credentials: &Credentials,
+) -> BTreeMap<String, v1::QuorumResponse> {
     let discovered = discovery::search(credentials.current().cluster, &addresses).await;
     addresses.extend(discovered.iter().map(ToString::to_string));
 
     let ask = |address: String| async move {
         let asked = tokio::time::timeout(2 * ANSWER_LIMIT, get_quorum(&address, credentials));
         let response = asked.await.ok()??;
-
-        let is_other = Some(NodeId(response.node)) != own;
-        (response.has_quorum && is_other).then_some(address)
+        Some((address, response))
     };
     let answers = join_all(addresses.into_iter().map(ask)).await;
-    answers.into_iter().flatten().next()
+    answers.into_iter().flatten().collect()
 }
 
 async fn get_quorum(address: &str, credentials: &Credentials) -> Option<v1::QuorumResponse> {
@@ -72,8 +82,8 @@ pub async fn read_state(store: Store, before_entry: Option<Version>) -> StorageR
     Ok(State::clone(&machine.feed.state()))
 }
 
-/// Stores a snapshot in which this node is the only voter. It is newer than the log, so openraft
-/// discards the log. After a crash, the store has either the old voters or the new one.
+/// Stores a snapshot in which this node is the only voter, with a new identity. It is newer than
+/// the log, so openraft discards the log. After a crash, the recovery can be repeated.
 pub async fn write_state(
     store: Store,
     state: &State,
@@ -81,8 +91,14 @@ pub async fn write_state(
     address: SocketAddr,
 ) -> StorageResult<()> {
     let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
-    let term = log.read_vote().await?.map_or(0, |it| it.leader_id.term) + 1;
-    log.save_vote(&Vote::new(term, node)).await?;
+    let id = RaftId::draw(&store, node).await.map_err(unreadable)?;
+
+    // Nodes refuse a membership that is older than one they have seen, and a backup does not show
+    // how far the cluster has got. The seconds since 1970 are more than it has had elections.
+    let seconds = runtime::clock::wall().max(state.clock().wall).0 / 1_000;
+    let last_term = log.read_vote().await?.map_or(0, |it| it.leader_id.term);
+    let term = seconds.max(last_term + 1);
+    log.save_vote(&Vote::new(term, id)).await?;
 
     // The state may lack the last entries. They too must be before the snapshot, to be discarded.
     let last_entry = log.get_log_state().await?.last_log_id;
@@ -91,8 +107,8 @@ pub async fn write_state(
     let mut state = state.clone();
     state.skip_to(Version(index));
 
-    let last_log_id = Some(LogId::new(LeaderId::new(term, node), index));
-    let voters = Membership::from(BTreeMap::from([(node, Peer { address })]));
+    let last_log_id = Some(LogId::new(LeaderId::new(term, id), index));
+    let voters = Membership::from(BTreeMap::from([(id, Peer { address })]));
     let meta = SnapshotMeta {
         last_log_id,
         last_membership: StoredMembership::new(last_log_id, voters),

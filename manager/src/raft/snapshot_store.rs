@@ -5,7 +5,7 @@
 
 use super::scan::scan;
 use super::types::Peer;
-use common::NodeId;
+use crate::raft::RaftId;
 use openraft::{LogId, SnapshotMeta};
 use runtime::codec::{self, CodecError, SealContext};
 use runtime::store::REMEDY;
@@ -34,13 +34,13 @@ pub enum SnapshotError {
 
 /// openraft's metadata of a snapshot, and the encoded state.
 pub type StoredSnapshot = (Meta, Vec<u8>);
-type Meta = SnapshotMeta<NodeId, Peer>;
+type Meta = SnapshotMeta<RaftId, Peer>;
 
 /// Points to the current snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 struct Pointer {
     generation: u64,
-    last_log_id: Option<LogId<NodeId>>,
+    last_log_id: Option<LogId<RaftId>>,
     /// The first pieces contain the metadata, the others the state.
     meta_pieces: u32,
     data_pieces: u32,

@@ -7,7 +7,8 @@
 
 use super::snapshot_store::SnapshotStore;
 use super::types::{ApplyResult, Command, Peer, StorageResult, TypeConfig, unreadable};
-use common::{NodeId, Version};
+use crate::raft::RaftId;
+use common::Version;
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Event;
 use manager_core::state::{State, Tables};
@@ -72,8 +73,8 @@ impl Feed {
 #[derive(Debug, Clone)]
 pub struct StateMachine {
     state: State,
-    applied: Option<LogId<NodeId>>,
-    membership: StoredMembership<NodeId, Peer>,
+    applied: Option<LogId<RaftId>>,
+    membership: StoredMembership<RaftId, Peer>,
     snapshots: SnapshotStore,
     pub(super) feed: Feed,
 }
@@ -129,7 +130,7 @@ impl StateMachine {
 
     fn apply_command(
         &mut self,
-        log_id: LogId<NodeId>,
+        log_id: LogId<RaftId>,
         command: &Command,
         events: &mut Vec<Event>,
     ) -> StorageResult<ApplyResult> {
@@ -166,7 +167,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn applied_state(
         &mut self,
-    ) -> StorageResult<(Option<LogId<NodeId>>, StoredMembership<NodeId, Peer>)> {
+    ) -> StorageResult<(Option<LogId<RaftId>>, StoredMembership<RaftId, Peer>)> {
         Ok((self.applied, self.membership.clone()))
     }
 
@@ -200,7 +201,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<NodeId, Peer>,
+        meta: &SnapshotMeta<RaftId, Peer>,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> StorageResult<()> {
         let data = snapshot.into_inner();
@@ -254,7 +255,7 @@ mod tests {
     fn a_panic_names_its_entry_and_the_command_that_discards_it() {
         let error = catch_panic::<()>(Version(17), || panic!("a planted bug")).unwrap_err();
 
-        let text = StorageIOError::<NodeId>::apply(LogId::default(), &error).to_string();
+        let text = StorageIOError::<RaftId>::apply(LogId::default(), &error).to_string();
         assert!(text.contains("a planted bug"), "{text}");
         assert!(
             text.contains("`skep init --force-new-cluster --before-entry 17`"),

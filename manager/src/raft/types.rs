@@ -1,7 +1,7 @@
 //! The types that openraft is configured with.
 
 use super::async_runtime::Runtime;
-use common::NodeId;
+use crate::raft::RaftId;
 use manager_core::state::outcome::Conflict;
 use openraft::{StorageError, StorageIOError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -14,7 +14,7 @@ openraft::declare_raft_types!(
     pub TypeConfig:
         D = Command,
         R = ApplyResult,
-        NodeId = NodeId,
+        NodeId = RaftId,
         Node = Peer,
         Entry = openraft::Entry<TypeConfig>,
         SnapshotData = Cursor<Vec<u8>>,
@@ -22,10 +22,10 @@ openraft::declare_raft_types!(
 );
 
 pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(super) type Metrics = openraft::RaftMetrics<NodeId, Peer>;
-pub(super) type StorageResult<T> = Result<T, StorageError<NodeId>>;
+pub(super) type Metrics = openraft::RaftMetrics<RaftId, Peer>;
+pub(super) type StorageResult<T> = Result<T, StorageError<RaftId>>;
 
-pub(super) fn unreadable(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
+pub(super) fn unreadable(error: impl std::error::Error + 'static) -> StorageError<RaftId> {
     StorageIOError::read_state_machine(&error).into()
 }
 

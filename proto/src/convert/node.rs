@@ -3,6 +3,7 @@
 use super::Malformed;
 use super::field::{Field, enums, nested, same_messages};
 use crate::v1;
+use common::cluster::MembershipVersion;
 use common::image::NodeImage;
 use common::network::Protocol;
 use common::node::{
@@ -22,6 +23,18 @@ enums! {
     "kind": v1::NodeKind = NodeKind { Full AgentOnly }
     "unsupported_limits": v1::engine::UnsupportedLimit = UnsupportedLimit {
         MemoryLimit CpuLimit PidsLimit
+    }
+}
+
+impl From<v1::MembershipVersion> for MembershipVersion {
+    fn from(v1::MembershipVersion { term, index }: v1::MembershipVersion) -> Self {
+        Self { term, index }
+    }
+}
+
+impl From<MembershipVersion> for v1::MembershipVersion {
+    fn from(MembershipVersion { term, index }: MembershipVersion) -> Self {
+        Self { term, index }
     }
 }
 

@@ -4,7 +4,8 @@
 use super::journal;
 use super::notes::{COUNTERS, ExpectedDisk, Found, LogPosition, Note};
 use anyhow::{Context, bail};
-use common::{IdGen, NodeId};
+use common::IdGen;
+use manager::raft::RaftId;
 use manager::raft::log_store::{LogError, LogStore};
 use manager::raft::snapshot_store::{SnapshotError, SnapshotStore};
 use manager::raft::types::{Command, TypeConfig};
@@ -258,7 +259,9 @@ impl LogWriter<'_> {
     async fn vote(&mut self) -> anyhow::Result<()> {
         self.term += 1;
         self.notes.write(&Note::VoteTried(self.term))?;
-        self.log.save_vote(&Vote::new(self.term, NodeId(1))).await?;
+        self.log
+            .save_vote(&Vote::new(self.term, RaftId::default()))
+            .await?;
         self.notes.write(&Note::VoteDone(self.term))
     }
 
@@ -368,14 +371,14 @@ fn counter_key(counter: usize) -> &'static [u8] {
     [b"first".as_slice(), b"second"][counter]
 }
 
-fn log_id(position: LogPosition) -> LogId<NodeId> {
+fn log_id(position: LogPosition) -> LogId<RaftId> {
     LogId::new(
-        CommittedLeaderId::new(position.term, NodeId(1)),
+        CommittedLeaderId::new(position.term, RaftId::default()),
         position.index,
     )
 }
 
-fn position(log_id: LogId<NodeId>) -> LogPosition {
+fn position(log_id: LogId<RaftId>) -> LogPosition {
     LogPosition {
         term: log_id.leader_id.term,
         index: log_id.index,

@@ -82,7 +82,7 @@ async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
     };
     let learner = v1::AddLearnerRequest {
         address: "127.0.0.1:1".to_owned(),
-        feature_level: 0,
+        ..Default::default()
     };
     vec![
         (

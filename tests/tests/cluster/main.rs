@@ -2,6 +2,7 @@
 //! are fake.
 
 mod alerts;
+mod cards;
 mod certificates;
 mod configs;
 mod failures;

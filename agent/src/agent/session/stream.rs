@@ -363,8 +363,20 @@ impl Session {
                 }
             }
             Of::Membership(membership) => self.read_membership(membership)?,
-            Of::Heartbeat(v1::HeartbeatResponse { number, lease }) => {
+            Of::Heartbeat(v1::HeartbeatResponse {
+                number,
+                lease,
+                membership_version,
+            }) => {
                 let sent = heartbeat.answered(number, Instant::now());
+
+                // The next heartbeat renews the lease.
+                let version = membership_version.map(Into::into);
+                if version > self.membership.version {
+                    self.membership.version = version;
+                    return Ok(Some(SessionEvent::Membership(self.membership.clone())));
+                }
+
                 match sent {
                     Some(sent) if lease => SessionEvent::Lease(sent),
                     Some(_) | None => return Ok(None),

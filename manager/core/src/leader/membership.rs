@@ -19,6 +19,8 @@ pub struct Voters {
     pub lags: BTreeMap<NodeId, u64>,
     /// Voters that responded recently, including the leader.
     pub answering: BTreeSet<NodeId>,
+    /// Voters and learners that have lost entries which they had acknowledged.
+    pub reverted: BTreeSet<NodeId>,
     /// Joint consensus: a quorum needs a majority of the old voters and one of the new voters.
     pub is_joint: bool,
 }
@@ -46,12 +48,17 @@ pub enum MembershipChange {
     PromoteLearner(NodeId),
 }
 
-/// Returns whether a voter is no longer a manager and is not removed yet.
+/// Returns whether a voter must leave Raft, and is not removed yet.
 pub fn is_change_pending(state: &State, raft: &Voters) -> bool {
-    raft.voters.len() > 1 && raft.voters.iter().any(|it| !is_manager(state, *it))
+    raft.voters.len() > 1 && raft.voters.iter().any(|it| must_leave(state, raft, *it))
 }
 
-pub fn is_manager(state: &State, id: NodeId) -> bool {
+/// Whether the member is no longer a manager, or must come back with a new identity.
+pub fn must_leave(state: &State, raft: &Voters, id: NodeId) -> bool {
+    !is_manager(state, id) || raft.reverted.contains(&id)
+}
+
+fn is_manager(state: &State, id: NodeId) -> bool {
     state
         .node(id)
         .is_some_and(|it| it.spec.role == Role::Manager)
@@ -64,18 +71,25 @@ pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
         return Some(MembershipChange::LeaveJointConsensus);
     }
 
-    let demoted = raft.voters.iter().filter(|it| !is_manager(state, **it));
+    let leaving = raft
+        .voters
+        .iter()
+        .filter(|it| must_leave(state, raft, **it));
     // A voter is removed only if the others have a quorum: a cluster without one could not undo the
     // change.
-    if let Some(demoted) = demoted.copied().find(|it| raft.has_majority_without(*it)) {
-        if demoted == raft.leader {
+    if let Some(leaving) = leaving.copied().find(|it| raft.has_majority_without(*it)) {
+        if leaving == raft.leader {
             return Some(MembershipChange::TransferLeadership);
         }
-        return Some(MembershipChange::RemoveVoter(demoted));
+        return Some(MembershipChange::RemoveVoter(leaving));
     }
 
-    if let Some(demoted) = raft.learners.iter().find(|it| !is_manager(state, **it)) {
-        return Some(MembershipChange::RemoveLearner(*demoted));
+    if let Some(leaving) = raft
+        .learners
+        .iter()
+        .find(|it| must_leave(state, raft, **it))
+    {
+        return Some(MembershipChange::RemoveLearner(*leaving));
     }
 
     let ready = raft.lags.iter().find(|(_, lag)| **lag <= LAG_MAX);
@@ -150,6 +164,7 @@ mod tests {
             learners: set(learners),
             lags: learners.iter().map(|it| (NodeId(*it), lag(it))).collect(),
             answering: set(answering),
+            reverted: BTreeSet::new(),
             is_joint: false,
         };
         next_step(&state, &raft)

@@ -249,8 +249,6 @@ table::calls! {
             = raft::pre_vote, Managers, Local, Privileged;
         add_learner(AddLearnerRequest) -> AddLearnerResponse
             = raft::add_learner, Managers, Local, Privileged;
-        remove_member(RemoveMemberRequest) -> RemoveMemberResponse
-            = raft::remove_member, Managers, Leader, Privileged;
         get_quorum(QuorumRequest) -> QuorumResponse
             = raft::get_quorum, Unauthenticated, Local, OnlyReads;
         transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipResponse

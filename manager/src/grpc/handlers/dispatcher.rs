@@ -12,6 +12,7 @@ use crate::grpc::errors::{Replies, Reply, invalid};
 use crate::grpc::rate_limits::{RunningCall, cost};
 use crate::raft::Leadership;
 use common::NodeId;
+use common::cluster::MembershipVersion;
 use manager_core::leader::{AgentCommand, Input, SessionId};
 use manager_core::requests::joining::check_address;
 use messages::Message;
@@ -46,11 +47,13 @@ pub(crate) async fn session(
     // An invalid hello is charged too.
     let first = incoming.message().await?.ok_or_else(messages::no_hello)?;
     let cost = cost(&first);
+    let seen = messages::membership_version(&first);
     let hello = messages::read_hello(first);
     running.throttle(cost).await;
 
     let id = SessionId(NEXT_SESSION.fetch_add(1, Ordering::Relaxed));
     let hello = Box::new(hello?);
+    check_not_older(cluster, seen)?;
     access::check_serial(&cluster.state(), node, member.serial)?;
     if let Some(source) = call.client().address {
         let checked = check_address(&cluster.state(), node, hello.address.ip(), source);
@@ -76,7 +79,7 @@ pub(crate) async fn session(
     let task = session.run(incoming);
     cluster.scope().spawn("session", OnFailure::Log, task);
 
-    Ok(outgoing(cluster.node(), commands, requests))
+    Ok(outgoing(cluster.clone(), commands, requests))
 }
 
 /// Returns the leader loop. The error has the address of the leader, if that is another manager.
@@ -97,16 +100,31 @@ fn confirmed_leader(cluster: &ClusterHandle) -> Reply<LeaderHandle> {
     Err(status)
 }
 
+/// Refuses a node that has `seen` a newer membership. It would stop its tasks, or cease to be a
+/// manager, because of a state from the past.
+fn check_not_older(cluster: &ClusterHandle, seen: Option<MembershipVersion>) -> Reply<()> {
+    let raft_node = cluster.raft_node();
+    if seen <= raft_node.membership_version() {
+        return Ok(());
+    }
+
+    raft_node.suspect_newer_membership();
+    Err(Status::unavailable(
+        "this manager's state is older than what the node has seen, as on an old image of a card: \
+         start the other managers, or else run `skep init --force-new-cluster` on this one",
+    ))
+}
+
 /// Merges the leader's commands and the requests for streams. The result ends with the commands,
 /// even if the queue of requests is still open.
 fn outgoing(
-    leader: NodeId,
+    leader: ClusterHandle,
     commands: mpsc::Receiver<AgentCommand>,
     requests: mpsc::Receiver<v1::ManagerMessage>,
 ) -> Replies<v1::ManagerMessage> {
     // `None` marks the end.
     let commands = ReceiverStream::new(commands)
-        .map(move |it| Some(messages::write(it, leader)))
+        .map(move |it| Some(messages::write(it, &leader)))
         .chain(tokio_stream::once(None));
     let requests = ReceiverStream::new(requests).map(Some);
 

@@ -1,38 +1,40 @@
 //! The Raft service: calls between managers.
 
 use super::joining::read_address;
-use crate::cluster::voters::{self, Learner};
+use crate::cluster::ClusterHandle;
+use crate::cluster::voters::{self, Admission, Learner};
 use crate::grpc::access;
 use crate::grpc::context::{Context, Services};
 use crate::grpc::errors::{Replies, Reply, invalid};
-use crate::raft::Leadership;
+use crate::raft::{Leadership, RaftId, RaftNode};
+use common::id::StoreId;
 use futures_util::StreamExt as _;
 use proto::v1::{self, RaftHeartbeatRequest, RaftHeartbeatResponse, RaftMessage};
 use runtime::tls::Caller;
 use tonic::{Status, Streaming};
 
 pub(crate) async fn append(call: &Context, request: RaftMessage) -> Reply<RaftMessage> {
-    let raft_node = call.cluster().raft_node();
+    let raft_node = recipient(call.cluster(), request.to_store)?;
     let payload = raft_node
         .on_append(&request.payload)
         .await
         .map_err(invalid)?;
-    Ok(RaftMessage { payload })
+    Ok(response(payload))
 }
 
 pub(crate) async fn vote(call: &Context, request: RaftMessage) -> Reply<RaftMessage> {
-    let raft_node = call.cluster().raft_node();
+    let raft_node = recipient(call.cluster(), request.to_store)?;
     let payload = raft_node.on_vote(&request.payload).await.map_err(invalid)?;
-    Ok(RaftMessage { payload })
+    Ok(response(payload))
 }
 
 pub(crate) async fn install_snapshot(call: &Context, request: RaftMessage) -> Reply<RaftMessage> {
-    let raft_node = call.cluster().raft_node();
+    let raft_node = recipient(call.cluster(), request.to_store)?;
     let payload = raft_node
         .on_snapshot(&request.payload)
         .await
         .map_err(invalid)?;
-    Ok(RaftMessage { payload })
+    Ok(response(payload))
 }
 
 pub(crate) async fn heartbeats(
@@ -63,14 +65,14 @@ fn answer_heartbeat(
             "the heartbeat names another manager",
         ));
     }
-    Ok(cluster.raft_node().on_heartbeat(&heartbeat))
+    Ok(recipient(&cluster, heartbeat.to_store)?.on_heartbeat(&heartbeat))
 }
 
 pub(crate) async fn pre_vote(
     call: &Context,
     request: v1::PreVoteRequest,
 ) -> Reply<v1::PreVoteResponse> {
-    Ok(call.cluster().raft_node().on_pre_vote(&request))
+    Ok(recipient(call.cluster(), request.to_store)?.on_pre_vote(&request))
 }
 
 pub(crate) async fn add_learner(
@@ -81,21 +83,19 @@ pub(crate) async fn add_learner(
         return Err(Status::unauthenticated("only managers can join Raft"));
     };
     let learner = Learner {
-        node: member.node,
+        id: RaftId {
+            node: member.node,
+            store: StoreId(request.store),
+        },
+        membership_version: request.membership_version.map(Into::into),
         address: read_address(&request.address)?,
         feature_level: request.feature_level,
     };
 
-    voters::add_learner(call.cluster(), learner).await?;
-    Ok(v1::AddLearnerResponse {})
-}
-
-pub(crate) async fn remove_member(
-    call: &Context,
-    _: v1::RemoveMemberRequest,
-) -> Reply<v1::RemoveMemberResponse> {
-    voters::remove(call.cluster(), call.calling_node()?).await?;
-    Ok(v1::RemoveMemberResponse {})
+    let admission = voters::add_learner(call.cluster(), learner).await?;
+    Ok(v1::AddLearnerResponse {
+        is_log_outdated: admission == Admission::LogOutdated,
+    })
 }
 
 pub(crate) async fn get_quorum(call: &Context, _: v1::QuorumRequest) -> Reply<v1::QuorumResponse> {
@@ -109,6 +109,7 @@ pub(crate) async fn get_quorum(call: &Context, _: v1::QuorumRequest) -> Reply<v1
     Ok(v1::QuorumResponse {
         node: call.cluster().node().0,
         has_quorum,
+        membership_version: raft_node.membership_version().map(Into::into),
     })
 }
 
@@ -119,4 +120,19 @@ pub(crate) async fn transfer_leadership(
     let started = call.cluster().raft_node().on_transfer_leadership().await;
     started.map_err(|error| Status::unavailable(error.to_string()))?;
     Ok(v1::TransferLeadershipResponse {})
+}
+
+/// Returns this manager's Raft node, if it has the store for which a request is meant.
+fn recipient(cluster: &ClusterHandle, store: u64) -> Reply<&RaftNode> {
+    let raft_node = cluster.raft_node();
+    let checked = raft_node.check_recipient(StoreId(store));
+    checked.map_err(|error| Status::failed_precondition(error.to_string()))?;
+    Ok(raft_node)
+}
+
+fn response(payload: Vec<u8>) -> RaftMessage {
+    RaftMessage {
+        payload,
+        ..RaftMessage::default()
+    }
 }

@@ -1,9 +1,9 @@
 //! The format of log entries on disk. An entry is encrypted as a whole, bound to its index, and
 //! split into pieces of the store's maximum value size.
 
+use crate::raft::RaftId;
 use crate::raft::scan::scan;
 use crate::raft::types::TypeConfig;
-use common::NodeId;
 use openraft::{Entry, EntryPayload, LogId};
 use runtime::codec::{CodecError, SealContext};
 use runtime::store::{KeyRange, Record, Store, StoreError, Tree, VALUE_BYTES_MAX, Write};
@@ -22,9 +22,9 @@ const PAGE_RECORDS: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Bounds {
-    pub(super) purged: Option<LogId<NodeId>>,
+    pub(super) purged: Option<LogId<RaftId>>,
     /// It may be older than the last committed entry, never newer.
-    pub(super) committed: Option<LogId<NodeId>>,
+    pub(super) committed: Option<LogId<RaftId>>,
     /// Entries before this index were synced before these bounds were written.
     pub(super) durable_end: u64,
 }

@@ -2,8 +2,8 @@
 
 use super::records::{self, BOUNDS_KEY, Bounds, Defect, ScannedEntry, StoredEntry, VOTE_KEY};
 use super::{LogError, LogReader, LogStore};
+use crate::raft::RaftId;
 use crate::raft::log_cache::LogCache;
-use common::NodeId;
 use openraft::{LogId, Vote};
 use runtime::codec::CodecError;
 use runtime::store::{Store, Tree};
@@ -80,7 +80,7 @@ fn delete_durably(store: &Store, indexes: Range<u64>) -> Result<(), LogError> {
 
 /// Resets the flag that this manager won the election. With it, openraft would continue as the
 /// leader right after a restart, with an old state, and maybe beside a new leader.
-fn reset_committed(vote: Vote<NodeId>) -> Vote<NodeId> {
+fn reset_committed(vote: Vote<RaftId>) -> Vote<RaftId> {
     Vote {
         committed: false,
         ..vote
@@ -92,7 +92,7 @@ fn reset_committed(vote: Vote<NodeId>) -> Vote<NodeId> {
 fn check(
     found: ScannedEntry,
     expected: u64,
-    last: Option<LogId<NodeId>>,
+    last: Option<LogId<RaftId>>,
 ) -> Result<StoredEntry, Defect> {
     if found.index != expected {
         return Err(Defect::Missing);

@@ -20,8 +20,8 @@ fn store_over(disk: &FakeDisk) -> (Store, WriterThread) {
     Store::with_disk(Arc::new(disk.clone()), key()).unwrap()
 }
 
-fn log_id(term: u64, index: u64) -> LogId<NodeId> {
-    LogId::new(CommittedLeaderId::new(term, NodeId(1)), index)
+fn log_id(term: u64, index: u64) -> LogId<RaftId> {
+    LogId::new(CommittedLeaderId::new(term, RaftId::from(1)), index)
 }
 
 fn entry(term: u64, index: u64, bytes: usize) -> Entry<TypeConfig> {
@@ -43,7 +43,7 @@ async fn example_disk() -> FakeDisk {
     let disk = FakeDisk::new();
     let (store, thread) = store_over(&disk);
     let mut log = LogStore::open(store).unwrap();
-    log.save_vote(&Vote::new(2, NodeId(1))).await.unwrap();
+    log.save_vote(&Vote::new(2, RaftId::from(1))).await.unwrap();
     let bytes = |index| if index == 5 { 10_000 } else { 10 };
     for index in 0..8 {
         log.blocking_append([entry(1, index, bytes(index))])
@@ -281,14 +281,14 @@ async fn a_restarted_leader_needs_a_new_election() {
     let disk = FakeDisk::new();
     let (store, thread) = store_over(&disk);
     let mut log = LogStore::open(store).unwrap();
-    let won = Vote::new_committed(3, NodeId(1));
+    let won = Vote::new_committed(3, RaftId::from(1));
     log.save_vote(&won).await.unwrap();
     assert_eq!(log.read_vote().await.unwrap(), Some(won));
     drop(log);
     thread.stop().await.unwrap();
     let (store, thread) = store_over(&disk);
     let found = LogStore::open(store).unwrap().read_vote().await.unwrap();
-    assert_eq!(found, Some(Vote::new(3, NodeId(1))));
+    assert_eq!(found, Some(Vote::new(3, RaftId::from(1))));
     thread.stop().await.unwrap();
 }
 
@@ -302,7 +302,7 @@ async fn purged_entries_are_deleted() {
         .unwrap();
     log.purge(log_id(1, 11)).await.unwrap();
     assert_eq!(indexes(&mut log, 0..99).await, (12..20).collect::<Vec<_>>());
-    log.save_vote(&Vote::new(2, NodeId(1))).await.unwrap();
+    log.save_vote(&Vote::new(2, RaftId::from(1))).await.unwrap();
     log.blocking_append([entry(2, 20, 10)]).await.unwrap();
     assert_eq!(records(&disk, Tree::RaftLog).len(), 9);
     // Purge past the end, as openraft does after a snapshot from the leader.
@@ -381,7 +381,7 @@ async fn no_writes_are_acknowledged_after_a_disk_failure() {
             "{after} {fault:?}"
         );
         let vote = log
-            .save_vote(&Vote::new(9, NodeId(1)))
+            .save_vote(&Vote::new(9, RaftId::from(1)))
             .await
             .unwrap_err()
             .to_string();

@@ -11,9 +11,12 @@ fn open(disk: &FakeDisk) -> (SnapshotStore, WriterThread) {
     (SnapshotStore::open(store).unwrap(), thread)
 }
 
-fn meta(index: u64) -> SnapshotMeta<NodeId, Peer> {
+fn meta(index: u64) -> SnapshotMeta<RaftId, Peer> {
     SnapshotMeta {
-        last_log_id: Some(LogId::new(CommittedLeaderId::new(1, NodeId(1)), index)),
+        last_log_id: Some(LogId::new(
+            CommittedLeaderId::new(1, RaftId::from(1)),
+            index,
+        )),
         snapshot_id: index.to_string(),
         ..SnapshotMeta::default()
     }
@@ -155,8 +158,8 @@ fn the_snapshot_format_is_stable() {
     let peer = Peer {
         address: "10.0.0.1:7373".parse().unwrap(),
     };
-    let peers = std::collections::BTreeMap::from([(NodeId(1), peer)]);
-    let membership = openraft::Membership::new(vec![[NodeId(1)].into()], peers);
+    let peers = std::collections::BTreeMap::from([(RaftId::from(1), peer)]);
+    let membership = openraft::Membership::new(vec![[RaftId::from(1)].into()], peers);
     let last_membership = openraft::StoredMembership::new(meta(3).last_log_id, membership);
     let pointer = Pointer {
         generation: 2,
@@ -182,6 +185,6 @@ fn the_snapshot_format_is_stable() {
         encoded, golden,
         "the written format of snapshots has changed"
     );
-    let read: (Pointer, SnapshotMeta<NodeId, Peer>) = codec::decode(&golden).unwrap();
+    let read: (Pointer, SnapshotMeta<RaftId, Peer>) = codec::decode(&golden).unwrap();
     assert_eq!(read, stored, "old snapshots are read differently");
 }

@@ -276,6 +276,7 @@ impl Agent {
             ..Default::default()
         };
         v1::Hello {
+            membership_version: None,
             description: Some((&description).into()),
             images: Some(v1::Images {
                 images: vec![(&image).into()],

@@ -1,7 +1,9 @@
 //! Converts the messages of a session. All lists and texts of an agent are cut to `proto::limits`
 //! here, before the leader keeps them.
 
+use crate::cluster::ClusterHandle;
 use crate::grpc::errors::{Reply, invalid};
+use common::cluster::MembershipVersion;
 use common::image::NodeImage;
 use common::network::ListeningPorts;
 use common::node::{DownReason, NodeDescription, NodeKind};
@@ -164,7 +166,7 @@ fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
     Ok((TaskId(report.task), observed))
 }
 
-pub(super) fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage {
+pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::ManagerMessage {
     use manager_message::Of;
     let of = match command {
         AgentCommand::Welcome {
@@ -175,10 +177,15 @@ pub(super) fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage
             node_name,
             heartbeat_period_millis: common::time::millis(heartbeat_period),
             membership: Some(write_membership(&membership)),
-            leader: Some(leader.0),
+            leader: Some(leader.node().0),
         }),
         AgentCommand::HeartbeatAck { number, lease } => {
-            Of::Heartbeat(v1::HeartbeatResponse { number, lease })
+            let version = leader.raft_node().committed_membership_version();
+            Of::Heartbeat(v1::HeartbeatResponse {
+                number,
+                lease,
+                membership_version: version.map(Into::into),
+            })
         }
         AgentCommand::Configs(set) => Of::Configs((&set).into()),
         AgentCommand::NetworkMap(update) => Of::Map((&update).into()),
@@ -208,4 +215,12 @@ fn write_membership(membership: &Membership) -> v1::Membership {
         first_serial: membership.first_serial,
         unlock_key: unlock_key.map(|it| it.reveal().to_vec()),
     }
+}
+
+/// Returns the newest membership that the sender of a hello has seen.
+pub(super) fn membership_version(message: &v1::AgentMessage) -> Option<MembershipVersion> {
+    let Some(agent_message::Of::Hello(hello)) = &message.of else {
+        return None;
+    };
+    hello.membership_version.map(Into::into)
 }

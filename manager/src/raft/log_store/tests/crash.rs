@@ -14,20 +14,20 @@ const SEEDS: u64 = 300;
 const SEEDS_VARIABLE: &str = "SKEP_CRASH_SEEDS";
 const RESTARTS: usize = 5;
 
-type Snapshot = (SnapshotMeta<NodeId, Peer>, Vec<u8>);
+type Snapshot = (SnapshotMeta<RaftId, Peer>, Vec<u8>);
 
 /// The acknowledged writes, and the writes that were tried since.
 #[derive(Default)]
 struct ExpectedState {
     term: u64,
-    vote: Option<Vote<NodeId>>,
-    vote_tried: Option<Vote<NodeId>>,
+    vote: Option<Vote<RaftId>>,
+    vote_tried: Option<Vote<RaftId>>,
     /// Entries that must be found.
     entries: BTreeMap<u64, Entry<TypeConfig>>,
     /// Entries that may be found, by term and index.
     tried: BTreeMap<(u64, u64), Entry<TypeConfig>>,
-    purged: Option<LogId<NodeId>>,
-    purged_tried: Option<LogId<NodeId>>,
+    purged: Option<LogId<RaftId>>,
+    purged_tried: Option<LogId<RaftId>>,
     snapshot: Option<Snapshot>,
     snapshot_tried: Option<Snapshot>,
 }
@@ -127,7 +127,7 @@ impl SimulatedNode {
 
     async fn vote(&mut self) -> Result<(), PowerCut> {
         self.expected.term += 1;
-        let vote = Vote::new(self.expected.term, NodeId(1));
+        let vote = Vote::new(self.expected.term, RaftId::from(1));
         self.expected.vote_tried = Some(vote);
         self.log.save_vote(&vote).await.map_err(|_| PowerCut)?;
         self.expected.vote = Some(vote);

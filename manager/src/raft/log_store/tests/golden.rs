@@ -30,17 +30,17 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value:
 
 #[test]
 fn the_log_format_is_stable() {
-    let peers: BTreeMap<NodeId, Peer> = [(1, "10.0.0.1:7373"), (2, "[fd00::2]:7373")]
+    let peers: BTreeMap<RaftId, Peer> = [(1, "10.0.0.1:7373"), (2, "[fd00::2]:7373")]
         .map(|(node, address)| {
             (
-                NodeId(node),
+                RaftId::from(node),
                 Peer {
                     address: address.parse().unwrap(),
                 },
             )
         })
         .into();
-    let membership = Membership::new(vec![[NodeId(1)].into()], peers);
+    let membership = Membership::new(vec![[RaftId::from(1)].into()], peers);
     let entries: [Entry<TypeConfig>; 3] = [
         Entry {
             log_id: log_id(1, 0),
@@ -53,7 +53,10 @@ fn the_log_format_is_stable() {
         entry(2, 2, 20),
     ];
     check("log-entries-1.bin", &entries);
-    check("vote-1.bin", &Vote::new_committed(7, NodeId(u64::MAX)));
+    check(
+        "vote-1.bin",
+        &Vote::new_committed(7, RaftId::from(u64::MAX)),
+    );
     let bounds = Bounds {
         purged: Some(log_id(1, 0)),
         committed: None,

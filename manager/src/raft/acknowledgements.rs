@@ -1,0 +1,95 @@
+//! Notices a member that has lost entries which it had acknowledged to this leader.
+//!
+//! That is an old image of a card, a clone, or a card that has lost writes in a power cut. openraft
+//! calls it log reversion, and panics. So it never gets such a response: the member counts as
+//! unreachable until the leader has removed it, and its node returns with a new identity.
+
+use super::RaftId;
+use super::raft_node::RaftNode;
+use openraft::{LogId, Vote};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// A removal that takes longer has no quorum without the member that it removes.
+const REMOVAL_LIMIT: Duration = Duration::from_secs(5);
+
+/// What the members have acknowledged in this manager's latest leadership. Clones share it, and
+/// receivers wake up only for a member that has lost entries.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Acknowledgements(watch::Sender<OfLeadership>);
+
+#[derive(Debug, Default)]
+struct OfLeadership {
+    vote: Vote<RaftId>,
+    last_entries: BTreeMap<RaftId, LogId<RaftId>>,
+    /// The members that have lost entries, and when that was noticed.
+    reverted: BTreeMap<RaftId, Instant>,
+}
+
+impl Acknowledgements {
+    /// Records that the member has the log up to this entry.
+    pub(super) fn on_success(
+        &self,
+        vote: Vote<RaftId>,
+        member: RaftId,
+        entry: Option<LogId<RaftId>>,
+    ) {
+        self.0.send_if_modified(|known| {
+            if vote > known.vote {
+                *known = OfLeadership {
+                    vote,
+                    ..OfLeadership::default()
+                };
+            }
+
+            if vote == known.vote
+                && let Some(entry) = entry
+            {
+                let last = known.last_entries.entry(member).or_insert(entry);
+                *last = entry.max(*last);
+            }
+            false
+        });
+    }
+
+    /// Records that the member lacks this entry.
+    pub(super) fn on_conflict(&self, vote: Vote<RaftId>, member: RaftId, entry: LogId<RaftId>) {
+        let is_new = self.0.send_if_modified(|known| {
+            let has_had_it = known
+                .last_entries
+                .get(&member)
+                .is_some_and(|it| *it >= entry);
+            let is_new = vote == known.vote && has_had_it && !known.reverted.contains_key(&member);
+            if is_new {
+                known.reverted.insert(member, Instant::now());
+            }
+            is_new
+        });
+
+        if is_new {
+            tracing::warn!(%member, "a manager has lost log entries, and must join Raft again");
+        }
+    }
+
+    pub(super) fn has_reverted(&self, vote: Vote<RaftId>, member: RaftId) -> bool {
+        let known = self.0.borrow();
+        known.vote == vote && known.reverted.contains_key(&member)
+    }
+
+    /// Whether a member that has lost entries cannot be removed, such as one of two voters.
+    pub(super) fn is_removal_blocked(&self, member: RaftId) -> bool {
+        let noticed_at = self.0.borrow().reverted.get(&member).copied();
+        noticed_at.is_some_and(|it| it.elapsed() > REMOVAL_LIMIT)
+    }
+}
+
+impl RaftNode {
+    /// Resolves when a further member is found to have lost entries.
+    pub(crate) fn next_reversion(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.acknowledgements.0.subscribe();
+        // An error means that the manager has stopped.
+        async move { drop(changes.changed().await) }
+    }
+}
