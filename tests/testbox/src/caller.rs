@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::sync_channel;
-use std::thread::{sleep, spawn};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 pub(crate) const USAGE: &str = "
@@ -18,6 +19,9 @@ pub(crate) const USAGE: &str = "
   find NAME              print the IP addresses of a name, sorted, one per line";
 /// A user would not wait longer.
 const LIMIT: Duration = Duration::from_secs(6);
+/// At most so many requests are under way. Without a limit, they pile up on a machine that is too
+/// slow for the rate, until Docker's DNS forwarder refuses more than 100 queries at once.
+const CLIENTS: usize = 24;
 const ERRORS_SHOWN: usize = 5;
 const CONNECTED: &str = "/tmp/connected";
 
@@ -69,24 +73,31 @@ struct Response {
 fn call(address: &str, count: usize, per_second: u32) -> io::Result<()> {
     let (done, calls) = sync_channel(count);
     let began = Instant::now();
-    for number in 0..count {
-        let due = Duration::from_secs(1) * u32::try_from(number).unwrap_or(u32::MAX) / per_second;
-        sleep(due.saturating_sub(began.elapsed()));
-        let done = done.clone();
-        let address = address.to_owned();
-        spawn(move || {
-            let began = Instant::now();
-            let answer = ask(&address).map_err(|error| error.to_string());
-            // The receiver waits for all responses.
-            done.send(Response {
+    let next = AtomicUsize::new(0);
+
+    let send_requests = || {
+        let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        for number in numbers.take_while(|it| *it < count) {
+            let due = Duration::from_secs(number as u64) / per_second;
+            sleep(due.saturating_sub(began.elapsed()));
+
+            let sent = Instant::now();
+            let answer = ask(address).map_err(|error| error.to_string());
+            let response = Response {
                 due,
-                took: began.elapsed(),
+                took: sent.elapsed(),
                 answer,
-            })
-            .ok();
-        });
-    }
+            };
+            done.send(response).expect("the receiver is used below");
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..CLIENTS {
+            scope.spawn(send_requests);
+        }
+    });
     drop(done);
+
     let mut slowest = Duration::ZERO;
     let mut by_host = BTreeMap::new();
     let mut errors = Vec::new();
