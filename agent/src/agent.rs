@@ -174,6 +174,7 @@ pub fn start<C: ContainerEngine>(
         membership,
         is_removed,
         leaving: None,
+        node: config.node,
         streams: Streams::new(scope.child("streams"), credentials),
         networks,
         containers,
@@ -241,6 +242,7 @@ enum Event {
 }
 
 struct Agent<C> {
+    node: common::NodeId,
     worker: Worker,
     executor: TaskExecutor<C>,
     doctor: Doctor,
@@ -510,6 +512,30 @@ impl<C: ContainerEngine> Agent<C> {
         self.streams.answer_in_session(id, answers, answer);
     }
 
+    /// Answers with the containers that write to some data, and are not tasks of this node.
+    fn list_writers(&self, id: u64) {
+        let docker = self.containers.docker().cloned();
+        let node = self.node;
+
+        let answer = async move {
+            let running = match docker {
+                Some(docker) => Box::pin(docker.running_writers(node)).await,
+                None => Ok(Vec::new()),
+            };
+
+            match running {
+                Ok(running) => {
+                    let others = running.iter().filter(|it| it.task.is_none());
+                    let writers = others.map(Into::into).collect();
+                    v1::frame::Of::Writers(v1::RunningWriters { writers })
+                }
+                Err(error) => v1::frame::Of::Failure(error.to_string()),
+            }
+        };
+        let answers = self.session.answers.clone();
+        self.streams.answer_in_session(id, answers, answer);
+    }
+
     fn open_stream(&mut self, requested: StreamRequest) {
         let answer = match &requested.request {
             Some(Request::Logs(_) | Request::AccessTask(_) | Request::Backup(_))
@@ -522,6 +548,7 @@ impl<C: ContainerEngine> Agent<C> {
                 Answer::Logs(Logs::new(Arc::clone(&self.containers), request, container))
             }
             Some(Request::Examine(request)) => return self.examine(requested.id, *request),
+            Some(Request::ListWriters(_)) => return self.list_writers(requested.id),
             Some(Request::AccessTask(request)) => {
                 let request = Box::new(task_io::TaskIoRequest {
                     request: request.clone(),

@@ -6,6 +6,7 @@
 mod paths;
 pub mod replication;
 pub mod standby;
+pub mod writers;
 
 pub use paths::{PathState, is_system_path, parent_paths};
 

@@ -160,6 +160,9 @@ pub enum OperationFailure {
     /// Nothing was done yet, and the operation is repeated. The text says what the task waits for.
     #[error("{detail}")]
     NetworksPending { detail: String },
+    /// The container was not started, and the start is repeated. See [`crate::start_check`].
+    #[error("{detail}")]
+    OtherWriter { detail: String },
     #[error("a container with this name already exists")]
     NameTaken,
     /// An earlier request has started it.

@@ -19,6 +19,7 @@ pub mod peers;
 pub mod proxy;
 pub mod readiness;
 pub mod reports;
+pub mod start_check;
 pub mod task_machine;
 pub mod usage;
 pub mod worker;

@@ -203,6 +203,12 @@ impl Worker {
         self.tasks.get(&task)?.assignment.as_ref()
     }
 
+    pub fn assignments(&self) -> impl Iterator<Item = &Assignment> {
+        self.tasks
+            .values()
+            .filter_map(|it| it.assignment.as_deref())
+    }
+
     pub fn container(&self, task: TaskId) -> Option<&ContainerId> {
         self.tasks.get(&task)?.container.id()
     }

@@ -11,6 +11,7 @@ use crate::waiting::{Clock, Running, send_if_new, sleep_until};
 use crate::{agent::configs::ConfigMounts, network::Networks, watchdog::LeaseGuard};
 use agent_core::container::{ContainerId, ImageRequest, Operation, OperationFailure, Outcome};
 use agent_core::pace::{Pace, Work};
+use agent_core::start_check::StartCheck;
 use agent_core::{health::Health, lease::GRACE, worker::Input};
 use common::image::platform::Platform;
 use common::node::overload::Overload;
@@ -54,6 +55,8 @@ pub(crate) struct Job {
     pub(crate) config_mounts: Option<ConfigMounts>,
     /// Only at-most-one tasks have a guard.
     pub(crate) guard: Option<LeaseGuard>,
+    /// Only the start of a task that writes to data has a check.
+    pub(crate) start_check: Option<StartCheck>,
     pub(crate) placeholder_context: PlaceholderContext,
     pub(crate) is_one_off: bool,
     pub(crate) stop_grace: Option<Duration>,
@@ -452,6 +455,14 @@ impl<C: ContainerEngine> Executor<C> {
                 })?;
         }
 
+        if let (Some(check), Some(docker)) = (&job.start_check, self.containers.docker()) {
+            let running = Box::pin(docker.running_writers(self.owner.node)).await;
+            let running = running.map_err(|error| OperationFailure::OtherWriter {
+                detail: format!("cannot see what else writes to its data: {error}"),
+            })?;
+            check.check(&running)?;
+        }
+
         let started = match &job.guard {
             Some(guard) => guard.start(&*self.containers, id).await,
             None => self.containers.start(id).await,
@@ -520,6 +531,7 @@ mod tests {
                 operation: Operation::Stop(id.clone()),
                 config_mounts: None,
                 guard: None,
+                start_check: None,
                 placeholder_context: PlaceholderContext {
                     node_name,
                     platform,

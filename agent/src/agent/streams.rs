@@ -215,6 +215,7 @@ async fn with_images(
         },
         Request::Logs(_)
         | Request::Examine(_)
+        | Request::ListWriters(_)
         | Request::AccessTask(_)
         | Request::Usage(_)
         | Request::LoadHistory(_)

@@ -11,6 +11,7 @@ use crate::{agent::configs::ConfigStore, network::Networks};
 use agent_core::container::{
     ContainerEvent, ContainerEventKind, ContainerId, Operation, OperationFailure, Outcome,
 };
+use agent_core::start_check::StartCheck;
 use agent_core::worker::{Input, Worker};
 use agent_core::{health::Probe, leased_state};
 use common::service::placeholder::PlaceholderContext;
@@ -83,17 +84,26 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             .borrow()
             .as_ref()
             .map(|it| it.description.platform.clone());
+        let placeholder_context = PlaceholderContext {
+            node_name,
+            platform: platform.unwrap_or_default(),
+        };
         let assignment = worker.assignment(task);
+
+        let mut start_check = None;
+        if let (Operation::Start(_), Some(assignment)) = (&operation, assignment)
+            && let Ok(expanded) = assignment.expand_placeholders(&placeholder_context)
+        {
+            start_check = StartCheck::of(&expanded, worker.assignments());
+        }
 
         let job = Job {
             task,
             config_mounts: self.configs.mounts_for(&operation),
             guard: self.guard(worker, task, &operation),
             operation,
-            placeholder_context: PlaceholderContext {
-                node_name,
-                platform: platform.unwrap_or_default(),
-            },
+            placeholder_context,
+            start_check,
             is_one_off: assignment.is_some_and(|it| it.is_one_off()),
             stop_grace: assignment.map(|it| it.spec.container.stop_grace),
             addresses: assignment

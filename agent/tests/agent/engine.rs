@@ -134,6 +134,7 @@ impl TestEngine {
             was_running: false,
             is_job: false,
             keeps_anonymous_volumes: false,
+            accepted_writers: Default::default(),
             network_container: None,
             addresses: [].into(),
             spec: Arc::new(TaskSpec::of_container(spec)),

@@ -462,6 +462,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        accepted_writers: Default::default(),
         network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(

@@ -4,7 +4,7 @@ use crate::id::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
 use crate::service::{ONE_OFF_LABEL, TaskSpec};
 use crate::task::{DesiredState, Slot};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -30,6 +30,8 @@ pub struct Assignment {
     pub keeps_anonymous_volumes: bool,
     /// The name of the container whose network a sidecar uses.
     pub network_container: Option<String>,
+    /// The names of containers outside the cluster that a user has allowed to write to its data.
+    pub accepted_writers: BTreeSet<String>,
 }
 
 impl Assignment {

@@ -74,6 +74,8 @@ pub struct Answer<T> {
 pub enum Risks {
     /// They change nothing, and the call fails with [`Error::Unconfirmed`].
     Refuse,
+    /// Like `Refuse`, but data that a service shares with another program is only a warning.
+    CannotAsk,
     Accept,
 }
 

@@ -75,6 +75,7 @@ impl Client {
             spec: Some(v1::ServiceSpec::from(spec)),
             resolve_image: v1::ResolveImage::from(resolve_image).into(),
             is_confirmed: risks.are_accepted(),
+            cannot_ask: risks == Risks::CannotAsk,
         };
         let response = self.control().await?.create_service(request).await?;
 
@@ -98,6 +99,7 @@ impl Client {
             new: Some(v1::ServiceSpec::from(spec)),
             resolve_image: v1::ResolveImage::from(resolve_image).into(),
             is_confirmed: risks.are_accepted(),
+            cannot_ask: risks == Risks::CannotAsk,
         };
         let response = Box::pin(self.control().await?.update_service(request)).await?;
 

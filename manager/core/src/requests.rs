@@ -25,6 +25,7 @@ mod services;
 mod spec;
 pub mod stacks;
 pub mod volumes;
+pub mod writers;
 
 pub use edit::edit_service;
 pub use nodes::{NodeUpdate, remove_node, update_node};

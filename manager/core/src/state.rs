@@ -97,6 +97,8 @@ pub struct Tables {
     pub(crate) ca_rotation: CaRotation,
     /// Managers encrypt their keys with it. `None` means that autolock is off.
     pub(crate) unlock_key: Option<Secret>,
+    /// By the name of a service: the containers outside the cluster that may write to its data.
+    pub(crate) accepted_writers: Arc<BTreeMap<Name, BTreeSet<String>>>,
     pub(crate) events: EventLog,
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
     /// The latest deployment of each stack.

@@ -66,7 +66,7 @@ pub(crate) async fn create(client: &Client, call: &mut Call) -> Answer {
     let (client, warnings) = with_warnings(client);
     share_login(&client, call, &spec).await?;
     let id = client
-        .create_service(&spec, ResolveImage::Always, Risks::Refuse)
+        .create_service(&spec, ResolveImage::Always, Risks::CannotAsk)
         .await?;
 
     let warnings = Vec::from_iter(warnings.try_iter());
@@ -97,7 +97,7 @@ pub(crate) async fn update(client: &Client, call: &mut Call, name: &str) -> Answ
                 ResolveImage::Always
             };
             client
-                .update_service(&service, &spec, resolve_image, Risks::Refuse)
+                .update_service(&service, &spec, resolve_image, Risks::CannotAsk)
                 .await?;
         }
         Some(_) => return Err(Error::Parameter("rollback")),

@@ -80,7 +80,7 @@ where
         let decided = cluster.read(move |view| view.with_draft(|draft| decide(draft, &mut ids)));
         let Proposal { changes, risks } = decided.await??;
 
-        if confirmation == Confirmation::Missing && !risks.is_empty() {
+        if confirmation != Confirmation::Given && !risks.is_empty() {
             return Err(OperationError::NeedsConfirmation { risks });
         }
         Ok(cluster.commit(changes).await?)

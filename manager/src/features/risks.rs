@@ -11,6 +11,8 @@ use manager_core::state::change::Change;
 pub(crate) enum Confirmation {
     Given,
     Missing,
+    /// The request comes through Docker's API, which cannot ask.
+    Impossible,
 }
 
 /// `resolved` are the specs of a deployment, whose tags have just got their digests.
@@ -25,20 +27,11 @@ pub(super) fn check(
     changes: &[Change],
     confirmation: Confirmation,
 ) -> OperationResult {
-    check_deployment(state, changes, &[], confirmation)
-}
-
-pub(super) fn check_deployment(
-    state: &State,
-    changes: &[Change],
-    resolved: &[ServiceSpec],
-    confirmation: Confirmation,
-) -> OperationResult {
     if confirmation == Confirmation::Given {
         return Ok(());
     }
 
-    let risks = describe(state, changes, resolved);
+    let risks = describe(state, changes, &[]);
     if risks.is_empty() {
         return Ok(());
     }

@@ -6,6 +6,7 @@ use super::images::versions::Resolver;
 use super::keys::new_ids;
 use super::risks::{self, Confirmation};
 use super::time_zones;
+use super::writers;
 use crate::cluster::ClusterHandle;
 use common::image::ResolveImage;
 use common::service::{Service, ServiceSpec};
@@ -78,8 +79,11 @@ pub(crate) async fn create(
         resolve_specs(Resolver::new(cluster), slice::from_mut(&mut spec), resolve).await?;
 
     let state = cluster.state();
-    let created = requests::create_service(&state, spec, &mut new_ids())?;
-    risks::check(&state, &created.changes, confirmation)?;
+    let name = spec.name.clone();
+    let mut created = requests::create_service(&state, spec, &mut new_ids())?;
+    warnings.extend(
+        writers::check_service(cluster, &state, name, &mut created.changes, confirmation).await?,
+    );
     cluster.commit(created.changes).await?;
 
     warnings.extend(created.warnings);
@@ -105,8 +109,10 @@ pub(crate) async fn update(
         resolve_specs(Resolver::new(cluster), slice::from_mut(&mut new), resolve).await?;
 
     let state = cluster.state();
-    let (changes, more_warnings) = requests::edit_service(&state, id, base, &old, &new)?;
-    risks::check(&state, &changes, confirmation)?;
+    let (mut changes, more_warnings) = requests::edit_service(&state, id, base, &old, &new)?;
+    warnings.extend(
+        writers::check_service(cluster, &state, new.name, &mut changes, confirmation).await?,
+    );
 
     let reached = dry_run::reached(&state, &changes, id);
     cluster.commit(changes).await?;
@@ -127,8 +133,9 @@ pub(crate) async fn roll_back(
         to,
         change,
     } = requests::roll_back(&state, service, to)?;
-    let changes = vec![change];
-    risks::check(&state, &changes, confirmation)?;
+    let name = lookup::service(&state, service)?.spec.name.clone();
+    let mut changes = vec![change];
+    writers::check_service(cluster, &state, name, &mut changes, confirmation).await?;
 
     let reached = dry_run::reached(&state, &changes, id);
     cluster.commit(changes).await?;

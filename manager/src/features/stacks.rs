@@ -10,6 +10,7 @@ use super::keys::new_ids;
 use super::retry::retry_on_conflict;
 use super::risks::{self, Confirmation};
 use super::services;
+use super::writers::SecondWriters;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::image::{ImageRef, ResolveImage};
 use common::stack::{NetworkPlan, ServicePlan, ServiceRevision, StackSpec};
@@ -124,7 +125,8 @@ pub(crate) async fn plan(
 
     let state = cluster.state();
     let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
-    let risks = risks::describe(&state, &preview.changes, &spec.services);
+    let mut risks = risks::describe(&state, &preview.changes, &spec.services);
+    risks.extend(second_writers(cluster, &state, &preview).await.describe());
 
     let mut plan = describe(cluster, &state, &preview).await?;
     plan.warnings.splice(..0, warnings);
@@ -146,11 +148,13 @@ pub(crate) async fn deploy(
     let attempt = || async {
         let state = cluster.state();
         let is_confirmed = confirmation == Confirmation::Given;
-        let first_step = stacks::deploy(&state, spec.clone(), is_confirmed, &mut new_ids())?;
+        let mut first_step = stacks::deploy(&state, spec.clone(), is_confirmed, &mut new_ids())?;
 
         // The user confirms the whole deployment, before a migration changes anything.
         let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
-        risks::check_deployment(&state, &preview.changes, &spec.services, confirmation)?;
+        let writers = second_writers(cluster, &state, &preview).await;
+        writers.check(&state, &preview.changes, &spec.services, confirmation)?;
+        first_step.changes.extend(writers.acceptances());
 
         let mut plan = describe(cluster, &state, &preview).await?;
         plan.warnings.splice(..0, warnings.clone());
@@ -168,8 +172,10 @@ pub(crate) async fn roll_back(
     confirmation: Confirmation,
 ) -> OperationResult<Deployed> {
     let state = cluster.state();
-    let rollback = stacks::roll_back(&state, stack, to, &mut new_ids())?;
-    risks::check(&state, &rollback.changes, confirmation)?;
+    let mut rollback = stacks::roll_back(&state, stack, to, &mut new_ids())?;
+    let writers = second_writers(cluster, &state, &rollback).await;
+    writers.check(&state, &rollback.changes, &[], confirmation)?;
+    rollback.changes.extend(writers.acceptances());
 
     let plan = describe(cluster, &state, &rollback).await?;
     let deployment = commit(cluster, &state, stack, rollback).await?;
@@ -240,6 +246,10 @@ pub(crate) async fn remove(
 ) -> OperationResult<Vec<ServiceId>> {
     let changes = stacks::remove(&cluster.state(), given)?;
     services::commit_and_list(cluster, changes).await
+}
+
+async fn second_writers(cluster: &ClusterHandle, state: &State, plan: &StackPlan) -> SecondWriters {
+    SecondWriters::find(cluster, state, &plan.changes, plan.deployed()).await
 }
 
 /// Commits a plan that was made for `state`, and returns the deployment that it starts.

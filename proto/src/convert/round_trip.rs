@@ -491,6 +491,7 @@ fn assignments() {
         was_running: true,
         is_job: true,
         keeps_anonymous_volumes: true,
+        accepted_writers: ["backup".to_owned()].into(),
         network_container: Some("vpn.1.abc".to_owned()),
         addresses: addresses(),
     };

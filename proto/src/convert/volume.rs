@@ -1,10 +1,16 @@
-//! What nodes report about the paths of bind mounts and devices.
+//! What nodes report about the paths of bind mounts and devices, and who writes to them.
 
 use super::Malformed;
-use super::field::{Field, enums};
+use super::field::{Field, enums, same_messages};
 use crate::v1;
 use common::volume::PathState;
+use common::volume::writers::{RunningWriter, WritableMount};
 use std::collections::BTreeMap;
+
+same_messages! {
+    "writers": RunningWriter;
+    "writers.mounts": WritableMount;
+}
 
 enums! {
     "paths": v1::PathState = PathState { Missing Empty Content }

@@ -135,6 +135,7 @@ impl Client {
         };
         let resolve_image = v1::ResolveImage::Never.into();
         let request = v1::CreateServiceRequest {
+            cannot_ask: false,
             spec: Some(spec),
             resolve_image,
             is_confirmed: false,

@@ -37,6 +37,8 @@ pub(super) struct Entry {
     pub(super) has_changed: bool,
     /// The engine has refused an operation, which is repeated after the next listing.
     pub(super) awaits_listing: bool,
+    /// Why the last start was put off.
+    other_writer: Option<String>,
     image: ImageStatus,
     /// This operation is in progress.
     pub(super) busy: Option<OperationKind>,
@@ -138,9 +140,17 @@ impl Entry {
 
     /// Records a newer state and returns a report if it changed. A task never goes back to an
     /// earlier state.
-    pub(super) fn advance(&mut self, observation: Observation) -> Option<Action> {
+    pub(super) fn advance(&mut self, mut observation: Observation) -> Option<Action> {
         // The managers have no use for reports about tasks that they have not assigned.
         self.assignment.as_ref()?;
+
+        if let Some(reason) = &self.other_writer
+            && matches!(self.container, ContainerStatus::Created(_))
+            && observation.state <= TaskState::Starting
+        {
+            observation.state = TaskState::Starting;
+            observation.message.clone_from(reason);
+        }
 
         if let Some(before) = &self.observed
             && !supersedes(&observation, before)
@@ -471,6 +481,11 @@ impl Entry {
             // The engine was not called. A task without a lease starts with the next one.
             OperationFailure::NoLease | OperationFailure::Withdrawn => return None,
             OperationFailure::NetworksPending { detail } => return self.report_message(detail),
+            OperationFailure::OtherWriter { detail } => {
+                self.other_writer = Some(detail);
+                self.awaits_listing = true;
+                return Some(Action::ListLater);
+            }
             OperationFailure::NoSuchContainer => {
                 self.container = ContainerStatus::Gone;
                 return None;
@@ -617,6 +632,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
         | OperationFailure::NoLease
         | OperationFailure::Withdrawn
         | OperationFailure::NetworksPending { .. }
+        | OperationFailure::OtherWriter { .. }
         | OperationFailure::NoSuchContainer => Failure::EngineRefused {
             detail: failure.to_string(),
         },

@@ -38,6 +38,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        accepted_writers: Default::default(),
         network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(container)),

@@ -1,13 +1,18 @@
 //! Where the files of volumes are, and which containers write to them.
 
+use super::convert::{NODE_LABEL, TASK_LABEL};
 use super::{Docker, health_checks};
 use crate::engine::{EngineError, EngineResult};
 use bollard::errors::Error;
 use bollard::models::{ContainerStateStatusEnum, ContainerSummary, VolumeCreateRequest};
 use bollard::query_parameters::ListContainersOptionsBuilder;
+use common::NodeId;
+use common::volume::writers::{RunningWriter, WritableMount};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+const COMPOSE_SERVICE_LABEL: &str = "com.docker.compose.service";
 
 /// A container that has been started, and may write to some files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +55,16 @@ impl Docker {
         )
     }
 
+    /// Returns the containers that have a writable mount, and are running, paused or restarting.
+    pub(crate) async fn running_writers(&self, node: NodeId) -> EngineResult<Vec<RunningWriter>> {
+        let client = self.client().await?;
+        let running = ListContainersOptionsBuilder::new().build();
+        let containers = self.quickly(client.list_containers(Some(running))).await?;
+
+        let writers = containers.into_iter().map(|it| running_writer(it, node));
+        Ok(writers.filter(|it| !it.mounts.is_empty()).collect())
+    }
+
     /// Returns the containers with a writable mount at or below one of the paths, also those
     /// of users. A mount above a path does not count: tools such as file browsers have those.
     pub(crate) async fn writers_of(&self, paths: &[PathBuf]) -> EngineResult<Vec<Writer>> {
@@ -79,20 +94,56 @@ impl Docker {
                 continue;
             }
 
-            let name = container
-                .names
-                .iter()
-                .flatten()
-                .next()
-                .map_or(id, |it| it.trim_start_matches('/'));
             writers.push(Writer {
-                name: name.to_owned(),
+                name: name_of(container).to_owned(),
                 started_at: state.started_at.unwrap_or_default(),
                 pid,
             });
         }
         Ok(writers)
     }
+}
+
+fn running_writer(container: ContainerSummary, node: NodeId) -> RunningWriter {
+    let name = name_of(&container).to_owned();
+    let mut labels = container.labels.unwrap_or_default();
+
+    let mut task = None;
+    if labels.get(NODE_LABEL) == Some(&node.to_string()) {
+        task = labels.get(TASK_LABEL).and_then(|it| it.parse().ok());
+    }
+
+    // A volume counts under its name and under its folder, which a bind mount can have too.
+    let mut mounts = Vec::new();
+    for mount in container
+        .mounts
+        .into_iter()
+        .flatten()
+        .filter(|it| it.rw != Some(false))
+    {
+        for source in mount.name.into_iter().chain(mount.source) {
+            let target = mount.destination.clone().unwrap_or_default();
+            mounts.push(WritableMount { source, target });
+        }
+    }
+
+    RunningWriter {
+        container: name,
+        task,
+        compose_service: labels.remove(COMPOSE_SERVICE_LABEL),
+        image: container.image.unwrap_or_default(),
+        mounts,
+    }
+}
+
+fn name_of(container: &ContainerSummary) -> &str {
+    let name = container
+        .names
+        .iter()
+        .flatten()
+        .next()
+        .or(container.id.as_ref());
+    name.map_or("", |it| it.trim_start_matches('/'))
 }
 
 fn writes_to(container: &ContainerSummary, paths: &[PathBuf]) -> bool {

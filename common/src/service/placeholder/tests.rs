@@ -23,6 +23,7 @@ fn assignment() -> Assignment {
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        accepted_writers: Default::default(),
         network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(container)),

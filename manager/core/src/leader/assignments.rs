@@ -27,6 +27,8 @@ pub(super) struct DirtyTask {
     /// changes are reports of the agent, which need no answer: this field shows that without
     /// another look at the state.
     desired: Option<DesiredState>,
+    /// The assignment has changed in more than its desired state.
+    must_be_sent: bool,
 }
 
 impl DirtyTask {
@@ -37,8 +39,34 @@ impl DirtyTask {
             id,
             service,
             desired: task.map(|it| desired(it)),
+            must_be_sent: false,
         }
     }
+}
+
+/// Returns the tasks that may be waiting for a container which a user has accepted since.
+pub(super) fn with_accepted_writers(state: &State) -> Vec<(NodeId, DirtyTask)> {
+    let mut found = Vec::new();
+    if state.tables().accepted_writers.is_empty() {
+        return found;
+    }
+
+    let sharing = state
+        .active_services()
+        .filter(|it| !state.accepted_writers(&it.spec).is_empty());
+    for task in sharing.flat_map(|it| state.tasks_of(it.id)) {
+        if let Some(node) = task.placement.node()
+            && task.is_live()
+            && task.ran.is_none()
+        {
+            let dirty = DirtyTask {
+                must_be_sent: true,
+                ..DirtyTask::new(task.id, Some(task))
+            };
+            found.push((node, dirty));
+        }
+    }
+    found
 }
 
 /// Returns the changes of these tasks since `sent`, if there are any, and updates `sent`.
@@ -49,6 +77,12 @@ pub(super) fn difference(
 ) -> Option<AssignmentSet> {
     let mut put = Vec::new();
     let mut remove = Vec::new();
+    for task in tasks.iter().filter(|it| it.must_be_sent) {
+        if state.task_of(task.service, task.id).is_some() {
+            sent.remove(&task.id);
+        }
+    }
+
     tasks.retain(|it| sent.get(&it.id) != it.desired.as_ref());
     tasks.sort_unstable_by_key(|it| it.id);
     for DirtyTask { id, service, .. } in &tasks {
@@ -86,6 +120,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         is_job: service.spec.mode.is_job(),
         keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
         network_container: state.network_container(task),
+        accepted_writers: state.accepted_writers(&service.spec),
     })
 }
 

@@ -415,6 +415,10 @@ impl Sessions {
                     tasks.extend(existing.map(|it| DirtyTask::new(it.id, Some(it))));
                 }
             }
+
+            for (node, task) in assignments::with_accepted_writers(state) {
+                self.changed.entry(node).or_default().push(task);
+            }
         }
     }
 

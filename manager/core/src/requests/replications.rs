@@ -8,6 +8,7 @@ use crate::planner::draft::Draft;
 use crate::planner::replications::{failover, target};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
+use crate::state::homes;
 use crate::state::lookup::{self, node_name, service_name, slot_name};
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
@@ -346,7 +347,7 @@ fn propose_move(
         },
     };
 
-    let mut risks = anonymous_volume_risks(draft, group);
+    let mut risks = left_behind(draft, group);
     if state
         .node(target)
         .is_some_and(|it| group.has_other_processor(state, it))
@@ -365,7 +366,8 @@ fn propose_move(
     }
 }
 
-fn anonymous_volume_risks(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
+/// Describes what stays on the former home: anonymous volumes, and tasks of other stacks.
+fn left_behind(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
     let mut risks = Vec::new();
     for service in target::services(draft, group) {
         for path in anonymous_volumes::kept(draft.reported, service, &service.spec.task) {
@@ -373,6 +375,28 @@ fn anonymous_volume_risks(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String>
             risks.push(format!(
                 "{name} would leave its anonymous volume {path} behind"
             ));
+        }
+    }
+
+    let state = draft.state;
+    let others = state
+        .tasks_on(group.home)
+        .filter(|it| it.is_live() && !group.services.contains(&it.service));
+    for task in others {
+        for mounted in homes::volumes_of_task(state, task) {
+            if group
+                .volumes
+                .iter()
+                .any(|it| *it == mounted.name || homes::are_nested(it, &mounted.name))
+            {
+                risks.push(format!(
+                    "{} would stay on {}, and see no more changes in {} (with the volume policy \
+                     `strict`, it moves along)",
+                    slot_name(state, task),
+                    node_name(state, group.home),
+                    mounted.name.describe()
+                ));
+            }
         }
     }
     risks
@@ -431,7 +455,7 @@ fn failover_risks(
     if let Err(cause) = target::check_can_run(draft, group, *target) {
         risks.push(format!("{node} {cause}"));
     }
-    risks.extend(anonymous_volume_risks(draft, group));
+    risks.extend(left_behind(draft, group));
     risks
 }
 

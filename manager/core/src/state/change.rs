@@ -288,6 +288,8 @@ pub enum VolumeChange {
         volume: VolumeName,
         nodes: BTreeSet<NodeId>,
     },
+    /// A user has confirmed that this container writes to the data of the service.
+    AcceptWriter { service: Name, container: String },
     /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
 }

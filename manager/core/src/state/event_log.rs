@@ -352,6 +352,10 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             );
             entry(ObjectKind::Task, "move", task).with(detail)
         }
+        VolumeChange::AcceptWriter { service, container } => {
+            entry(ObjectKind::Service, "update", service)
+                .with(format!("shares its data with the container {container}"))
+        }
         VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
     })
 }

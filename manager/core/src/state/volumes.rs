@@ -10,13 +10,13 @@ use crate::state::homes::{self, TaskVolume, Tie};
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
-use common::service::{Service, ServiceSpec};
+use common::service::{Service, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::task::{Task, TaskState};
 use common::volume::{
     Home, HomeReason, NodeIdentity, Retirement, Volume, VolumeHolder, VolumeHolderPhase,
     VolumeKind, VolumeName, VolumeOptions,
 };
-use common::{NodeId, ServiceId};
+use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -81,6 +81,21 @@ impl State {
                     .tasks_of(service.id)
                     .any(|it| self.is_mounted_by(it, volume))
         })
+    }
+
+    /// The containers outside the cluster that may write to the service's data. The job of a
+    /// migration has those of its service.
+    pub fn accepted_writers(&self, spec: &ServiceSpec) -> BTreeSet<String> {
+        let migrated = spec
+            .labels
+            .get(UPDATE_HOOK_LABEL)
+            .and_then(|it| it.parse().ok());
+        let name: &Name = migrated.as_ref().unwrap_or(&spec.name);
+        self.tables
+            .accepted_writers
+            .get(name)
+            .cloned()
+            .unwrap_or_default()
     }
 
     pub(crate) fn is_mounted_by(&self, task: &Task, volume: &VolumeName) -> bool {
@@ -202,6 +217,13 @@ impl State {
                 }
             }
             VolumeChange::Forget { volume, nodes } => self.forget_copies(volume, nodes)?,
+            VolumeChange::AcceptWriter { service, container } => {
+                let accepted = Arc::make_mut(&mut self.tables.accepted_writers);
+                accepted
+                    .entry(service.clone())
+                    .or_default()
+                    .insert(container.clone());
+            }
             VolumeChange::LeftBehind { .. } => {}
         }
 
@@ -568,6 +590,9 @@ impl State {
         if spec.is_one_off() || spec.is_update_hook() {
             let is_own = |it: &VolumeName| *it == VolumeName::of_service(&spec.name, it.source());
             self.tables.volumes.retain(|name, _| !is_own(name));
+        }
+        if self.service_named(spec.name.as_str()).is_none() {
+            Arc::make_mut(&mut self.tables.accepted_writers).remove(&spec.name);
         }
         self.drop_unused_records();
     }

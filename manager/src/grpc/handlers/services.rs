@@ -1,6 +1,7 @@
 //! The calls of `skep service`. `manager_core::status` determines the status in the lists.
 
 use super::convert::{confirmation, read_spec, service_ids};
+use crate::features::risks::Confirmation;
 use crate::features::services::{self, Edit};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
@@ -23,7 +24,11 @@ pub(crate) async fn create(
 ) -> Reply<v1::CreateServiceResponse> {
     let resolve = ResolveImage::try_from(request.resolve_image())?;
     let spec = read_spec(request.spec)?;
-    let confirmation = confirmation(request.is_confirmed);
+    let confirmation = if request.cannot_ask {
+        Confirmation::Impossible
+    } else {
+        confirmation(request.is_confirmed)
+    };
 
     let created = services::create(call.cluster(), spec, resolve, confirmation).await?;
     Ok(v1::CreateServiceResponse {
@@ -43,7 +48,11 @@ pub(crate) async fn update(
         new: read_spec(request.new)?,
         old: read_spec(request.old)?,
     };
-    let confirmation = confirmation(request.is_confirmed);
+    let confirmation = if request.cannot_ask {
+        Confirmation::Impossible
+    } else {
+        confirmation(request.is_confirmed)
+    };
 
     let updated = services::update(call.cluster(), edit, resolve, confirmation).await?;
     Ok(v1::UpdateServiceResponse {

@@ -41,6 +41,7 @@ fn assignment(container: ContainerSpec) -> Assignment {
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        accepted_writers: Default::default(),
         network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec {

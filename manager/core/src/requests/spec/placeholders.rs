@@ -29,6 +29,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        accepted_writers: Default::default(),
         network_container: None,
         addresses: BTreeMap::new(),
     };

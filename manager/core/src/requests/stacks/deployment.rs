@@ -72,7 +72,8 @@ pub fn deploy(
 
     match migrations::first_step(&spec, &plan)? {
         Some(first_step) => {
-            plan.changes = start_migration(state, spec, first_step, is_confirmed, ids)?;
+            plan.changes =
+                start_migration(state, spec, first_step, &plan.renamed, is_confirmed, ids)?;
         }
         None => {
             record_version(state, &spec.name, &spec.file, &mut plan)?;
@@ -233,6 +234,7 @@ fn start_migration(
     state: &State,
     spec: StackSpec,
     first_step: StackSpec,
+    renamed: &BTreeMap<Name, Name>,
     is_confirmed: bool,
     ids: &mut IdGen,
 ) -> Answer<Vec<Change>> {
@@ -259,6 +261,13 @@ fn start_migration(
             .into_iter()
             .filter_map(|it| super::start_if_stopped(it)),
     );
+
+    // A database that starts under its new name must not run beside its old self.
+    for (old, new) in renamed {
+        if first_step.services.iter().any(|it| it.name == *new) {
+            changes.extend(state.service_named(old.as_str()).map(|it| removal(it)));
+        }
+    }
 
     let without_earlier_jobs = state.dry_run(changes.clone())?;
     changes.extend(StackPlan::of_spec(&without_earlier_jobs, first_step, ids)?.changes);

@@ -4,7 +4,9 @@
 
 use super::{removal, services};
 use crate::planner::orchestrator::slot::over_max_per_node;
-use crate::requests::{self, Answer, RequestError, configs, conflict, invalid, networks, volumes};
+use crate::requests::{
+    self, Answer, RequestError, configs, conflict, invalid, networks, volumes, writers,
+};
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange};
 use crate::state::lookup;
@@ -16,7 +18,7 @@ use common::stack::{
 };
 use common::task::Task;
 use common::{IdGen, Name, NodeId, Version};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The changes to a stack, and their description for the user.
@@ -28,6 +30,8 @@ pub struct StackPlan {
     pub new_configs: Vec<Name>,
     pub networks: Vec<NetworkPlan>,
     pub warnings: Vec<String>,
+    /// The services that have left the file under another name, each with that name.
+    pub(super) renamed: BTreeMap<Name, Name>,
 }
 
 impl StackPlan {
@@ -70,8 +74,11 @@ impl StackPlan {
         }
 
         if !spec.is_partial {
-            for orphan in orphans(state, stack, &deployed) {
-                if spec.prune {
+            let orphans = orphans(state, stack, &deployed);
+            plan.find_renamed(state, &orphans, &deployed)?;
+
+            for orphan in orphans {
+                if spec.prune || plan.renamed.contains_key(&orphan.spec.name) {
                     plan.remove_service(state, orphan);
                 } else {
                     plan.describe(&orphan.spec.name, PlannedAction::Orphan);
@@ -122,6 +129,12 @@ impl StackPlan {
 
         plan.finish(state)?;
         Ok(plan)
+    }
+
+    /// Returns the services that the file declares.
+    pub fn deployed(&self) -> BTreeSet<Name> {
+        let deployed = self.services.iter().filter(|it| it.action.is_deployed());
+        deployed.map(|it| it.name.clone()).collect()
     }
 
     /// Plans the creation or the update of a service.
@@ -210,6 +223,39 @@ impl StackPlan {
             old: Box::new(known.spec.clone()),
             new: Box::new(spec),
         })
+    }
+
+    /// Finds the orphans whose data a deployed service takes over. They must not run beside it.
+    fn find_renamed(
+        &mut self,
+        state: &State,
+        orphans: &[&Arc<Service>],
+        deployed: &BTreeSet<Name>,
+    ) -> Answer<()> {
+        if orphans.is_empty() {
+            return Ok(());
+        }
+
+        // A renamed service usually has the ports of the old one too.
+        let mut changes = self.changes.clone();
+        changes.extend(orphans.iter().map(|it| removal(it)));
+        let after = state.dry_run(changes)?;
+
+        for orphan in orphans {
+            let mut candidates = deployed
+                .iter()
+                .filter_map(|it| after.service_named(it.as_str()));
+            let Some(new) = candidates.find(|it| writers::is_renamed(state, &after, orphan, it))
+            else {
+                continue;
+            };
+
+            let old_name = &orphan.spec.name;
+            let warning = format!("it takes over the data of {old_name}, which is removed first");
+            self.warn(&new.spec.name, vec![warning]);
+            self.renamed.insert(old_name.clone(), new.spec.name.clone());
+        }
+        Ok(())
     }
 
     fn remove_service(&mut self, state: &State, service: &Service) {

@@ -1,0 +1,126 @@
+//! Asks the nodes what else writes to the data of a request's services, and then asks the user.
+
+use super::dry_run;
+use super::error::{OperationError, OperationResult};
+use super::risks::{self, Confirmation};
+use crate::cluster::ClusterHandle;
+use common::formats::text::one_line;
+use common::service::ServiceSpec;
+use common::volume::writers::{Relation, RunningWriter};
+use common::{Name, NodeId};
+use futures_util::future::join_all;
+use manager_core::requests::writers::{Request, SecondWriter};
+use manager_core::state::State;
+use manager_core::state::change::Change;
+use proto::v1::{self, frame, open_stream};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A node that does not answer holds up no deployment, because it checks again before each start.
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// The names reach a terminal and the Raft log.
+const WRITERS_MAX: usize = 256;
+
+/// What else would write to the data of the services in a request.
+#[derive(Debug)]
+pub(super) struct SecondWriters(Vec<SecondWriter>);
+
+impl SecondWriters {
+    /// `declared` are the services that the user has written down together.
+    pub(super) async fn find(
+        cluster: &ClusterHandle,
+        state: &State,
+        changes: &[Change],
+        declared: BTreeSet<Name>,
+    ) -> SecondWriters {
+        let request = Request {
+            before: state,
+            after: &dry_run::apply_changes(state, changes),
+            declared: &declared,
+        };
+
+        let answers = request
+            .nodes_to_ask()
+            .into_iter()
+            .map(|it| containers_on(cluster, it));
+        let containers = join_all(answers).await.into_iter().collect();
+        SecondWriters(request.second_writers(&containers))
+    }
+
+    pub(super) fn describe(&self) -> Vec<String> {
+        self.0.iter().map(ToString::to_string).collect()
+    }
+
+    /// Fails if the user must confirm them, or any other risk of the changes. Returns warnings.
+    pub(super) fn check(
+        &self,
+        state: &State,
+        changes: &[Change],
+        resolved: &[ServiceSpec],
+        confirmation: Confirmation,
+    ) -> OperationResult<Vec<String>> {
+        if confirmation == Confirmation::Given {
+            return Ok(Vec::new());
+        }
+
+        let mut risks = risks::describe(state, changes, resolved);
+        let mut warnings = Vec::new();
+        for writer in &self.0 {
+            if confirmation == Confirmation::Impossible && writer.relation == Relation::Sharing {
+                warnings.push(writer.to_string());
+            } else {
+                risks.push(writer.to_string());
+            }
+        }
+
+        if risks.is_empty() {
+            Ok(warnings)
+        } else {
+            Err(OperationError::NeedsConfirmation { risks })
+        }
+    }
+
+    /// Returns the changes that store the answer, after [`SecondWriters::check`] has passed.
+    pub(super) fn acceptances(&self) -> impl Iterator<Item = Change> {
+        self.0.iter().filter_map(SecondWriter::acceptance)
+    }
+}
+
+/// Checks all risks of a request for one service, and adds the answer to its changes. Returns
+/// warnings.
+pub(super) async fn check_service(
+    cluster: &ClusterHandle,
+    state: &State,
+    name: Name,
+    changes: &mut Vec<Change>,
+    confirmation: Confirmation,
+) -> OperationResult<Vec<String>> {
+    let writers = SecondWriters::find(cluster, state, changes, [name].into()).await;
+    let warnings = writers.check(state, changes, &[], confirmation)?;
+
+    changes.extend(writers.acceptances());
+    Ok(warnings)
+}
+
+async fn containers_on(cluster: &ClusterHandle, node: NodeId) -> (NodeId, Vec<RunningWriter>) {
+    let request = open_stream::Request::ListWriters(v1::Empty {});
+    let answer = cluster
+        .streams()
+        .ask_in_session(node, request, ANSWER_LIMIT)
+        .await;
+    let Ok(frame::Of::Writers(list)) = answer else {
+        tracing::info!(%node, "the node has not said which other containers write to data");
+        return (node, Vec::new());
+    };
+
+    let mut writers: Vec<RunningWriter> = list
+        .writers
+        .into_iter()
+        .take(WRITERS_MAX)
+        .filter_map(|it| it.try_into().ok())
+        .collect();
+    for writer in &mut writers {
+        writer.container = proto::limits::text(one_line(&writer.container));
+    }
+    (node, writers)
+}
