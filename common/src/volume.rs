@@ -3,6 +3,7 @@
 //! "Volume" has the meaning of `volumes` in a Compose file here: a named volume or a bind mount.
 //! Devices belong to a node in the same way, so they are recorded as volumes too.
 
+pub mod kept;
 mod paths;
 pub mod replication;
 pub mod standby;
@@ -11,16 +12,13 @@ pub mod writers;
 pub use paths::{PathState, is_system_path, parent_paths};
 
 use crate::container::{ContainerSpec, MountSource, VolumeMount};
-use crate::id::NodeId;
+use crate::id::{NodeId, Version};
 use crate::name::Name;
 use crate::time::{Stamp, Timestamp};
+use kept::Kept;
 use serde::{Deserialize, Serialize};
 use standby::StandbyPolicy;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-/// For how long the former home keeps a named volume after a move.
-pub const OLD_COPY_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// These values of a volume's option `type` mean storage on the network.
 const NETWORK_FILE_SYSTEMS: &[&str] = &[
@@ -136,6 +134,8 @@ pub struct Volume {
     pub standby: Option<StandbyPolicy>,
     /// Why the last move, failover or restore was aborted.
     pub move_failure: Option<String>,
+    /// The log entry with which the data in use has begun a new timeline. See [`kept`].
+    pub timeline_start: Version,
 }
 
 /// The settings of a named volume.
@@ -172,17 +172,8 @@ pub struct VolumeHolder {
     pub phase: VolumeHolderPhase,
     /// This is set after `skep node rm`. The data is still on the machine's disk.
     pub removed_node: Option<NodeIdentity>,
-    /// This is set while the node has a copy that it had as the home, until `since`.
-    pub retirement: Option<Retirement>,
-}
-
-/// Why a node is no longer the home of a volume.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Retirement {
-    /// The new home has got all of its data. See [`OLD_COPY_KEPT_FOR`].
-    Moved,
-    /// A standby has taken over, which lacks the last changes. Only a user removes this copy.
-    Diverged,
+    /// This is set while the node has the data that it had as the home.
+    pub kept: Option<Kept>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,6 +206,7 @@ impl Volume {
             holders: BTreeMap::new(),
             standby: None,
             move_failure: None,
+            timeline_start: Version::default(),
         }
     }
 

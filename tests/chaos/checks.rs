@@ -345,7 +345,7 @@ pub(crate) fn nothing_is_left(lab: &Lab) {
         eventually(|| {
             let mut left = host.run(&["sh", "-c", &list]).lines();
             // The cluster forgets the data that was set aside on a node that it removes.
-            left.retain(|it| !(was_removed && it.contains("-old-")));
+            left.retain(|it| !(was_removed && it.contains("-kept-")));
             ensure!(left.is_empty(), "{} still has {left:?}", host.name());
             Ok(())
         });

@@ -1,8 +1,8 @@
 //! Puts the volumes of a promoted replica in their places.
 //!
-//! Nothing here deletes data: what is in the way gets another name. A container may be able to
-//! write to the folders above a place, so no symlink is followed on the way there. After a crash,
-//! call the same function again.
+//! An installation deletes no data: what is in the way gets another name. A container may be able
+//! to write to the folders above a place, so no symlink is followed on the way there. After a
+//! crash, call the same function again.
 
 use crate::replica::layout;
 use crate::sender::source::FILE_SUFFIX;
@@ -91,6 +91,37 @@ pub fn install(promoted: &Path, name: &str, place: Place<'_>) -> Result<(), Inst
     rustix::fs::syncfs(&parent.folder).map_err(|it| disk(place.path, it))?;
     sync_file_system(promoted)?;
     remove_folder(&temporary_folder(promoted, name, place.path))
+}
+
+/// Moves data that was set aside back to its place. It does nothing if `from` is gone.
+pub fn swap_in(from: &Path, place: Place<'_>) -> Result<(), InstallError> {
+    let parent = Parent::create(place.path)?;
+
+    if let Some(from) = Parent::open(from, Missing::Stop)?
+        && from.is_occupied()?
+    {
+        parent.set_aside(place.aside)?;
+        parent.take(from.folder.as_fd(), from.name)?;
+    }
+    rustix::fs::syncfs(&parent.folder).map_err(|it| disk(place.path, it))
+}
+
+/// Deletes a file or a folder that was set aside.
+pub fn delete(path: &Path) -> Result<(), InstallError> {
+    let Some(parent) = Parent::open(path, Missing::Stop)? else {
+        return Ok(());
+    };
+
+    // This also refuses a mount point.
+    parent.is_occupied()?;
+    match rustix::fs::unlinkat(&parent.folder, parent.name, AtFlags::empty()) {
+        Ok(()) | Err(Errno::NOENT) => Ok(()),
+        Err(Errno::ISDIR) => {
+            let folder = crate::xattrs::proc_path(parent.folder.as_fd());
+            fs::remove_dir_all(Path::new(&folder).join(parent.name)).map_err(|it| disk(path, it))
+        }
+        Err(error) => Err(parent.error(error)),
+    }
 }
 
 /// Makes a promoted replica of files that are on the same mount, such as from a backup. It takes

@@ -7,6 +7,7 @@
 //! All IO blocks, so a copier needs a thread or a process of its own. The stream between the two
 //! sides must provide authentication, integrity and timeouts. Closing it cancels a copy.
 
+mod census;
 mod format;
 mod install;
 mod pause;
@@ -14,11 +15,13 @@ mod replica;
 mod sender;
 mod xattrs;
 
+pub use census::{Census, Recount};
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
 pub use format::entry::Point;
 pub use install::{
-    InstallError, Place, install, is_installed, is_occupied, mount_point, promote_files,
+    InstallError, Place, delete, install, is_installed, is_occupied, mount_point, promote_files,
+    swap_in,
 };
 pub use pause::cgroup::{CgroupFreezer, thaw_after_crash};
 pub use pause::{Pause, PauseError};

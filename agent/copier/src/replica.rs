@@ -12,6 +12,7 @@ mod inventory;
 pub(crate) mod layout;
 mod record;
 mod redo;
+mod split;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,12 @@ impl Replica {
 
     pub fn point(&self) -> Option<Point> {
         self.store.manifest.as_ref().map(|it| it.point)
+    }
+
+    /// Returns the size of all files of the point.
+    pub fn size_bytes(&self) -> u64 {
+        let roots = self.store.manifest.iter().flat_map(|it| &it.roots);
+        roots.map(|it| it.census.bytes).fold(0, u64::saturating_add)
     }
 
     /// Receives points from a [`Sender`](crate::Sender) until that closes the stream. After each

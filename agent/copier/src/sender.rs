@@ -57,6 +57,7 @@ pub struct Options {
     pub scratch_folder: PathBuf,
     /// A replica that outlives its connection needs these files, in which the sender counts its
     /// commits: one on each disk with volumes, but outside of them. The paths have no symlinks.
+    /// Without them, the replica also follows a volume that is emptied.
     pub generation_files: Vec<PathBuf>,
 }
 
@@ -229,7 +230,7 @@ impl<S: Read + Write> Sender<S> {
                 self.copy(Pass::Copy, round, checked.dirty_bytes, on_progress)?;
                 break;
             };
-            self.remove_deleted(&paused.roots)?;
+            self.remove_deleted(&paused)?;
 
             if !paused.is_incomplete {
                 return self.commit(paused.roots, time_ms);
@@ -254,7 +255,7 @@ impl<S: Read + Write> Sender<S> {
             }
         }
 
-        self.remove_deleted(&copied.roots)?;
+        self.remove_deleted(&copied)?;
         self.commit(copied.roots, time_ms)
     }
 
@@ -277,10 +278,12 @@ impl<S: Read + Write> Sender<S> {
     /// Scans outside a pause, and sends each block at once.
     fn scan(&mut self, pass: Pass, on_read: &mut dyn FnMut(u64)) -> Result<Summary, SendError> {
         let sources = Source::open_all(&self.options.volumes)?;
-        erasure::check_origins(self.protected(), &sources)?;
+        let previous = self.protected().to_vec();
+        erasure::check_origins(&previous, &sources)?;
 
         let mut send = |it: &Request<'_>| Ok(self.connection.send(it)?);
-        let summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(&sources)?;
+        let summary =
+            Scan::new(pass, &mut self.mirror, &mut send, on_read).run(&sources, &previous)?;
         self.connection.flush()?;
 
         self.read_bytes += summary.read_bytes;
@@ -295,7 +298,8 @@ impl<S: Read + Write> Sender<S> {
         budget_bytes: u64,
     ) -> Result<Option<Summary>, SendError> {
         let sources = Source::open_all(&self.options.volumes)?;
-        erasure::check_origins(self.protected(), &sources)?;
+        let previous = self.protected().to_vec();
+        erasure::check_origins(&previous, &sources)?;
 
         pause.prepare()?;
         let started_at = Instant::now();
@@ -308,7 +312,9 @@ impl<S: Read + Write> Sender<S> {
                 file_clock: stamp::file_clock(),
             };
             let mut keep = |it: &Request<'_>| self.spool.push(it);
-            scanned = Some(Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(&sources));
+            scanned = Some(
+                Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(&sources, &previous),
+            );
         });
         self.pauses.push(started_at.elapsed());
         let held = held.and(pause.verify());
@@ -347,8 +353,12 @@ impl<S: Read + Write> Sender<S> {
     }
 
     /// This must follow a scan without writers, because other scans can miss a renamed file.
-    fn remove_deleted(&mut self, roots: &[Root]) -> Result<(), SendError> {
-        erasure::check_not_emptied(self.protected(), roots)?;
+    fn remove_deleted(&mut self, scanned: &Summary) -> Result<(), SendError> {
+        let outlives_connection = !self.options.generation_files.is_empty();
+        if outlives_connection && let Some(volume) = &scanned.emptied {
+            return Err(SendError::Emptied(volume.clone()));
+        }
+
         self.mirror
             .remove_unseen(&mut |it| Ok(self.connection.send(it)?))
     }

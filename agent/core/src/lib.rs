@@ -18,6 +18,7 @@ pub mod pace;
 pub mod peers;
 pub mod proxy;
 pub mod readiness;
+pub mod replication;
 pub mod reports;
 pub mod start_check;
 pub mod task_machine;

@@ -325,7 +325,7 @@ impl Connection {
                     pause_millis: common::time::millis(pause),
                 }),
                 FromProcess::Failure(text) => Of::Failure(text),
-                FromProcess::Refusal(text) => Of::Refusal(text),
+                FromProcess::Loss(loss) => Of::Loss((&loss).into()),
             };
             send(&self.to_target, message).await?;
         }

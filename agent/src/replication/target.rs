@@ -5,16 +5,18 @@
 
 mod download;
 mod link;
+mod set_aside;
 mod storage;
 
 use super::{Context, FREE_BYTES_MIN, Report, Reports, describe};
 use crate::engine::EngineError;
-use common::Version;
+use agent_core::replication::{self, Step};
 use common::formats::units::{display_bytes, display_duration};
 use common::time::backoff::doubled;
 use common::volume::VolumeName;
 use common::volume::replication::{
-    CopyProgress, Installation, PointTime, ReplicationFailure, ReplicationOrder, ReplicationWork,
+    CopyProgress, Installation, Loss, PointTime, ReplicationFailure, ReplicationOrder,
+    ReplicationWork,
 };
 use copier::{InstallError, ReplicaError};
 use link::{Event, Link};
@@ -23,7 +25,7 @@ use runtime::supervisor::Scope;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::Storage;
+use storage::{Content, Storage};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
@@ -58,9 +60,10 @@ enum TargetError {
     /// The source has sent this text.
     #[error("{0}")]
     Source(String),
-    /// The source has refused the sync with this text.
-    #[error("{0}")]
-    AheadOfHome(String),
+    #[error("the home has lost data that the copy has")]
+    Loss(Loss),
+    #[error("the node no longer has {} (mount its disk, or use another copy)", .0.describe())]
+    Missing(VolumeName),
     #[error("cannot reach the home: {0}")]
     Unreachable(String),
     #[error(transparent)]
@@ -130,16 +133,19 @@ impl Target {
 
         while self.orders.has_changed().is_ok() {
             let order = self.orders.borrow_and_update().clone();
-            self.begin(order.version);
+            replication::begin(&mut self.report.report, &order);
 
             match Box::pin(self.work(&order)).await {
-                Ok(installation) => {
-                    self.report.report.result = installation;
+                Ok(()) => {
                     self.report.report.failure = None;
                     self.publish();
                     drop(self.orders.changed().await);
                 }
                 Err(TargetError::Interrupted) => {}
+                Err(TargetError::Loss(loss)) => {
+                    tracing::warn!(copy = %id, ?loss, "the home has lost data that the copy has");
+                    self.report.report.loss = Some(loss);
+                }
                 Err(error) => {
                     let attempts = self.record_failure(&order, &error);
                     drop(
@@ -153,71 +159,59 @@ impl Target {
         self.reports.send_modify(|all| drop(all.remove(&id)));
     }
 
-    /// Forgets what concerned the previous step.
-    fn begin(&mut self, version: Version) {
-        let report = &mut self.report.report;
-        if report.version != version {
-            report.version = version;
-            report.has_caught_up = false;
-            report.failure = None;
-            report.result = None;
-        }
-    }
+    async fn work(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        let on_disk = self.storage.on_disk(order).await?;
 
-    /// Returns `None` for work without a result.
-    async fn work(
-        &mut self,
-        order: &ReplicationOrder,
-    ) -> Result<Option<Installation>, TargetError> {
-        match order.work {
-            ReplicationWork::Sync => {
-                self.load_point().await?;
-                self.keep_in_sync(order).await
-            }
-            ReplicationWork::Keep => {
-                self.load_point().await?;
-                // A sync that is under way would otherwise block the source.
-                self.finish_pending_sync().await?;
-                Ok(None)
-            }
-            ReplicationWork::Finish => {
-                // A copy is only promoted after the final sync.
-                if !self.storage.is_promoted().await? {
-                    self.sync(order).await?;
+        for step in replication::steps(order, &self.report.report, on_disk) {
+            match step {
+                Step::Inspect => self.inspect(order).await?,
+                Step::Rescue(rescue) => {
+                    self.forget_point().await;
+                    self.report.report.rescued = Some(self.storage.rescue(order, rescue).await?);
                 }
-                self.install(order).await.map(Some)
-            }
-            ReplicationWork::Download => {
-                self.download(order).await?;
-                Ok(Some(Installation::default()))
-            }
-            ReplicationWork::Promote => {
-                if order.keeps_existing() && self.storage.needs_nothing(order).await? {
-                    return Ok(Some(Installation::default()));
+                Step::KeepInSync => self.keep_in_sync(order).await?,
+                Step::SyncStopped => drop(self.sync(order).await?),
+                Step::Download => self.download(order).await?,
+                Step::Install => self.report.report.result = Some(self.install(order).await?),
+                Step::Confirm => self.report.report.result = Some(Installation::default()),
+                Step::Delete => {
+                    self.forget_point().await;
+                    self.report.report.result = Some(self.storage.remove(order).await?);
                 }
-                self.download(order).await?;
-                self.install(order).await.map(Some)
-            }
-            ReplicationWork::Remove => {
-                self.close_link().await;
-                self.report.report.point = None;
-                self.storage.remove(order).await.map(Some)
             }
         }
-    }
-
-    /// Reports the point that an earlier run of the agent has left on the disk.
-    async fn load_point(&mut self) -> Result<(), TargetError> {
-        if self.link.is_none() && self.report.report.point.is_none() {
-            let wall = self.storage.point().await?;
-            self.report.report.point = wall.map(|wall| PointTime { wall, age: None });
-        }
-        self.publish();
         Ok(())
     }
 
+    /// Reports what an earlier order, or an earlier run of the agent, has left on the disk.
+    async fn inspect(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        if self.link.is_none() && self.report.report.point.is_none() {
+            let content = self.storage.content(order).await?;
+
+            let report = &mut self.report.report;
+            report.is_empty = content == Content::Nothing;
+            if let Content::Data { time, size_bytes } = content {
+                report.point = Some(PointTime {
+                    wall: time,
+                    age: None,
+                });
+                report.size_bytes = Some(size_bytes);
+            }
+        }
+        self.publish();
+
+        // A sync that is under way would otherwise block the source.
+        self.finish_pending_sync().await.map(drop)
+    }
+
+    async fn forget_point(&mut self) {
+        self.close_link().await;
+        self.report.report.point = None;
+        self.report.point_since_boot = None;
+    }
+
     /// Ends only with an error or a new order.
-    async fn keep_in_sync<T>(&mut self, order: &ReplicationOrder) -> Result<T, TargetError> {
+    async fn keep_in_sync(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
         loop {
             let started_at = Instant::now();
             let is_consistent = self.sync(order).await?;
@@ -319,6 +313,7 @@ impl Target {
         report.pause = Duration::from_millis(synced.pause_millis);
 
         if synced.is_consistent {
+            report.is_empty = false;
             report.point = Some(pending.point);
             self.report.point_since_boot = Some(pending.since_boot);
         }
@@ -347,7 +342,7 @@ impl Target {
         }
 
         // From here on, the copy is no standby any more.
-        self.report.report.point = None;
+        self.forget_point().await;
         self.storage.install(order).await
     }
 
@@ -377,7 +372,6 @@ impl Target {
             text,
             attempts,
             is_target_unsuitable: error.is_target_unsuitable(),
-            is_ahead_of_home: matches!(error, TargetError::AheadOfHome(_)),
         });
         self.publish();
         attempts
@@ -404,9 +398,12 @@ impl TargetError {
         matches!(
             self,
             TargetError::Occupied(_)
+                | TargetError::Missing(_)
                 | TargetError::NoSpace { .. }
                 | TargetError::Replica(
-                    ReplicaError::DiskFull(_) | ReplicaError::Unsupported { .. }
+                    ReplicaError::DiskFull(_)
+                        | ReplicaError::NoPoint(_)
+                        | ReplicaError::Unsupported { .. }
                 )
                 | TargetError::Install(InstallError::MountPoint(_) | InstallError::NoFolder(_))
         )

@@ -36,8 +36,10 @@ string_enum! {
         Quorum = "quorum",
         /// The tasks of unreachable nodes wait for the end of a network outage.
         FailoverDelayed = "failover-delayed",
-        /// The home of a volume is down, and a standby could take over.
+        /// The home of a volume is down or lacks it, and a copy could take over.
         FailoverPossible = "volume-failover",
+        /// The home has lost data, which a kept copy still has.
+        DataLost = "volume-data-lost",
         NodeDown = "node-down",
         /// The firewall of a node drops packets that the cluster needs.
         Firewall = "firewall",
@@ -151,9 +153,11 @@ impl ProblemKind {
             | Kind::Domain
             | Kind::Versions => ProblemOrigin::Cluster,
             Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
-            Kind::FailoverPossible | Kind::Standby | Kind::Backup | Kind::VolumeMoving => {
-                ProblemOrigin::Volume
-            }
+            Kind::FailoverPossible
+            | Kind::DataLost
+            | Kind::Standby
+            | Kind::Backup
+            | Kind::VolumeMoving => ProblemOrigin::Volume,
             Kind::Firewall
             | Kind::DiskFull
             | Kind::TooHot

@@ -6,9 +6,10 @@
 //! A restore is a replication too. Its target gets the copy from a backup instead of the source.
 
 use super::VolumeName;
+use super::kept::{Kept, KeptReason};
 use super::standby::StandbyPolicy;
 use crate::backup::{BackupRepository, Snapshot, SnapshotId};
-use crate::id::{NodeId, ReplicationId, Version};
+use crate::id::{IdGen, NodeId, ReplicationId, Version};
 use crate::time::{Stamp, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,17 +23,35 @@ pub struct Replication {
     pub volumes: BTreeSet<VolumeName>,
     pub source: NodeId,
     pub target: NodeId,
-    /// Without it, no newer standby replaces the copy.
     pub standby: Option<StandbyPolicy>,
     pub restore: Option<Restore>,
-    /// The copy has data that its home has lost, so no newer standby replaces it either.
-    pub is_ahead_of_home: bool,
+    /// It is set from the step `Kept` on.
+    pub kept: Option<Kept>,
+    /// The copy is plain data that was in the way of an installation. See [`VolumeName::kept_as`].
+    pub is_set_aside: bool,
+    /// The target does this before it goes on with the step.
+    pub rescue: Option<Rescue>,
     pub step: ReplicationStep,
     /// When the step has begun.
     pub since: Stamp,
     /// The log entry with which the step has begun. Decisions and reports name it, so that they
     /// have no effect on a later step.
     pub version: Version,
+}
+
+/// The home has lost data that a copy still has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    pub volumes: BTreeSet<VolumeName>,
+    /// The home has older data, as from an old image of its card. Otherwise it was emptied.
+    pub has_gone_back: bool,
+}
+
+/// Turns what the home has lost into a kept copy, so that the next sync overwrites nothing of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rescue {
+    pub kept_as: ReplicationId,
+    pub loss: Loss,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,8 +88,8 @@ pub enum ReplicationStep {
     Fencing(Initiator),
     /// The target puts the volumes in their places, as they were at its last point.
     Promoting(Initiator),
-    /// The home or the group has changed, or an installation was aborted. The copy stays as it is.
-    Superseded,
+    /// The copy stays as it is. See [`super::kept`].
+    Kept,
     /// The target deletes what is left of its copy. A node deletes a copy for no other reason.
     Removing,
 }
@@ -95,6 +114,8 @@ pub struct ReplicationOrder {
     pub every: Duration,
     pub max_pause: Duration,
     pub restore: Option<RestoreOrder>,
+    pub is_set_aside: bool,
+    pub rescue: Option<Rescue>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,8 +128,8 @@ pub struct RestoreOrder {
 pub struct ReplicatedVolume {
     pub name: VolumeName,
     pub labels: BTreeMap<String, String>,
-    /// The target was the home before, so data in the volume's place is no reason to refuse.
-    pub has_old_copy: bool,
+    /// The managers know of data in the volume's place, so that is no reason to refuse.
+    pub has_listed_data: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,7 +152,8 @@ pub enum ReplicationWork {
 pub struct ReplicationReport {
     /// The version of the order.
     pub version: Version,
-    /// It is `None` until the first copy is complete.
+    /// It is `None` until the first copy is complete. For data that was set aside, it is the time
+    /// of the last change.
     pub point: Option<PointTime>,
     /// The size of the volumes. It is `None` until the source has reported it.
     pub size_bytes: Option<u64>,
@@ -143,6 +165,19 @@ pub struct ReplicationReport {
     pub failure: Option<ReplicationFailure>,
     /// It is set once the work `Finish`, `Download`, `Promote` or `Remove` is done.
     pub result: Option<Installation>,
+    /// The target has looked at its disk, and the copy has no data that could be used.
+    pub is_empty: bool,
+    /// The source has refused a sync. The target waits for an order with a [`Rescue`].
+    pub loss: Option<Loss>,
+    /// It is set once the rescue is done.
+    pub rescued: Option<Rescued>,
+}
+
+/// The kept copy that a [`Rescue`] has made.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rescued {
+    pub time: WallTime,
+    pub size_bytes: u64,
 }
 
 /// The copy contains all that was written before this time.
@@ -168,10 +203,8 @@ pub struct ReplicationFailure {
     pub text: String,
     /// How many attempts in a row have failed.
     pub attempts: u32,
-    /// The target lacks space or has other data in the way, so another node may do better.
+    /// The target lacks space or its copy, or has other data in the way. Another may do better.
     pub is_target_unsuitable: bool,
-    /// The home has lost data that the copy has, and refuses to overwrite it.
-    pub is_ahead_of_home: bool,
 }
 
 /// What the target has changed outside of its copy.
@@ -179,13 +212,18 @@ pub struct ReplicationFailure {
 pub struct Installation {
     /// These volumes are in their places.
     pub installed: BTreeSet<VolumeName>,
-    /// Other data was in the places of these volumes. See [`VolumeName::set_aside_by`].
+    /// Other data was in the places of these volumes. See [`ReplicationId::of_set_aside`].
     pub set_aside: BTreeSet<VolumeName>,
 }
 
 impl ReplicationStep {
     pub fn is_move(self) -> bool {
         matches!(self, Self::Copying | Self::Stopping | Self::Finishing)
+    }
+
+    /// Whether the copy gets changes from the source.
+    pub fn syncs(self) -> bool {
+        self == Self::Standby || self.is_move()
     }
 
     pub fn is_failover(self) -> bool {
@@ -237,19 +275,33 @@ impl Replication {
         }
     }
 
-    /// Whether it is a standby that its home does not update, because that would lose data.
-    pub fn is_refused_standby(&self) -> bool {
-        self.step == ReplicationStep::Standby && self.is_ahead_of_home
-    }
-
     pub fn overlaps(&self, volumes: &BTreeSet<VolumeName>) -> bool {
         !self.volumes.is_disjoint(volumes)
     }
 }
 
+impl Loss {
+    pub fn reason(&self) -> KeptReason {
+        if self.has_gone_back {
+            KeptReason::WentBack
+        } else {
+            KeptReason::Emptied
+        }
+    }
+}
+
+impl ReplicationId {
+    /// Returns the ID of the kept copy with what was in the way of this replication.
+    #[must_use]
+    pub fn of_set_aside(self) -> ReplicationId {
+        IdGen::from_seed(self.0).replication()
+    }
+}
+
 impl VolumeName {
-    /// Returns the name or path that data gets if it is in the way of this replication.
-    pub fn set_aside_by(&self, replication: ReplicationId) -> VolumeName {
-        VolumeName::new(format!("{}-old-{replication:.5}", self.source()))
+    /// Returns the name or path that the data has while it is set aside as this kept copy.
+    #[must_use]
+    pub fn kept_as(&self, id: ReplicationId) -> VolumeName {
+        VolumeName::new(format!("{}-kept-{id}", self.source()))
     }
 }

@@ -69,15 +69,6 @@ pub enum BadStandbyPolicy {
     LossWithinInterval,
 }
 
-/// Which copies a failover may use. By default, it may use all.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct CopyFilter {
-    /// A name, an ID or a prefix of an ID.
-    pub node: Option<String>,
-    /// A copy that no longer follows the home can have data that the home has lost.
-    pub only_outdated: bool,
-}
-
 impl Default for StandbyPolicy {
     fn default() -> StandbyPolicy {
         StandbyPolicy {

@@ -5,6 +5,7 @@ use common::formats::units::{display_age, display_bytes};
 use proto::v1::volume_copy::State as CopyState;
 use proto::v1::volume_holder::State;
 use proto::v1::{VolumeCopy, VolumeHolder, VolumeView};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub fn home(volume: &VolumeView) -> String {
@@ -13,7 +14,22 @@ pub fn home(volume: &VolumeView) -> String {
 
 /// Leaves out the standbys.
 pub fn other_copies(volume: &VolumeView) -> String {
-    holders(volume, |it| !it.is_home)
+    let others = volume
+        .holders
+        .iter()
+        .filter(|it| !it.is_home && !it.is_kept_copy);
+    let mut texts: Vec<String> = others.map(node).collect();
+
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for copy in &volume.kept_copies {
+        *counts.entry(&copy.node_name).or_default() += 1;
+    }
+    texts.extend(
+        counts
+            .iter()
+            .map(|(node, count)| format!("{node} ({count} kept)")),
+    );
+    texts.join(", ")
 }
 
 pub fn nodes(volume: &VolumeView) -> String {
@@ -30,8 +46,7 @@ fn node(holder: &VolumeHolder) -> String {
     let remark = match holder.state() {
         _ if holder.node_removed => "on a removed node",
         State::Leaving | State::Lost => holder_state(holder),
-        State::Kept if holder.is_old_copy || holder.is_diverged => holder_state(holder),
-        State::Kept | State::Unspecified if holder.is_stray => "stray",
+        State::Kept | State::Unspecified if holder.is_kept_copy => "kept",
         State::Kept | State::Unspecified if holder.node_down => "down",
         State::Kept | State::Unspecified => return holder.node_name.clone(),
     };
@@ -60,8 +75,6 @@ fn copy(copy: &VolumeCopy) -> String {
         (CopyState::Moving | CopyState::FailingOver, _) => "becoming the home".to_owned(),
         (CopyState::Restoring, _) => "restoring".to_owned(),
         _ if copy.node_down => "down".to_owned(),
-        (CopyState::Outdated, Some(age)) => format!("outdated, {age}"),
-        (CopyState::Outdated, None) => "outdated".to_owned(),
         (CopyState::Standby | CopyState::Unspecified, Some(age)) => age,
         (CopyState::Standby | CopyState::Unspecified, None) => "incomplete".to_owned(),
     };

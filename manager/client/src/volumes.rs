@@ -3,7 +3,7 @@
 use crate::connection::{Client, Risks};
 use crate::error::Error;
 use common::Name;
-use common::volume::standby::{CopyFilter, StandbyPolicyUpdate};
+use common::volume::standby::StandbyPolicyUpdate;
 use proto::v1;
 use std::collections::BTreeMap;
 
@@ -68,16 +68,38 @@ impl Client {
     pub async fn fail_over_volume(
         &self,
         volume: &str,
-        filter: &CopyFilter,
+        node: Option<&str>,
         risks: Risks,
     ) -> Result<(), Error> {
         let request = v1::FailOverVolumeRequest {
             volume: volume.to_owned(),
-            node: filter.node.clone().unwrap_or_default(),
-            only_outdated: filter.only_outdated,
+            node: node.unwrap_or_default().to_owned(),
             is_confirmed: risks.are_accepted(),
         };
         let response = self.control().await?.fail_over_volume(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    /// Starts to put a kept copy in the place of the data in use.
+    pub async fn use_kept_copy(&self, id: &str, risks: Risks) -> Result<(), Error> {
+        let request = v1::KeptCopyRequest {
+            id: id.to_owned(),
+            is_confirmed: risks.are_accepted(),
+        };
+        let response = self.control().await?.use_kept_copy(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    pub async fn remove_kept_copy(&self, id: &str, risks: Risks) -> Result<(), Error> {
+        let request = v1::KeptCopyRequest {
+            id: id.to_owned(),
+            is_confirmed: risks.are_accepted(),
+        };
+        let response = self.control().await?.remove_kept_copy(request).await?;
 
         self.read(response);
         Ok(())

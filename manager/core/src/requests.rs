@@ -14,6 +14,7 @@ pub mod image_updates;
 pub mod image_versions;
 pub mod images;
 pub mod joining;
+pub mod kept_copies;
 pub mod networks;
 mod nodes;
 pub mod rebalancing;

@@ -16,6 +16,7 @@ mod feature_level;
 mod floating_addresses;
 pub mod homes;
 pub mod image_updates;
+pub mod kept_copies;
 pub mod lookup;
 pub mod networks;
 mod node_tasks;

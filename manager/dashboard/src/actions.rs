@@ -10,7 +10,6 @@ use common::cluster::alert::ReceiverKind;
 use common::formats::units::display_bytes;
 use common::image::ResolveImage;
 use common::node::Availability;
-use common::volume::standby::CopyFilter;
 use std::sync::Arc;
 
 /// With this field, a form accepts the risks that the visitor has seen.
@@ -142,10 +141,7 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
                 .await?
         }
         Action::CancelMove => client.cancel_volume_move(subject).await?,
-        Action::FailOver => {
-            let any_copy = CopyFilter::default();
-            client.fail_over_volume(subject, &any_copy, risks).await?;
-        }
+        Action::FailOver => client.fail_over_volume(subject, None, risks).await?,
         Action::BackUp => drop(client.start_backup().await?),
         Action::PruneImages => return prune_images(client).await,
 

@@ -5,10 +5,10 @@ use super::retry::retry_on_conflict;
 use super::risks::Confirmation;
 use crate::cluster::ClusterHandle;
 use common::IdGen;
-use common::volume::standby::{CopyFilter, StandbyPolicyUpdate};
+use common::volume::standby::StandbyPolicyUpdate;
 use manager_core::planner::draft::Draft;
-use manager_core::requests::RequestError;
 use manager_core::requests::replications::{self, Proposal};
+use manager_core::requests::{RequestError, kept_copies};
 
 pub(crate) async fn start_move(
     cluster: &ClusterHandle,
@@ -36,11 +36,30 @@ pub(crate) async fn empty_node(
 pub(crate) async fn fail_over(
     cluster: &ClusterHandle,
     volume: String,
-    filter: CopyFilter,
+    node: Option<String>,
     confirmation: Confirmation,
 ) -> OperationResult {
-    let decide =
-        move |draft: &Draft<'_>, _: &mut IdGen| replications::fail_over(draft, &volume, &filter);
+    let decide = move |draft: &Draft<'_>, _: &mut IdGen| {
+        replications::fail_over(draft, &volume, node.as_deref())
+    };
+    propose(cluster, confirmation, decide).await
+}
+
+pub(crate) async fn use_kept_copy(
+    cluster: &ClusterHandle,
+    id: String,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let decide = move |draft: &Draft<'_>, _: &mut IdGen| kept_copies::put_to_use(draft, &id);
+    propose(cluster, confirmation, decide).await
+}
+
+pub(crate) async fn remove_kept_copy(
+    cluster: &ClusterHandle,
+    id: String,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let decide = move |draft: &Draft<'_>, _: &mut IdGen| kept_copies::remove(draft, &id);
     propose(cluster, confirmation, decide).await
 }
 

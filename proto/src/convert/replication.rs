@@ -6,8 +6,8 @@ use crate::{limits, v1};
 use common::ReplicationId;
 use common::volume::VolumeName;
 use common::volume::replication::{
-    CopyProgress, Installation, PointTime, ReplicatedVolume, ReplicationFailure, ReplicationOrder,
-    ReplicationReport, ReplicationWork, Restore, RestoreOrder,
+    CopyProgress, Installation, Loss, PointTime, ReplicatedVolume, ReplicationFailure,
+    ReplicationOrder, ReplicationReport, ReplicationWork, Rescue, Rescued, Restore, RestoreOrder,
 };
 use common::volume::standby::{FailoverMode, StandbyPolicy, StandbyPolicyUpdate};
 use std::collections::BTreeMap;
@@ -19,6 +19,9 @@ same_messages! {
     "order.volumes": ReplicatedVolume;
     "order.restore": RestoreOrder;
     "order.restore.restore": Restore;
+    "order.rescue": Rescue;
+    "loss": Loss;
+    "report.rescued": Rescued;
     "report": ReplicationReport;
     "report.point": PointTime;
     "report.progress": CopyProgress;

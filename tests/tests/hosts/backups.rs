@@ -101,9 +101,8 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     let in_task = skep(&lab, "exec app_db /testbox cat /data/row").ok();
     assert_eq!(in_task, "second");
     assert_eq!(host.shell(LIST_FILES).ok(), files);
-    let listed = skep(&lab, "volume ls -q").lines();
-    let set_aside = listed.iter().find(|it| it.starts_with("app_rows-old-"));
-    let set_aside = set_aside.expect("the replaced data is listed");
+    let kept = skep(&lab, "volume kept ls -q app_rows").ok();
+    let set_aside = &format!("app_rows-kept-{kept}");
     assert_eq!(in_volume(host, set_aside, "cat row"), "third");
 
     // A target that is gone is a problem until a backup succeeds. That one replaces the first.

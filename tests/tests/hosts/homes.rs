@@ -154,8 +154,8 @@ fn no_command_separates_a_task_from_its_data() {
     skep(&lab, "service scale --yes data_named=2").ok();
     skep(&lab, "service scale data_named=1").ok();
     let copy = volume(&lab, "data_rows", "Copies");
-    let stray = copy.strip_suffix(" (stray)").expect("the copy is marked");
-    skep(&lab, &format!("volume rm --node {stray} data_rows")).ok();
+    let kept = copy.strip_suffix(" (1 kept)").expect("the copy is marked");
+    skep(&lab, &format!("volume rm --node {kept} data_rows")).ok();
     assert_eq!(volume(&lab, "data_rows", "Nodes"), "rasp3");
 
     let refusal = skep(&lab, "node update --availability drain rasp3").refused();

@@ -69,3 +69,4 @@ mod updates;
 mod volumes;
 mod why;
 mod workshop;
+mod writers;

@@ -55,6 +55,20 @@ fn column(lab: &Lab, key: &str) -> String {
     found.map_or(String::new(), |it| text(it, key).to_owned())
 }
 
+/// Waits for a kept copy on the node with this word in its reason, and returns its ID.
+fn kept_copy(lab: &Lab, node: &str, reason: &str) -> String {
+    let find = || {
+        let copies = rows(lab.host(1), &["volume", "kept", "ls"]);
+        let found = copies
+            .iter()
+            .find(|it| text(it, "Node") == node && text(it, "Reason").contains(reason));
+        found.map(|it| text(it, "ID").to_owned())
+    };
+
+    lab.wait_for("the copy is kept", WAIT_LIMIT, || find().is_some());
+    find().expect("it stays")
+}
+
 /// Returns the count in the node's copy of the volume.
 fn count_on(host: &Host) -> u64 {
     let folder = "$(docker volume inspect -f '{{.Mountpoint}}' app_rows)";
@@ -116,15 +130,13 @@ fn a_move_takes_all_data_along_and_overwrites_nothing() {
     target.shell("rm -r /var/lib/app").ok();
 
     let output = skep(&lab, "volume mv app_rows rasp3").ok();
-    assert!(
-        output.contains("rasp2 keeps the old copy for 7 days"),
-        "{output}"
-    );
+    assert!(output.contains("rasp2 keeps a copy"), "{output}");
     assert_eq!(count_at_start(&lab, 2), count_on(lab.host(2)));
     assert_eq!(target.shell(LIST_FILES).ok(), files);
-    assert_eq!(column(&lab, "Copies"), "rasp2 (old copy)");
+    assert_eq!(column(&lab, "Copies"), "rasp2 (1 kept)");
 
-    // On the way back, the old copies are in the way.
+    // On the way back, the kept copy is in the way, with an edit that is nowhere else.
+    lab.host(2).shell("echo edited >/var/lib/app/settings").ok();
     skep(
         &lab,
         "node update --availability drain --move-volumes rasp3",
@@ -134,13 +146,32 @@ fn a_move_takes_all_data_along_and_overwrites_nothing() {
     assert_eq!(containers(target, "app_db"), [""; 0]);
     assert_eq!(lab.host(2).shell(LIST_FILES).ok(), files);
 
-    let set_aside = lab.host(2).shell("cat /var/lib/app/settings-old-*").ok();
-    assert_eq!(set_aside, "setting");
+    let set_aside = kept_copy(&lab, "rasp2", "move");
+    let listed = skep(&lab, "volume kept ls").ok();
+    assert!(
+        listed
+            .lines()
+            .any(|it| it.starts_with(&set_aside) && it.contains("never")),
+        "{listed}"
+    );
 
-    let volumes = rows(lab.host(1), &["volume", "ls"]);
-    let is_set_aside = |it: &&_| text(it, "Name").starts_with("app_rows-old-");
-    let set_aside = volumes.iter().find(is_set_aside).expect("it is listed");
-    assert_eq!(text(set_aside, "Nodes"), "rasp2");
+    skep(&lab, &format!("volume kept use --yes {set_aside}")).ok();
+    assert_eq!(
+        lab.host(2).shell("cat /var/lib/app/settings").ok(),
+        "edited"
+    );
+
+    let replaced = kept_copy(&lab, "rasp2", "other data");
+    let question = skep(&lab, &format!("volume kept rm {replaced}")).refused();
+    assert!(question.contains("nowhere else"), "{question}");
+
+    skep(&lab, &format!("volume kept rm --yes {replaced}")).ok();
+    lab.wait_for("the node has deleted it", WAIT_LIMIT, || {
+        !lab.host(2)
+            .shell("ls /var/lib/app; docker volume ls -q")
+            .ok()
+            .contains("-kept-")
+    });
 }
 
 #[test]
@@ -177,29 +208,34 @@ fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
         ready(manager) == 3
     });
     lab.wait_for("it gets a standby", WAIT_LIMIT, || has_standby_on("rasp2"));
-    assert_eq!(column(&lab, "Copies"), "rasp2 (diverged)");
+    assert_eq!(column(&lab, "Copies"), "rasp2 (1 kept)");
     assert_eq!(containers(lab.host(2), "app_db"), [""; 0]);
 
-    // A home that has lost its files does not erase the standby, so a failover brings them back.
+    // One volume loses its files, and gets new ones before the next sync. The others go on.
+    // No sync may see a part of the deletion, so the standby is away meanwhile.
+    lab.host(2).kill_daemon(Signal::SIGKILL);
     lab.host(3)
-        .shell("mv /var/lib/app/files /var/lib/app/lost && mkdir /var/lib/app/files")
+        .shell("cd /var/lib/app/files && rm -r * && echo new >large")
         .ok();
-    lab.wait_for("the standby refuses the empty folder", WAIT_LIMIT, || {
-        skep(&lab, "volume inspect app_rows")
-            .ok()
-            .contains("was replaced on its home")
-    });
-    let question = skep(&lab, "volume failover app_rows").refused();
-    assert!(question.contains("without the changes after"), "{question}");
+    lab.host(2).start_daemon(Daemon::Full);
 
-    skep(&lab, "volume failover --yes app_rows").ok();
+    let emptied = kept_copy(&lab, "rasp2", "emptied");
+    let problems = skep(&lab, "status").stdout;
+    assert!(
+        problems.contains("/var/lib/app/files was emptied"),
+        "{problems}"
+    );
+    wait_synced(&lab);
+
+    let put_to_use = format!("volume kept use --yes {emptied}");
+    let refusal = skep(&lab, &put_to_use).refused();
+    assert!(refusal.contains("first run `skep volume mv"), "{refusal}");
+
+    skep(&lab, "volume mv app_rows rasp2").ok();
+    skep(&lab, &put_to_use).ok();
     wait_running(&lab, manager, "app_db", 1);
     assert_eq!(lab.host(2).shell(LIST_FILES).ok(), files);
-    let listed = skep(&lab, "volume ls -q").ok();
-    assert!(
-        listed.contains("app_rows-old-"),
-        "the diverged data is gone: {listed}"
-    );
+    kept_copy(&lab, "rasp2", "failover");
 }
 
 #[test]
@@ -215,9 +251,6 @@ fn a_home_that_joins_again_gets_a_standby_that_works() {
         complete_copies() == 1
     });
 
-    let refusal = skep(&lab, "volume failover --outdated app_rows").refused();
-    assert!(refusal.contains("has no outdated copy"), "{refusal}");
-
     home.skep(&["leave"]).ok();
     home.shell("echo from an old image >/var/lib/app/settings")
         .ok();
@@ -226,17 +259,17 @@ fn a_home_that_joins_again_gets_a_standby_that_works() {
     home.skep(&["join", "--token", &token, &manager.current_address()])
         .ok();
 
+    let previous = kept_copy(&lab, "rasp3", "other data");
     lab.wait_for("a new one is complete", WAIT_LIMIT, || {
-        complete_copies() == 2
+        complete_copies() == 1
     });
-    assert_eq!(column(&lab, "Standby").matches("outdated").count(), 1);
 
     assert!(count_at_start(&lab, 2) > 0);
     let problems = skep(&lab, "status").stdout;
     assert!(!problems.contains("standby"), "{problems}");
 
     // Both copies are on the same node.
-    skep(&lab, "volume failover --yes --outdated app_rows").ok();
+    skep(&lab, &format!("volume kept use --yes {previous}")).ok();
     let settings = lab.host(3).shell("cat /var/lib/app/settings").ok();
     assert_eq!(settings, "setting");
 }
@@ -262,9 +295,11 @@ fn a_home_with_an_old_image_of_its_card_does_not_overwrite_the_standby() {
 
     lab.wait_for("the status names the cause", WAIT_LIMIT, || {
         let problems = skep(&lab, "status").stdout;
-        problems.contains("has data that its home lacks") && problems.contains("an old image")
+        problems.contains("has gone back to older data") && problems.contains("an old image")
     });
 
-    skep(&lab, "volume failover --yes app_rows").ok();
+    wait_synced(&lab);
+    let newer = kept_copy(&lab, "rasp3", "went back");
+    skep(&lab, &format!("volume kept use --yes {newer}")).ok();
     assert_eq!(lab.host(3).shell("cat /var/lib/app/settings").ok(), "newer");
 }

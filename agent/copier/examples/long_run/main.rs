@@ -86,7 +86,7 @@ fn options(folder: &Path, max_pause: Duration) -> Options {
         volumes: vec![volume],
         max_pause,
         scratch_folder: folder.to_owned(),
-        generation_files: vec![folder.join("generation")],
+        generation_files: Vec::new(),
     }
 }
 

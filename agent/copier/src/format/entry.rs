@@ -2,6 +2,7 @@
 
 use super::FormatError;
 use super::block::{self, BLOCKS_MAX};
+use crate::Census;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::ffi::OsStr;
@@ -41,8 +42,15 @@ pub(crate) struct Root {
     /// The name of this entry is that of the volume.
     pub(crate) entry: Entry,
     pub(crate) origin: Origin,
-    /// Whether the volume contains anything but folders.
-    pub(crate) has_files: bool,
+    pub(crate) census: Census,
+}
+
+impl Root {
+    pub(crate) fn volume_name(&self) -> String {
+        let name = self.entry.display_name();
+        name.trim_end_matches(crate::sender::source::FILE_SUFFIX)
+            .to_owned()
+    }
 }
 
 /// Identifies a folder of the source. Device numbers can change in a reboot, so they are left out.

@@ -359,7 +359,7 @@ fn root(entry: Entry) -> Root {
             inode: 2,
             created: Timestamp::default(),
         },
-        has_files: true,
+        census: crate::Census::default(),
     }
 }
 

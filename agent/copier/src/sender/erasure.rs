@@ -1,18 +1,18 @@
 //! Keeps a source that has lost its data from erasing the replica too.
 //!
 //! After an unmount, the path of a volume leads to another folder, in which a database may even
-//! have created new files. After a mistaken `rm`, it leads to the same folder without files.
+//! have created new files. [`crate::census`] notices a mistaken `rm`.
 
 use super::error::SendError;
 use super::generation;
-use super::source::{FILE_SUFFIX, Source};
+use super::source::Source;
 use crate::format::entry::{Manifest, Root};
 use std::path::PathBuf;
 
 /// Checks that each volume of the replica is still the folder from which it was copied.
 pub(super) fn check_origins(protected: &[Root], sources: &[Source<'_>]) -> Result<(), SendError> {
-    for root in protected.iter().filter(|it| it.has_files) {
-        let name = volume_name(root);
+    for root in protected.iter().filter(|it| it.census.files > 0) {
+        let name = root.volume_name();
         let is_its_source = |it: &&Source<'_>| it.name.as_bytes() == *root.entry.name;
         let Some(source) = sources.iter().find(is_its_source) else {
             return Err(SendError::Omitted(name));
@@ -24,23 +24,13 @@ pub(super) fn check_origins(protected: &[Root], sources: &[Source<'_>]) -> Resul
     Ok(())
 }
 
-pub(super) fn check_not_emptied(protected: &[Root], scanned: &[Root]) -> Result<(), SendError> {
-    for root in scanned.iter().filter(|it| !it.has_files) {
-        let had_files = |it: &Root| it.entry.name == root.entry.name && it.has_files;
-        if protected.iter().any(had_files) {
-            return Err(SendError::Emptied(volume_name(root)));
-        }
-    }
-    Ok(())
-}
-
 /// Checks that the replica has no files from a time that the source does not know.
 pub(super) fn check_not_older(
     replica: &Manifest,
     sources: &[Source<'_>],
     generation_files: &[PathBuf],
 ) -> Result<(), SendError> {
-    let has_files = replica.roots.iter().any(|it| it.has_files);
+    let has_files = replica.roots.iter().any(|it| it.census.files > 0);
     if !has_files || !generation::is_behind(generation_files, replica.generation)? {
         return Ok(());
     }
@@ -48,11 +38,4 @@ pub(super) fn check_not_older(
     // A disk that is not mounted lacks the generation too, and has another remedy.
     check_origins(&replica.roots, sources)?;
     Err(SendError::OlderThanReplica)
-}
-
-fn volume_name(root: &Root) -> String {
-    root.entry
-        .display_name()
-        .trim_end_matches(FILE_SUFFIX)
-        .to_owned()
 }

@@ -27,7 +27,7 @@ pub enum SendError {
     EntryTooLarge(PathBuf),
     #[error("{0} has changed while its tasks did not run (stop other programs that write to it)")]
     OtherWriter(PathBuf),
-    #[error("volume {0} has no files, but its copy has (mount its disk, or make a new copy)")]
+    #[error("volume {0} has lost most of what its copy has (make a new copy)")]
     Emptied(String),
     #[error("volume {0} is not the folder that was copied (mount its disk, or make a new copy)")]
     Replaced(String),
@@ -56,14 +56,6 @@ pub enum SendError {
 }
 
 impl SendError {
-    /// Whether the sender has refused to overwrite data that only the replica has.
-    pub fn is_replica_ahead(&self) -> bool {
-        matches!(
-            self,
-            Self::Emptied(_) | Self::Replaced(_) | Self::Omitted(_) | Self::OlderThanReplica
-        )
-    }
-
     /// Whether the sender is unusable after this error. The others leave it in step with the
     /// replica, so it can try again without comparing all blocks.
     pub fn ends_connection(&self) -> bool {

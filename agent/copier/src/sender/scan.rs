@@ -9,6 +9,7 @@ use super::error::SendError;
 use super::mirror::{Mirror, Output};
 use super::source::{self, Source};
 use super::stamp::{Stamp, State};
+use crate::Recount;
 use crate::format::block::{self, BLOCK_BYTES};
 use crate::format::entry::{Content, DEPTH_MAX, Device, Entry, Kind, Metadata};
 use crate::format::entry::{PERMISSION_BITS, Root, Timestamp, Xattr};
@@ -51,6 +52,8 @@ pub(super) enum Pass {
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) roots: Vec<Root>,
+    /// The name of a volume that has lost most of what the replica has.
+    pub(super) emptied: Option<String>,
     /// For each volume, a sum of all stamps, which changes if any entry does.
     pub(super) fingerprints: Vec<u64>,
     /// Whether the scan has left out a file that is not clean.
@@ -78,7 +81,7 @@ pub(super) struct Scan<'a> {
     depth: usize,
     /// These two describe the current volume so far.
     fingerprint: u64,
-    has_files: bool,
+    recount: Recount,
 }
 
 /// A name in an open folder.
@@ -108,11 +111,16 @@ impl<'a> Scan<'a> {
             path: PathBuf::new(),
             depth: 0,
             fingerprint: 0,
-            has_files: false,
+            recount: Recount::default(),
         }
     }
 
-    pub(super) fn run(mut self, sources: &[Source<'_>]) -> Result<Summary, SendError> {
+    /// `previous` are the volumes of the replica's point.
+    pub(super) fn run(
+        mut self,
+        sources: &[Source<'_>],
+        previous: &[Root],
+    ) -> Result<Summary, SendError> {
         self.mirror.start_scan();
 
         let makes_files_clean = matches!(self.pass, Pass::Check | Pass::Copy);
@@ -124,7 +132,15 @@ impl<'a> Scan<'a> {
         }
 
         for source in sources {
+            let root = previous
+                .iter()
+                .find(|it| *it.entry.name == source.name.as_bytes());
+            self.recount = Recount::after(root.map(|it| it.census).unwrap_or_default());
+
             self.scan_volume(source)?;
+            if self.recount.shows_loss() {
+                self.summary.emptied = Some(source.volume.name.clone());
+            }
         }
         Ok(self.summary)
     }
@@ -135,7 +151,6 @@ impl<'a> Scan<'a> {
             self.path.pop();
         }
         self.fingerprint = 0;
-        self.has_files = false;
 
         let Some(mut entry) = self.scan_entry(source, source.folder.as_fd(), OsStr::new("."))?
         else {
@@ -153,7 +168,7 @@ impl<'a> Scan<'a> {
         self.summary.roots.push(Root {
             entry,
             origin: source.origin(),
-            has_files: self.has_files,
+            census: self.recount.census(),
         });
         Ok(())
     }
@@ -191,7 +206,10 @@ impl<'a> Scan<'a> {
         let Some(kind) = self.scan_content(found, stamp)? else {
             return Ok(None);
         };
-        self.has_files |= !matches!(kind, Kind::Folder(_));
+        if !matches!(kind, Kind::Folder(_)) {
+            self.recount
+                .add_file(files::stored_bytes(&status), source::created_nanos(&status));
+        }
 
         Ok(Some(Entry {
             name: ByteBuf::from(name.as_bytes()),

@@ -189,6 +189,16 @@ pub(super) fn open_listed(
     opened.map(File::from)
 }
 
+pub(super) fn created_nanos(status: &Statx) -> i64 {
+    let Timestamp {
+        seconds,
+        nanoseconds,
+    } = created(status);
+    seconds
+        .saturating_mul(1_000_000_000)
+        .saturating_add(nanoseconds.into())
+}
+
 fn created(status: &Statx) -> Timestamp {
     if status.stx_mask & StatxFlags::BTIME.bits() == 0 {
         return Timestamp::default();

@@ -1,9 +1,15 @@
 //! A source that has lost its data does not erase the replica.
 
 use crate::support::mount::Mount;
-use crate::support::{GENERATION_FILE, Group};
-use copier::SendError;
+use crate::support::{GENERATION_FILE, Group, wait_for_tick};
+use copier::{Replica, SendError};
 use std::fs;
+
+fn protected_group() -> Group {
+    let mut group = Group::new();
+    group.options.generation_files = vec![group.outside(GENERATION_FILE)];
+    group
+}
 
 #[test]
 fn a_lost_volume_is_refused() {
@@ -30,7 +36,7 @@ fn a_lost_volume_is_refused() {
     ];
 
     for (lose, is_expected) in cases {
-        let mut group = Group::new();
+        let mut group = protected_group();
         group.write("a/file", "content");
         group.write("b/folder/file", "content");
         let mut link = group.connect();
@@ -59,7 +65,7 @@ fn copy(group: &Group, content: &str) {
 
 #[test]
 fn a_source_from_an_old_image_is_refused() {
-    let mut group = Group::new();
+    let mut group = protected_group();
     let file = group.outside(GENERATION_FILE);
     let on_other_disk = group.outside("other-disk");
     group.options.generation_files.insert(0, on_other_disk);
@@ -88,7 +94,7 @@ fn a_source_from_an_old_image_is_refused() {
 
 #[test]
 fn a_replica_that_is_behind_is_brought_up_to_date() {
-    let group = Group::new();
+    let group = protected_group();
     copy(&group, "first");
 
     // The source has recorded commits that the replica has lost, or never got.
@@ -99,7 +105,7 @@ fn a_replica_that_is_behind_is_brought_up_to_date() {
 
 #[test]
 fn a_deleted_count_does_not_start_again() {
-    let group = Group::new();
+    let group = protected_group();
     let file = group.outside(GENERATION_FILE);
     copy(&group, "old");
     let in_image = fs::read(&file).unwrap();
@@ -116,7 +122,7 @@ fn a_deleted_count_does_not_start_again() {
 
 #[test]
 fn the_count_is_not_written_through_a_symlink() {
-    let group = Group::new();
+    let group = protected_group();
     let victim = group.outside("victim");
     fs::create_dir(&victim).unwrap();
     fs::write(victim.join("generation"), "untouched").unwrap();
@@ -128,7 +134,7 @@ fn the_count_is_not_written_through_a_symlink() {
 
 #[test]
 fn a_source_that_cannot_record_its_commits_is_still_copied() {
-    let mut group = Group::new();
+    let mut group = protected_group();
     // Not even root can create a folder there.
     group.options.generation_files = vec!["/proc/copies/generation".into()];
 
@@ -139,7 +145,7 @@ fn a_source_that_cannot_record_its_commits_is_still_copied() {
 #[test]
 #[ignore = "needs root for mounts: run deploy/test"]
 fn an_unmount_and_a_nested_mount_are_refused() {
-    let group = Group::new();
+    let group = protected_group();
     group.write("a/file", "under the mount");
     let mount = Mount::in_memory("tmpfs", &group.path("a"));
     group.write("a/file", "content");
@@ -155,4 +161,40 @@ fn an_unmount_and_a_nested_mount_are_refused() {
     assert!(matches!(link.try_sync(), Err(SendError::Replaced(_))));
     link.close().unwrap();
     group.stored().assert_equals(&previous);
+}
+
+#[test]
+fn what_was_replaced_between_two_syncs_is_split_off_and_the_rest_goes_on() {
+    let group = protected_group();
+    let fill = |content| (0..20).for_each(|it| group.write(format!("b/table{it}"), content));
+    fill("rows");
+    copy(&group, "first");
+
+    wait_for_tick();
+    (0..20).for_each(|it| fs::remove_file(group.path(format!("b/table{it}"))).unwrap());
+    fill("none");
+
+    let mut link = group.connect();
+    assert!(matches!(link.try_sync(), Err(SendError::Emptied(it)) if it == "b"));
+    link.close().unwrap();
+
+    // The second time is as after a crash.
+    let kept = group.outside("kept");
+    for _ in 0..2 {
+        let names = [("b".to_owned(), "lost".to_owned())].into();
+        Replica::open(&group.replica)
+            .unwrap()
+            .split_off(&names, &kept)
+            .unwrap();
+    }
+
+    copy(&group, "second");
+
+    let files = Replica::promote(&kept).unwrap();
+    for number in 0..20 {
+        assert_eq!(
+            fs::read(files.join(format!("lost/table{number}"))).unwrap(),
+            b"rows"
+        );
+    }
 }

@@ -69,7 +69,7 @@ impl Group {
                 volumes: vec![volume("a"), volume("b")],
                 max_pause: WAIT_LIMIT,
                 scratch_folder: folder.path().to_owned(),
-                generation_files: vec![folder.path().join(GENERATION_FILE)],
+                generation_files: Vec::new(),
             },
             replica: folder.path().join("replica"),
             folder,

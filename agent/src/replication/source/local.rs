@@ -99,7 +99,10 @@ async fn sync(
                 instructions.push(request());
             }
             FromProcess::Synced { .. } => return Err(SourceError::TooBusy(max_pause)),
-            FromProcess::Failure(text) | FromProcess::Refusal(text) => {
+            FromProcess::Loss(_) => {
+                unreachable!("a new copy has no data that the volumes could lack")
+            }
+            FromProcess::Failure(text) => {
                 return Err(SourceError::Reading(text));
             }
         }

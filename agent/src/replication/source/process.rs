@@ -8,7 +8,7 @@ use crate::engine::docker::Writer;
 use crate::engine::mount_namespace::in_host_namespace;
 use crate::replication::{describe, name_in_copy};
 use agent_core::usage::CgroupPath;
-use common::volume::replication::CopyProgress;
+use common::volume::replication::{CopyProgress, Loss};
 use copier::{CgroupFreezer, Options, Outcome, Pause, PauseError, Progress, SendError, Sender};
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -24,10 +24,6 @@ pub(super) const SUBCOMMAND: &str = "send-volumes";
 const FROZEN: &str = "frozen";
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
-const OLDER_THAN_COPY: &str = "the home seems to have older data than the copy, as after a start \
-                               from an old image of its card, so the copy stays as it is (use it \
-                               with `skep volume failover`; if the home has the right data, remove \
-                               the copy with `skep volume rm --node`)";
 
 /// The connection to the agent.
 struct Agent {
@@ -173,40 +169,27 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
 }
 
 fn failure(error: &SendError, volumes: &[SourceVolume]) -> FromProcess {
-    let text = explain(error, volumes);
-    if error.is_replica_ahead() {
-        FromProcess::Refusal(text)
+    let has_gone_back = matches!(error, SendError::OlderThanReplica);
+    let is_lost = |position: usize| {
+        if let SendError::Emptied(name) | SendError::Replaced(name) | SendError::Omitted(name) =
+            error
+        {
+            return name_in_copy(position) == *name;
+        }
+        has_gone_back
+    };
+
+    let lost = volumes.iter().enumerate().filter(|(it, _)| is_lost(*it));
+    let loss = Loss {
+        volumes: lost.map(|(_, it)| it.name.clone()).collect(),
+        has_gone_back,
+    };
+
+    if loss.volumes.is_empty() {
+        FromProcess::Failure(describe(error))
     } else {
-        FromProcess::Failure(text)
+        FromProcess::Loss(loss)
     }
-}
-
-/// Returns the message for users, who do not know the names of the volumes in the copy.
-fn explain(error: &SendError, volumes: &[SourceVolume]) -> String {
-    if matches!(error, SendError::OlderThanReplica) {
-        return OLDER_THAN_COPY.to_owned();
-    }
-
-    let (SendError::Emptied(name) | SendError::Replaced(name) | SendError::Omitted(name)) = error
-    else {
-        return describe(error);
-    };
-    let mut named = volumes.iter().enumerate();
-    let Some((_, volume)) = named.find(|(position, _)| name_in_copy(*position) == *name) else {
-        return describe(error);
-    };
-
-    let fault = if matches!(error, SendError::Emptied(_)) {
-        "is empty"
-    } else {
-        "was replaced"
-    };
-    let name = &volume.name;
-    format!(
-        "{} {fault} on its home, so the copy keeps the previous data (mount the disk, or use `skep \
-         volume failover`; if the change is intended, remove the copy with `skep volume rm --node`)",
-        name.describe()
-    )
 }
 
 impl Agent {

@@ -2,7 +2,7 @@
 
 use crate::engine::docker::Writer;
 use common::volume::VolumeName;
-use common::volume::replication::CopyProgress;
+use common::volume::replication::{CopyProgress, Loss};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;
@@ -48,7 +48,7 @@ pub(super) enum FromProcess {
     },
     Failure(String),
     /// Like a failure, but the copy has data that the volumes have lost.
-    Refusal(String),
+    Loss(Loss),
 }
 
 pub(super) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {

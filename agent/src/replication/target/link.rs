@@ -161,7 +161,10 @@ async fn follow_source(
             },
             Some(Of::Synced(synced)) => Event::Synced(synced),
             Some(Of::Failure(text)) => Event::Failed(TargetError::Source(text)),
-            Some(Of::Refusal(text)) => Event::Failed(TargetError::AheadOfHome(text)),
+            Some(Of::Loss(loss)) => Event::Failed(match loss.try_into() {
+                Ok(loss) => TargetError::Loss(loss),
+                Err(error) => TargetError::Source(error.to_string()),
+            }),
             None => continue,
         };
         drop(to_target.send(event).await);

@@ -9,7 +9,10 @@ use crate::engine::docker::Docker;
 use crate::replication::{
     Context, copies_folder, free_bytes, has_data, name_in_copy, on_host_thread,
 };
-use common::volume::replication::{Installation, ReplicatedVolume, ReplicationOrder};
+use agent_core::replication::{OnDisk, is_blocked, leaves_alone};
+use common::volume::replication::{
+    Installation, ReplicatedVolume, ReplicationOrder, Rescue, Rescued,
+};
 use common::volume::{VolumeKind, VolumeName};
 use common::{ReplicationId, WallTime};
 use copier::{Place, Replica, ReplicaError};
@@ -22,10 +25,22 @@ use std::{fs, io};
 /// The folder with the symlinks, in the node's data directory.
 const LINKS: &str = "copies";
 
+/// What a copy has on the disk.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Content {
+    Nothing,
+    Data {
+        time: WallTime,
+        size_bytes: u64,
+    },
+    /// An installation has begun.
+    Promoted,
+}
+
 pub(super) struct Storage {
-    docker: Docker,
-    id: ReplicationId,
-    link: PathBuf,
+    pub(super) docker: Docker,
+    pub(super) id: ReplicationId,
+    pub(super) link: PathBuf,
 }
 
 impl Storage {
@@ -37,18 +52,62 @@ impl Storage {
         }
     }
 
-    /// Returns the time of the copy's point, if it has one.
-    pub(super) async fn point(&self) -> Result<Option<WallTime>, TargetError> {
+    pub(super) async fn content(&self, order: &ReplicationOrder) -> Result<Content, TargetError> {
+        if order.is_set_aside {
+            return self.measure_set_aside(order).await;
+        }
         let Some(folder) = self.folder().await? else {
-            return Ok(None);
+            return Ok(Content::Nothing);
         };
 
         on_host(move || match Replica::open(&folder) {
-            Ok(replica) => Ok(replica.point().map(|it| WallTime(it.time_ms))),
-            Err(ReplicaError::Promoted(_)) => Ok(None),
+            Ok(replica) => Ok(replica
+                .point()
+                .map_or(Content::Nothing, |it| Content::Data {
+                    time: WallTime(it.time_ms),
+                    size_bytes: replica.size_bytes(),
+                })),
+            Err(ReplicaError::Promoted(_)) => Ok(Content::Promoted),
             Err(error) => Err(error.into()),
         })
         .await
+    }
+
+    /// Moves the lost volumes into a new copy beside this one.
+    pub(super) async fn rescue(
+        &self,
+        order: &ReplicationOrder,
+        rescue: &Rescue,
+    ) -> Result<Rescued, TargetError> {
+        let Some(folder) = self.folder().await? else {
+            // The node has got a new card meanwhile. The leader removes the empty record.
+            return Ok(Rescued::default());
+        };
+        let new_folder = folder.with_file_name(rescue.kept_as.to_string());
+        let new_link = self.link.with_file_name(rescue.kept_as.to_string());
+
+        let mut new_names = BTreeMap::new();
+        for (position, volume) in order.volumes.iter().enumerate() {
+            if rescue.loss.volumes.contains(&volume.name) {
+                new_names.insert(name_in_copy(position), name_in_copy(new_names.len()));
+            }
+        }
+
+        let rescued = on_host(move || {
+            if !new_link.is_symlink() {
+                create_link(&new_folder, &new_link)?;
+            }
+            let kept = Replica::open(&folder)?.split_off(&new_names, &new_folder)?;
+
+            Ok(Rescued {
+                time: WallTime(kept.point().map_or(0, |it| it.time_ms)),
+                size_bytes: kept.size_bytes(),
+            })
+        })
+        .await?;
+
+        tracing::info!(copy = %rescue.kept_as, volumes = ?rescue.loss.volumes, "kept a copy");
+        Ok(rescued)
     }
 
     pub(super) async fn is_promoted(&self) -> Result<bool, TargetError> {
@@ -64,7 +123,7 @@ impl Storage {
             let Some(path) = self.path_of(&volume.name).await? else {
                 continue;
             };
-            if is_occupied(path.clone()).await? && !volume.has_old_copy {
+            if is_blocked(volume, is_occupied(path.clone()).await?) {
                 return Err(TargetError::Occupied(path));
             }
         }
@@ -84,7 +143,7 @@ impl Storage {
     ) -> Result<PathBuf, TargetError> {
         for volume in &order.volumes {
             if let Some(path) = self.path_of(&volume.name).await?
-                && !self.is_kept(order, &volume.name).await?
+                && !self.is_left_alone(order, &volume.name).await?
             {
                 is_occupied(path).await?;
             }
@@ -103,21 +162,20 @@ impl Storage {
         .await
     }
 
-    /// Whether all volumes are kept, and none of them comes from an earlier attempt.
-    pub(super) async fn needs_nothing(
-        &self,
-        order: &ReplicationOrder,
-    ) -> Result<bool, TargetError> {
+    pub(super) async fn on_disk(&self, order: &ReplicationOrder) -> Result<OnDisk, TargetError> {
+        let mut needs_nothing = true;
         for volume in &order.volumes {
-            if !self.is_kept(order, &volume.name).await? {
-                return Ok(false);
-            }
+            needs_nothing &= self.is_left_alone(order, &volume.name).await?;
         }
-        Ok(!self.is_promoted().await?)
+
+        Ok(OnDisk {
+            is_promoted: self.is_promoted().await?,
+            needs_nothing,
+        })
     }
 
     /// Whether the order leaves the data in the volume's place as it is.
-    async fn is_kept(
+    async fn is_left_alone(
         &self,
         order: &ReplicationOrder,
         name: &VolumeName,
@@ -125,7 +183,8 @@ impl Storage {
         if order.keeps_existing()
             && let Some(path) = self.path_of(name).await?
         {
-            return on_host(move || has_data(&path).map_err(disk(&path))).await;
+            let has_data = on_host(move || has_data(&path).map_err(disk(&path))).await?;
+            return Ok(leaves_alone(order, has_data));
         }
         Ok(false)
     }
@@ -154,6 +213,9 @@ impl Storage {
         &self,
         order: &ReplicationOrder,
     ) -> Result<Installation, TargetError> {
+        if order.is_set_aside {
+            return self.swap_in(order).await;
+        }
         let Some(folder) = self.folder().await? else {
             return Err(ReplicaError::NoPoint(self.link.clone()).into());
         };
@@ -165,14 +227,16 @@ impl Storage {
         let promoted = on_host(move || Ok(Replica::promote(&folder)?)).await?;
 
         for (position, (volume, path)) in order.volumes.iter().zip(paths).enumerate() {
-            if self.is_kept(order, &volume.name).await? {
+            if self.is_left_alone(order, &volume.name).await? {
                 continue;
             }
 
             let name = name_in_copy(position);
-            let aside = self
-                .prepare_aside(&promoted, &name, &volume.name, &path)
-                .await?;
+            let aside = if is_installed(promoted.clone(), name.clone()).await? {
+                unused_aside(&path, self.id.of_set_aside())
+            } else {
+                self.prepare_aside(&volume.name, &path).await?
+            };
 
             let promoted = promoted.clone();
             let install = move || {
@@ -183,6 +247,7 @@ impl Storage {
                 Ok(copier::install(&promoted, &name, place)?)
             };
             on_host(install).await?;
+            tracing::info!(volume = %volume.name, copy = %self.id, "installed a copy");
         }
         self.installation(order, promoted).await
     }
@@ -192,6 +257,9 @@ impl Storage {
         &self,
         order: &ReplicationOrder,
     ) -> Result<Installation, TargetError> {
+        if order.is_set_aside {
+            return self.remove_set_aside(order).await;
+        }
         let Some(folder) = self.folder().await? else {
             return Ok(Installation::default());
         };
@@ -208,6 +276,9 @@ impl Storage {
             fs::remove_file(&link).map_err(disk(&link))
         })
         .await?;
+
+        let volumes: Vec<&str> = order.volumes.iter().map(|it| it.name.as_str()).collect();
+        tracing::info!(copy = %self.id, ?volumes, "deleted what was left of a copy");
         Ok(installation)
     }
 
@@ -225,12 +296,7 @@ impl Storage {
         let link = self.link.clone();
         on_host(move || {
             let folder = copies_folder(&data_root, &names)?.join(id);
-            for path in [&folder, &link] {
-                create_folder_of(path).map_err(disk(path))?;
-            }
-            std::os::unix::fs::symlink(&folder, &link)
-                .and_then(|()| sync_folder_of(&link))
-                .map_err(disk(&link))?;
+            create_link(&folder, &link)?;
             Ok(folder)
         })
         .await
@@ -255,7 +321,10 @@ impl Storage {
         Ok(PathBuf::from(name.source()))
     }
 
-    async fn prepare_place(&self, volume: &ReplicatedVolume) -> Result<PathBuf, TargetError> {
+    pub(super) async fn prepare_place(
+        &self,
+        volume: &ReplicatedVolume,
+    ) -> Result<PathBuf, TargetError> {
         let path = self.create_path(&volume.name, &volume.labels).await?;
 
         // The container would go on writing to the data that is set aside.
@@ -271,20 +340,31 @@ impl Storage {
 
     /// Returns where the data in the volume's place goes. A named volume is only created for that
     /// if there is such data.
-    async fn prepare_aside(
+    pub(super) async fn prepare_aside(
         &self,
-        promoted: &Path,
-        name_in_copy: &str,
         volume: &VolumeName,
         path: &Path,
     ) -> Result<PathBuf, TargetError> {
-        let aside = volume.set_aside_by(self.id);
-
-        let is_waiting = !is_installed(promoted.to_owned(), name_in_copy.to_owned()).await?;
-        if is_waiting && is_occupied(path.to_owned()).await? {
-            return self.create_path(&aside, &BTreeMap::new()).await;
+        let id = self.id.of_set_aside();
+        if !is_occupied(path.to_owned()).await? {
+            return Ok(unused_aside(path, id));
         }
-        Ok(path.with_added_extension(format!("old-{:.5}", self.id)))
+
+        let aside = volume.kept_as(id);
+        tracing::info!(%volume, %aside, "setting data aside");
+        self.create_path(&aside, &BTreeMap::new()).await
+    }
+
+    /// Returns the path of the volume's data in this kept copy, unless it has none.
+    pub(super) async fn set_aside_path(
+        &self,
+        volume: &VolumeName,
+        id: ReplicationId,
+    ) -> Result<Option<PathBuf>, TargetError> {
+        match self.path_of(&volume.kept_as(id)).await? {
+            Some(path) if is_occupied(path.clone()).await? => Ok(Some(path)),
+            Some(_) | None => Ok(None),
+        }
     }
 
     /// Reads from the disk what has been installed, so that a restart in between changes nothing.
@@ -299,8 +379,10 @@ impl Storage {
             if is_installed(promoted.clone(), name_in_copy(position)).await? {
                 installation.installed.insert(volume.name.clone());
             }
-            if let Some(aside) = self.path_of(&volume.name.set_aside_by(self.id)).await?
-                && is_occupied(aside).await?
+            if self
+                .set_aside_path(&volume.name, self.id.of_set_aside())
+                .await?
+                .is_some()
             {
                 installation.set_aside.insert(volume.name.clone());
             }
@@ -324,8 +406,22 @@ async fn is_installed(promoted: PathBuf, name: String) -> Result<bool, TargetErr
     on_host(move || Ok(copier::is_installed(&promoted, &name)?)).await
 }
 
+/// Returns a place for data that is not expected to be in the way.
+fn unused_aside(path: &Path, id: ReplicationId) -> PathBuf {
+    path.with_added_extension(format!("kept-{id}"))
+}
+
+fn create_link(folder: &Path, link: &Path) -> Result<(), TargetError> {
+    for path in [folder, link] {
+        create_folder_of(path).map_err(disk(path))?;
+    }
+    std::os::unix::fs::symlink(folder, link)
+        .and_then(|()| sync_folder_of(link))
+        .map_err(disk(link))
+}
+
 /// Other users must not read the copies.
-fn create_folder_of(path: &Path) -> io::Result<()> {
+pub(super) fn create_folder_of(path: &Path) -> io::Result<()> {
     let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::DirBuilder::new()
         .recursive(true)

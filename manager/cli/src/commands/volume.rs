@@ -1,5 +1,6 @@
 //! `skep volume …`: volumes, and the nodes that store their data.
 
+mod kept;
 pub(super) mod moves;
 
 use super::confirmation::ConfirmFlag;
@@ -73,9 +74,12 @@ Examples:
   skep volume restore --node rasp3 shop_data            # its home is lost
 
 In its place, the volumes that share a task with it come from the same snapshot. The data that they
-had stays until you remove it.")]
+had becomes a kept copy.")]
     #[command(mut_arg("yes", |it| it.help("Do not ask before the data is replaced")))]
     Restore(moves::Restore),
+    /// List, use and remove the copies that moves, failovers, restores and losses have left
+    #[command(subcommand)]
+    Kept(kept::KeptCommand),
     /// Set the standbys of a volume, or the node whose copy its tasks use
     #[command(after_help = "\
 Examples:
@@ -84,10 +88,10 @@ Examples:
   skep volume update --standby 1 --default     # all data of the cluster, also future data
   skep volume update --home rasp3 /srv/photos  # after you have moved the disk")]
     Update(Update),
-    /// Remove volumes and their data, unless a service uses them
+    /// Remove volumes with their data, standbys and kept copies, unless a service uses them
     #[command(alias = "remove")]
     Rm {
-        /// Only remove the copy on this node; a standby or an old copy can be removed while
+        /// Only remove the copy on this node; a standby or a kept copy can be removed while
         /// services run
         #[arg(long = "node", value_name = "NODE")]
         nodes: Vec<String>,
@@ -157,6 +161,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
         VolumeCommand::Mv(given) => moves::move_volume(client, given).await,
         VolumeCommand::Failover(given) => moves::fail_over(client, given).await,
         VolumeCommand::Restore(given) => moves::restore(client, given).await,
+        VolumeCommand::Kept(given) => kept::run(client, given).await,
         VolumeCommand::Update(given) => update(client, given).await,
         VolumeCommand::Rm {
             nodes,

@@ -6,14 +6,15 @@ use super::progress::Line;
 use crate::args::filter::{VolumeFilter, passes};
 use client::docker_json::{self, VOLUME_SCOPE, volume_driver};
 use client::volume_summary as summary;
-use common::NodeId;
-use common::formats::text::quoted;
-use common::formats::units::display_age;
+use common::formats::units::{display_age, display_bytes};
 use common::status::VolumeLocation;
-use common::volume::{OLD_COPY_KEPT_FOR, VolumeKind, VolumeName};
+use common::time::calendar::rfc3339;
+use common::{NodeId, WallTime};
 use proto::v1::volume_copy::State as CopyState;
-use proto::v1::{VolumeCopy, VolumeHolder, VolumeView};
+use proto::v1::volume_holder::State;
+use proto::v1::{KeptCopy, VolumeCopy, VolumeHolder, VolumeView};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
     passes(filters, |filter| match filter {
@@ -93,28 +94,46 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
     let name = &volume.name;
     let mut text = format!("{name} is on {} now.", summary::home(volume));
 
-    let Some(old) = volume
+    let mut kept = volume
         .holders
         .iter()
-        .find(|it| Some(NodeId(it.node)) == former)
-    else {
-        return text;
-    };
-    let node = &old.node_name;
-    let is_named = VolumeName::new(name).kind() == VolumeKind::Named;
-
-    if !is_named {
-        text += &format!(" The old files stay on {node} until you delete them.");
-    } else if old.is_diverged {
-        let command = format!("skep volume rm --node {node} {}", quoted(name));
-        text += &format!(" The old data stays on {node} until `{command}`.");
-    } else {
+        .filter(|it| it.is_kept_copy && it.state() != State::Lost);
+    if let Some(holder) = kept.find(|it| Some(NodeId(it.node)) == former) {
         text += &format!(
-            " {node} keeps the old copy for {}.",
-            display_age(OLD_COPY_KEPT_FOR)
+            " {} keeps a copy: see `skep volume kept ls`.",
+            holder.node_name
         );
     }
     text
+}
+
+pub(crate) fn kept_copies(copies: &[KeptCopy]) -> List {
+    let node = |copy: &KeptCopy| {
+        let remark = if copy.node_down { " (down)" } else { "" };
+        format!("{}{remark}", copy.node_name)
+    };
+    let expiry = |copy: &KeptCopy| match copy.expires_in_millis.map(Duration::from_millis) {
+        None => "never".to_owned(),
+        Some(Duration::ZERO) => "when the home has its data".to_owned(),
+        Some(left) => format!("in {}", display_age(left).to_lowercase()),
+    };
+
+    let columns: &[Column<'_, KeptCopy>] = &[
+        ("ID", "ID", &|it| it.id.as_str().into()),
+        ("VOLUMES", "Volumes", &|it| it.volumes.join(", ").into()),
+        ("NODE", "Node", &|it| node(it).into()),
+        ("AS OF", "Time", &|it| {
+            rfc3339(WallTime(it.time_millis)).into()
+        }),
+        ("SIZE", "Size", &|it| {
+            it.size_bytes
+                .map_or("N/A".to_owned(), |size| display_bytes(size).to_string())
+                .into()
+        }),
+        ("EXPIRES", "Expires", &|it| expiry(it).into()),
+        ("REASON", "Reason", &|it| it.reason.as_str().into()),
+    ];
+    List::new(copies, columns)
 }
 
 pub(crate) fn restored(volume: &VolumeView) -> String {
@@ -162,7 +181,7 @@ pub(crate) fn inspect(volumes: &[VolumeView]) -> Inspected {
 mod tests {
     use super::*;
     use expect_test::expect;
-    use proto::v1::{self, volume_holder::State};
+    use proto::v1;
     use std::collections::BTreeMap;
 
     fn sample() -> Vec<VolumeView> {
@@ -209,10 +228,7 @@ mod tests {
                         node_removed: true,
                         ..holder(4, "rasp14", State::Kept, true, true)
                     },
-                    VolumeHolder {
-                        is_stray: true,
-                        ..holder(1, "rasp11", State::Kept, false, false)
-                    },
+                    holder(1, "rasp11", State::Kept, false, false),
                 ],
             ),
         ]
@@ -227,8 +243,8 @@ mod tests {
         "#]]
         .assert_eq(&list(&sample()[..2]).table());
         expect![[r#"
-            DRIVER    VOLUME NAME   HOME                         STANDBY   OTHER COPIES     SERVICES
-            bind      /srv/shop     rasp14 (on a removed node)             rasp11 (stray)   shop_db
+            DRIVER    VOLUME NAME   HOME                         STANDBY   OTHER COPIES   SERVICES
+            bind      /srv/shop     rasp14 (on a removed node)             rasp11         shop_db
         "#]]
         .assert_eq(&list(&sample()[2..]).table());
         expect![[r#"
@@ -251,9 +267,8 @@ mod tests {
                             "NodeID": "0000000000001",
                             "Node": "rasp11",
                             "CreatedAt": "1970-01-01T00:00:01.000Z",
-                            "State": "kept",
+                            "State": "present",
                             "Home": true,
-                            "Stray": false,
                             "NodeDown": true,
                             "NodeRemoved": false
                         }

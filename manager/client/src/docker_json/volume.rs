@@ -16,6 +16,7 @@ pub const VOLUME_SCOPE: &str = "local";
 pub fn volume(volume: &VolumeView) -> Object {
     let holders: Vec<Object> = volume.holders.iter().map(holder).collect();
     let copies: Vec<Object> = volume.copies.iter().map(copy).collect();
+    let kept_copies: Vec<Object> = volume.kept_copies.iter().map(kept_copy).collect();
     let last_backup = volume.last_backup.as_ref();
     let last_backup = last_backup.map(|it| rfc3339(WallTime(it.time_millis)));
 
@@ -33,6 +34,7 @@ pub fn volume(volume: &VolumeView) -> Object {
         ("Size", &volume.size_bytes),
         ("StandbyPolicy", &volume.standby_policy),
         ("Copies", &copies),
+        ("KeptCopies", &kept_copies),
         ("LastBackup", &last_backup),
         ("MoveFailure", &volume.move_failure),
     ])
@@ -41,7 +43,6 @@ pub fn volume(volume: &VolumeView) -> Object {
 fn copy(copy: &v1::VolumeCopy) -> Object {
     let state = match copy.state() {
         CopyState::Standby | CopyState::Unspecified => "standby",
-        CopyState::Outdated => "outdated",
         CopyState::Moving => "moving",
         CopyState::FailingOver => "failing over",
         CopyState::Restoring => "restoring",
@@ -65,6 +66,21 @@ fn copy(copy: &v1::VolumeCopy) -> Object {
     ])
 }
 
+fn kept_copy(copy: &v1::KeptCopy) -> Object {
+    object(&[
+        ("ID", &copy.id),
+        ("Node", &copy.node_name),
+        ("NodeDown", &Some(copy.node_down)),
+        ("Time", &rfc3339(WallTime(copy.time_millis))),
+        ("Size", &copy.size_bytes),
+        ("Reason", &copy.reason),
+        (
+            "ExpiresIn",
+            &copy.expires_in_millis.map(Duration::from_millis),
+        ),
+    ])
+}
+
 fn holder(holder: &VolumeHolder) -> Object {
     object(&[
         ("NodeID", &NodeId(holder.node).to_string()),
@@ -72,7 +88,6 @@ fn holder(holder: &VolumeHolder) -> Object {
         ("CreatedAt", &time(holder.since)),
         ("State", &holder_state(holder)),
         ("Home", &Some(holder.is_home)),
-        ("Stray", &Some(holder.is_stray)),
         ("NodeDown", &Some(holder.node_down)),
         ("NodeRemoved", &Some(holder.node_removed)),
     ])
@@ -92,9 +107,8 @@ pub fn volume_driver(volume: &VolumeView) -> &str {
 
 pub fn holder_state(holder: &VolumeHolder) -> &'static str {
     match holder.state() {
-        State::Kept if holder.is_old_copy => "old copy",
-        State::Kept if holder.is_diverged => "diverged",
-        State::Kept | State::Unspecified => "kept",
+        State::Kept if holder.is_kept_copy => "kept copy",
+        State::Kept | State::Unspecified => "present",
         State::Leaving => "removing",
         State::Lost => "lost",
     }

@@ -6,18 +6,19 @@
 
 pub(crate) mod failover;
 pub(crate) mod moves;
+pub(crate) mod removal;
 mod restores;
 pub(crate) mod standbys;
 pub(crate) mod target;
 
 use crate::planner::draft::Draft;
 use crate::state::State;
-use crate::state::change::{Change, VolumeChange};
+use crate::state::change::Change;
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::node::{Availability, NodeSpec};
-use common::volume::replication::{Installation, Replication, ReplicationStep};
-use common::volume::{OLD_COPY_KEPT_FOR, PathState, Retirement, VolumeHolderPhase, VolumeKind};
+use common::volume::kept::KeptReason;
+use common::volume::replication::{Installation, Replication, ReplicationStep, Rescue};
 use common::{NodeId, Timestamp};
 
 /// Makes sure that clusters without these features spend no time on them.
@@ -62,7 +63,7 @@ impl Replicator {
         let has_timer_ended = self.check_at.is_some_and(|it| it <= draft.now.at);
 
         if std::mem::take(&mut self.is_due) || is_under_way || has_timer_ended {
-            let mut times = expire_old_copies(draft);
+            let mut times = removal::remove_expired(draft);
             if is_in_use(state) {
                 times.extend(plan_replications(draft));
             }
@@ -117,7 +118,9 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     let mut times = Vec::new();
 
     for replication in state.replications() {
-        if let Some(decision) = decide(draft, &groups, replication) {
+        if let Some(change) = next_of_rescue(draft, replication) {
+            push(draft, change);
+        } else if let Some(decision) = decide(draft, &groups, replication) {
             times.extend(carry_out(draft, replication, decision));
         } else if replication.step == ReplicationStep::Removing
             && let Some(installation) = draft.reported.replication_result(replication)
@@ -141,6 +144,28 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     times
 }
 
+/// Starts or finishes the rescue of what the home has lost, if the target has reported that.
+fn next_of_rescue(draft: &mut Draft<'_>, replication: &Replication) -> Option<ReplicationChange> {
+    let id = replication.id;
+    let base = replication.version;
+    let report = draft.reported.replication_report(replication)?;
+
+    if replication.rescue.is_some() {
+        let rescued = report.rescued?;
+        return Some(ReplicationChange::FinishRescue { id, base, rescued });
+    }
+
+    let loss = report.loss.clone()?;
+    if !replication.step.syncs() {
+        return None;
+    }
+    let rescue = Rescue {
+        kept_as: draft.new_replication_id(),
+        loss,
+    };
+    Some(ReplicationChange::StartRescue { id, base, rescue })
+}
+
 /// Returns when to decide again.
 fn carry_out(
     draft: &mut Draft<'_>,
@@ -153,11 +178,32 @@ fn carry_out(
     let change = match decision {
         Decision::Wait { until, .. } => return until,
         Decision::Continue(step) => ReplicationChange::SetStep { id, base, step },
-        Decision::Complete(installation) => ReplicationChange::Complete {
-            id,
-            base,
-            installation,
-        },
+        Decision::Complete(installation) => {
+            if replication.step.is_move() {
+                let others = draft
+                    .state
+                    .replications()
+                    .filter(|it| it.overlaps(&replication.volumes));
+                for other in others {
+                    standbys::keep_if_in_sync(draft, other, KeptReason::Moved);
+                }
+            }
+
+            // The former home has as much as the copy, unless that was a kept one.
+            let mut size_bytes = None;
+            if replication.kept.is_none() {
+                size_bytes = draft
+                    .reported
+                    .replication_report(replication)
+                    .and_then(|it| it.size_bytes);
+            }
+            ReplicationChange::Complete {
+                id,
+                base,
+                installation,
+                size_bytes,
+            }
+        }
         Decision::Abort(reason) => ReplicationChange::Abort { id, base, reason },
     };
     push(draft, change);
@@ -192,46 +238,6 @@ fn drain_if_empty(draft: &mut Draft<'_>, groups: &[VolumeGroup], id: NodeId) {
             ..node.spec.clone()
         },
     });
-}
-
-/// Removes the named volumes that moves have left behind. Returns when the others expire. skep
-/// deletes no files of a bind mount, because other programs may use them.
-fn expire_old_copies(draft: &mut Draft<'_>) -> Vec<Timestamp> {
-    let state = draft.state;
-    let mut times = Vec::new();
-
-    for volume in state
-        .volumes()
-        .filter(|it| it.name.kind() == VolumeKind::Named)
-    {
-        for (node, holder) in &volume.holders {
-            if holder.retirement != Some(Retirement::Moved)
-                || holder.phase != VolumeHolderPhase::Kept
-            {
-                continue;
-            }
-            let expires_at = holder.since.at + OLD_COPY_KEPT_FOR;
-            if expires_at > draft.now.at {
-                times.push(expires_at);
-                continue;
-            }
-
-            // If the home has failed since, the old copy may be the only one.
-            let is_home_intact = volume.home_node().is_some_and(|home| {
-                let found = draft.reported.volume_state(home, &volume.name);
-                is_up(draft, home) && found == Some(PathState::Content)
-            });
-            let is_moving = state.check_not_moving(&volume.name).is_err();
-
-            if is_home_intact && !is_moving && state.is_stray(volume, *node) {
-                draft.push(Change::Volume(VolumeChange::Remove {
-                    volume: volume.name.clone(),
-                    nodes: [*node].into(),
-                }));
-            }
-        }
-    }
-    times
 }
 
 fn push(draft: &mut Draft<'_>, change: ReplicationChange) {

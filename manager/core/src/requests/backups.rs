@@ -250,14 +250,16 @@ fn risks_in_place(
 
     if !state.is_up(group.home) {
         risks.extend(unleased_writer_risks(draft, group, volumes));
-        if let Some(newest) = failover::candidates(draft, group).first() {
-            risks.push(format!(
-                "{} has a standby of {}, which `skep volume failover {}` would use",
-                node_name(state, newest.replication.target),
-                rfc3339(newest.point.wall),
-                group.name()
-            ));
-        }
+    }
+    if (!state.is_up(group.home) || failover::is_missing_at_home(draft, group))
+        && let Some(newest) = failover::candidates(draft, group).first()
+    {
+        risks.push(format!(
+            "{} has a standby of {}, which `skep volume failover {}` would use",
+            node_name(state, newest.replication.target),
+            rfc3339(newest.point.wall),
+            group.name()
+        ));
     }
 
     for missing in group.volumes.difference(volumes) {
@@ -285,6 +287,19 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
 
     for group in volume_groups::groups(state) {
         let home = state.holder_name(group.name(), group.home);
+
+        // Once tasks have written to the snapshot's data, the two histories cannot be joined.
+        if let Some(standby) = group.standbys(state).next() {
+            let name = group.name();
+            let node = node_name(state, standby.target);
+            summary.push(format!(
+                "{name} has a standby on {node}, which is probably newer than the backup. If \
+                 {home} lacks it, its tasks wait until you choose: `skep volume failover {name}`, \
+                 or `skep volume restore {name}`."
+            ));
+            continue;
+        }
+
         let mut left = group.volumes.clone();
 
         // Volumes that have joined the group since may be in snapshots of their own.

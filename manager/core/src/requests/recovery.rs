@@ -88,7 +88,7 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
     });
 
     let mut state = state.dry_run(changes)?;
-    state.keep_old_copies();
+    state.keep_all_copies();
 
     Ok(Recovered {
         state,

@@ -9,6 +9,7 @@ use crate::planner::replications::{failover, target};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes;
+use crate::state::kept_copies::KeptCopy;
 use crate::state::lookup::{self, node_name, service_name, slot_name};
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
@@ -16,8 +17,9 @@ use common::formats::units::display_duration;
 use common::node::{Availability, Node, NodeSpec};
 use common::task::Task;
 use common::time::calendar::rfc3339;
+use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
-use common::volume::standby::{CopyFilter, StandbyPolicy, StandbyPolicyUpdate};
+use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
 use common::volume::{Home, HomeReason, VolumeName};
 use common::{IdGen, NodeId};
 use std::collections::BTreeSet;
@@ -139,7 +141,8 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
         .restore
         .as_ref()
         .is_some_and(|it| !it.keeps_existing);
-    if replaces_data && replication.step.installs() {
+    let is_at_home = replication.kept.is_some() && state.home(name) == Some(replication.target);
+    if (replaces_data || is_at_home) && replication.step.installs() {
         return conflict(format!(
             "the restore may have replaced some data already, so it must finish (see `skep volume \
              inspect {name}`; if its node is lost, use `skep node rm`)"
@@ -153,8 +156,8 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
     })])
 }
 
-/// Makes a copy that matches the filter the home, usually the newest one.
-pub fn fail_over(draft: &Draft<'_>, given: &str, filter: &CopyFilter) -> Answer<Proposal> {
+/// Makes a standby the home: the one on `node`, or else the newest one.
+pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<Proposal> {
     let state = draft.state;
     let name = &volumes::find(state, given)?.name;
     let group = find_group(state, given)?;
@@ -162,30 +165,22 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, filter: &CopyFilter) -> Answer<
 
     let mut candidates = failover::candidates(draft, &group);
     candidates.retain(|it| it.replication.volumes.contains(name));
-    if let Some(node) = &filter.node {
+    if let Some(node) = node {
         let node = lookup::node(state, node)?.id;
         candidates.retain(|it| it.replication.target == node);
-    }
-    if filter.only_outdated {
-        candidates.retain(|it| it.replication.step == ReplicationStep::Superseded);
-    }
-
-    // While the home is up, a failover is for the data that it has lost. A newer copy lacks it too.
-    if state.is_up(group.home) {
-        candidates.sort_by_key(|it| !it.replication.is_refused_standby());
     }
 
     let can_run = |it: &&failover::Candidate<'_>| {
         target::check_can_run(draft, &group, it.replication.target).is_ok()
     };
     let Some(chosen) = candidates.iter().find(can_run).or(candidates.first()) else {
-        let wanted = if filter.only_outdated {
-            "outdated copy"
-        } else {
-            "complete standby"
-        };
+        let has_kept = state
+            .kept_copies()
+            .iter()
+            .any(|it| it.volumes.contains(name));
+        let command = if has_kept { "kept ls" } else { "inspect" };
         return conflict(format!(
-            "{name} has no {wanted} on a node that is up (see `skep volume inspect {name}`)"
+            "{name} has no complete standby on a node that is up (see `skep volume {command} {name}`)"
         ));
     };
 
@@ -426,24 +421,29 @@ fn failover_risks(
     };
 
     let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();
-    let is_outdated = chosen.replication.step == ReplicationStep::Superseded;
-    let copy = if is_outdated {
-        "outdated copy"
-    } else {
-        "standby"
-    };
     let mut risks = vec![format!(
-        "the {copy} on {node} becomes the home of {}, without the changes after {after}, {when}",
+        "the standby on {node} becomes the home of {}, without the changes after {after}, {when}",
         names.join(", ")
     )];
 
     if !state.is_up(group.home) {
         risks.extend(unleased_writer_risks(draft, group, volumes));
-    } else if !is_outdated && !chosen.replication.is_ahead_of_home {
+    } else {
         let name = group.name();
         risks.push(format!(
             "{home} is up: if its data is intact, `skep volume mv {name} {node}` loses nothing"
         ));
+    }
+
+    let has_lost_data = |it: &KeptCopy<'_>| {
+        matches!(it.kept.reason, KeptReason::Emptied | KeptReason::WentBack)
+            && !it.volumes.is_disjoint(volumes)
+    };
+    if state.kept_copies().iter().any(has_lost_data) {
+        risks.push(
+            "what the home has lost earlier is not in the standby: see `skep volume kept ls`"
+                .to_owned(),
+        );
     }
 
     for missing in group.volumes.difference(volumes) {

@@ -8,7 +8,8 @@
 use crate::planner::anonymous_volumes;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
-use crate::state::{State, lookup};
+use crate::state::volume_groups::main_volume;
+use crate::state::{State, kept_copies, lookup};
 use common::config::ConfigKind;
 use common::container::MountSource;
 use common::image::ImageRef;
@@ -16,6 +17,7 @@ use common::node::{Availability, Node};
 use common::service::update::UpdateState;
 use common::service::{Mode, Service, ServiceSpec};
 use common::task::{Slot, Task};
+use common::volume::replication::ReplicationStep;
 use common::volume::{HomeReason, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
@@ -125,6 +127,17 @@ pub enum Risk {
         to: String,
     },
     #[error(
+        "this does not use the standby on {node}, which becomes a kept copy: `skep volume failover \
+         {volume}` does"
+    )]
+    StandbyNotUsed { volume: VolumeName, node: String },
+    #[error(
+        "{node} has a copy of {} that may have data that is nowhere else, and that skep no longer \
+         lists afterwards (see `skep volume inspect {volume}`)",
+        volume.describe()
+    )]
+    CopyRemoved { volume: VolumeName, node: String },
+    #[error(
         "the update of {service} has failed, and a start would use that version: first deploy one \
          that works, or roll back"
     )]
@@ -179,6 +192,28 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
+    }
+    risks
+}
+
+fn of_removed_copies(state: &State, node: NodeId) -> Vec<Risk> {
+    let mut risks = Vec::new();
+
+    for replication in state
+        .replications()
+        .filter(|it| it.target == node && it.step != ReplicationStep::Removing)
+    {
+        let volume = main_volume(&replication.volumes);
+        let is_home_up = state.home(volume).is_some_and(|it| state.is_up(it));
+        let has_more =
+            kept_copies::of_replication(replication).is_some_and(|it| !it.is_ancestor(state));
+
+        if has_more || !is_home_up {
+            risks.push(Risk::CopyRemoved {
+                volume: volume.clone(),
+                node: lookup::node_name(state, node),
+            });
+        }
     }
     risks
 }
@@ -291,12 +326,15 @@ impl Comparison<'_> {
         let before = self.before;
         if let Change::RemoveNode { node, .. } = change {
             let homed = before.volumes().filter(|it| it.home_node() == Some(*node));
+            let mut risks = of_removed_copies(before, *node);
+
             let node = lookup::node_name(before, *node);
             let risk = |volume| Risk::HomeRemoved {
                 volume,
                 node: node.clone(),
             };
-            return homed.map(|it| risk(it.name.clone())).collect();
+            risks.extend(homed.map(|it| risk(it.name.clone())));
+            return risks;
         }
 
         if let Change::Volume(VolumeChange::SetHome { volume, home }) = change
@@ -304,11 +342,20 @@ impl Comparison<'_> {
             && let Some(from) = self.home_before(volume)
         {
             let to = lookup::node_name(before, home.node);
-            return vec![Risk::HomeChanged {
+            let mut risks = vec![Risk::HomeChanged {
                 volume: volume.clone(),
                 from,
                 to,
             }];
+
+            let standbys = before
+                .replications_of(volume)
+                .filter(|it| it.step == ReplicationStep::Standby);
+            risks.extend(standbys.map(|it| Risk::StandbyNotUsed {
+                volume: volume.clone(),
+                node: lookup::node_name(before, it.target),
+            }));
+            return risks;
         }
         Vec::new()
     }

@@ -94,10 +94,16 @@ pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
 pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     let mut seen = BTreeSet::new();
     let mut changes = Vec::new();
+
+    if removal.nodes.is_empty() && !removal.forget {
+        let names = removal.volumes.iter().map(|it| Ok(&find(state, it)?.name));
+        changes = copy_removals(state, &names.collect::<Answer<_>>()?);
+    }
+
     for given in removal.volumes.iter().filter(|it| seen.insert(it.as_str())) {
         let volume = find(state, given)?;
 
-        // On a node with a standby and an old copy, the first command removes only the old copy.
+        // On a node with a standby and a kept copy, the first command removes only the latter.
         let mut of_holders = Vec::new();
         for node in &removal.nodes {
             match standby_removals(state, volume, node) {
@@ -112,9 +118,7 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
         let nodes = holders(state, volume, &of_holders)?;
         if removal.forget && volume.home_node().is_some_and(|it| nodes.contains(&it)) {
             check_no_standby(state, volume)?;
-        }
-        if removal.forget && removal.nodes.is_empty() {
-            check_no_stray_copy(state, volume)?;
+            check_no_copy_in_place(state, volume)?;
         }
         let volume = volume.name.clone();
 
@@ -137,24 +141,36 @@ fn standby_removals(state: &State, volume: &Volume, node: &str) -> Option<Vec<Ch
     }
 
     let on_node = standbys(state, volume).filter(|it| it.target == node);
-    let remove = |standby: &Replication| {
-        Change::Replication(ReplicationChange::SetStep {
-            id: standby.id,
-            base: standby.version,
-            step: ReplicationStep::Removing,
-        })
-    };
+    let remove = |it| ReplicationChange::step(it, ReplicationStep::Removing);
     let removals: Vec<Change> = on_node.map(remove).collect();
     (!removals.is_empty()).then_some(removals)
 }
 
 fn standbys<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a Replication> {
-    state.replications_of(&volume.name).filter(|it| {
-        matches!(
-            it.step,
-            ReplicationStep::Standby | ReplicationStep::Superseded
-        )
-    })
+    state
+        .replications_of(&volume.name)
+        .filter(|it| it.step == ReplicationStep::Standby)
+}
+
+/// Returns the changes that delete the standbys and kept copies of volumes that a user removes from
+/// all nodes. A copy stays if it also has a volume that is not removed.
+fn copy_removals(state: &State, removed: &BTreeSet<&VolumeName>) -> Vec<Change> {
+    let is_removed = |name: &VolumeName| {
+        let has_holder = state
+            .volume(name)
+            .is_some_and(|it| it.holders.keys().any(|node| !it.is_leaving(*node)));
+        removed.contains(name) || (!has_holder && state.services_with_volume(name).next().is_none())
+    };
+
+    state
+        .replications()
+        .filter(|it| matches!(it.step, ReplicationStep::Standby | ReplicationStep::Kept))
+        .filter(|it| {
+            it.volumes.iter().any(|name| removed.contains(name))
+                && it.volumes.iter().all(is_removed)
+        })
+        .map(|it| ReplicationChange::step(it, ReplicationStep::Removing))
+        .collect()
 }
 
 /// Fails if the data that a user gives up is not lost yet.
@@ -171,16 +187,16 @@ fn check_no_standby(state: &State, volume: &Volume) -> Answer<()> {
     ))
 }
 
-/// Fails if a node has a stray copy. A volume without a home gets the node that has it, so that
+/// Fails if another node has the volume. One without a home gets the node that has it, so that
 /// copy would silently replace the data that a user gives up.
-fn check_no_stray_copy(state: &State, volume: &Volume) -> Answer<()> {
+fn check_no_copy_in_place(state: &State, volume: &Volume) -> Answer<()> {
     let name = &volume.name;
-    let is_reachable_stray = |node: &NodeId| {
+    let is_reachable_copy = |node: &NodeId| {
         volume.phase_on(*node) == Some(VolumeHolderPhase::Kept)
             && state.is_up(*node)
-            && state.is_stray(volume, *node)
+            && state.is_unused_beside_home(volume, *node)
     };
-    let Some(node) = volume.holders.keys().copied().find(is_reachable_stray) else {
+    let Some(node) = volume.holders.keys().copied().find(is_reachable_copy) else {
         return Ok(());
     };
 

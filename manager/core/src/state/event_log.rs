@@ -334,7 +334,10 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
 
     Some(match change {
         VolumeChange::Create { volume, .. } => event("create", volume),
-        VolumeChange::Remove { volume, .. } => event("remove", volume),
+        VolumeChange::Remove { volume, nodes } => {
+            let names: Vec<String> = nodes.iter().map(name_of).collect();
+            event("remove", volume).with(format!("on {}", names.join(", ")))
+        }
         VolumeChange::Forget { volume, .. } => event("forget", volume),
         VolumeChange::SetHome { volume, home } => {
             event("update", volume).with(format!("home {}", name_of(&home.node)))
@@ -400,25 +403,43 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
             let event = |action| event(action, &replication.volumes);
             let way = way(replication.source, replication.target);
 
+            let node = name_of(replication.target);
+            let copy = match replication.kept {
+                Some(kept) => format!("the kept copy {id} on {node}, {}", kept.reason),
+                None => format!("the standby on {node}"),
+            };
+
             match step {
                 ReplicationStep::Copying => event("move").with(way),
                 ReplicationStep::Fencing(_) if replication.restore.is_some() => return None,
-                ReplicationStep::Fencing(_) => event("failover").with(way),
-                ReplicationStep::Removing => {
-                    event("remove").with(format!("the standby on {}", name_of(replication.target)))
+                ReplicationStep::Fencing(_) if replication.kept.is_some() => {
+                    event("use").with(copy)
                 }
+                ReplicationStep::Fencing(_) => event("failover").with(way),
+                ReplicationStep::Removing => event("remove").with(copy),
                 ReplicationStep::Standby
                 | ReplicationStep::Stopping
                 | ReplicationStep::Finishing
                 | ReplicationStep::Downloading
                 | ReplicationStep::Promoting(_)
-                | ReplicationStep::Superseded => return None,
+                | ReplicationStep::Kept => return None,
             }
         }
         ReplicationChange::Complete { id, .. } => {
             let replication = state.replication(*id)?;
             let detail = format!("home {}", name_of(replication.target));
             event("complete", &replication.volumes).with(detail)
+        }
+        ReplicationChange::FinishRescue { id, .. } => {
+            let replication = state.replication(*id)?;
+            let rescue = replication.rescue.as_ref()?;
+            let node = name_of(replication.target);
+            let detail = format!(
+                "the copy {} on {node}, {}",
+                rescue.kept_as,
+                rescue.loss.reason()
+            );
+            event("keep", &rescue.loss.volumes).with(detail)
         }
         ReplicationChange::Abort { id, reason, .. } => {
             event("abort", &state.replication(*id)?.volumes).with(reason)
@@ -432,7 +453,8 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
         ReplicationChange::GiveUpDrain(node) => entry(ObjectKind::Node, "abort", name_of(*node))
             .with("the drain: it has got other data"),
         ReplicationChange::Configure { .. }
-        | ReplicationChange::SetAheadOfHome { .. }
+        | ReplicationChange::Keep { .. }
+        | ReplicationChange::StartRescue { .. }
         | ReplicationChange::Drop { .. }
         | ReplicationChange::RequestDrain(_) => return None,
     })

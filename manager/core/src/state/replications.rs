@@ -7,14 +7,16 @@
 //! - The home changes in one change for the whole group, after the target has installed it.
 //! - The target installs no volume that it has been asked to remove, and is not asked meanwhile.
 
+use crate::state::change::Change;
 use crate::state::outcome::{Conflict, Event, Outcome};
-use crate::state::{State, volume_groups};
+use crate::state::{State, homes, volume_groups};
+use common::volume::kept::{Kept, KeptReason};
 use common::volume::replication::{
     Initiator, Installation, ReplicatedVolume, Replication, ReplicationOrder, ReplicationStep,
-    ReplicationWork, Restore, RestoreOrder,
+    ReplicationWork, Rescue, Rescued, Restore, RestoreOrder,
 };
 use common::volume::standby::StandbyPolicy;
-use common::volume::{Home, HomeReason, Retirement, VolumeHolderPhase, VolumeName};
+use common::volume::{Home, HomeReason, VolumeHolderPhase, VolumeName};
 use common::{NodeId, ReplicationId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,16 +63,30 @@ pub enum ReplicationChange {
         id: ReplicationId,
         policy: StandbyPolicy,
     },
-    /// The home has refused to overwrite the copy, or has updated it again.
-    SetAheadOfHome {
+    /// A standby that equals its home stops syncing, and becomes a kept copy.
+    Keep {
         id: ReplicationId,
-        is_ahead: bool,
+        base: Version,
+        reason: KeptReason,
+    },
+    /// The home has refused to overwrite the copy.
+    StartRescue {
+        id: ReplicationId,
+        base: Version,
+        rescue: Rescue,
+    },
+    /// The target has made a kept copy of what the home has lost.
+    FinishRescue {
+        id: ReplicationId,
+        base: Version,
+        rescued: Rescued,
     },
     /// The target has installed the volumes, and becomes their home.
     Complete {
         id: ReplicationId,
         base: Version,
         installation: Installation,
+        size_bytes: Option<u64>,
     },
     /// Ends a move or failover. The volumes keep their home.
     Abort {
@@ -95,12 +111,21 @@ pub enum ReplicationChange {
     GiveUpDrain(NodeId),
 }
 
+impl ReplicationChange {
+    pub(crate) fn step(replication: &Replication, step: ReplicationStep) -> Change {
+        Change::Replication(ReplicationChange::SetStep {
+            id: replication.id,
+            base: replication.version,
+            step,
+        })
+    }
+}
+
 /// Returns the orders of the replications in which the node takes part.
 pub fn orders(state: &State, node: NodeId) -> Vec<ReplicationOrder> {
-    let sends = |it: &Replication| it.step == ReplicationStep::Standby || it.step.is_move();
     state
         .replications()
-        .filter(|it| it.target == node || (it.source == node && sends(it)))
+        .filter(|it| it.target == node || (it.source == node && it.step.syncs()))
         .map(|it| order(state, it))
         .collect()
 }
@@ -109,7 +134,7 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
     let work = match replication.step {
         ReplicationStep::Standby | ReplicationStep::Copying => ReplicationWork::Sync,
         ReplicationStep::Downloading => ReplicationWork::Download,
-        ReplicationStep::Stopping | ReplicationStep::Fencing(_) | ReplicationStep::Superseded => {
+        ReplicationStep::Stopping | ReplicationStep::Fencing(_) | ReplicationStep::Kept => {
             ReplicationWork::Keep
         }
         ReplicationStep::Finishing => ReplicationWork::Finish,
@@ -127,7 +152,7 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
         ReplicatedVolume {
             name: name.clone(),
             labels: labels.unwrap_or_default(),
-            has_old_copy: state.retirement_on(name, replication.target).is_some(),
+            has_listed_data: state.is_former_home(name, replication.target),
         }
     };
     let outermost = volume_groups::outermost(&replication.volumes);
@@ -148,6 +173,8 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
         work,
         every: policy.every,
         max_pause: policy.max_pause,
+        is_set_aside: replication.is_set_aside,
+        rescue: replication.rescue.clone(),
         restore,
     }
 }
@@ -228,7 +255,9 @@ impl State {
                     target: *target,
                     standby: *standby,
                     restore: None,
-                    is_ahead_of_home: false,
+                    kept: None,
+                    is_set_aside: false,
+                    rescue: None,
                     step,
                     since: self.clock(),
                     version: self.version(),
@@ -249,15 +278,27 @@ impl State {
                 let found = self.replications_mut().by_id.get_mut(id);
                 found.ok_or(Conflict::Outdated)?.standby = Some(*policy);
             }
-            ReplicationChange::SetAheadOfHome { id, is_ahead } => {
-                let found = self.replications_mut().by_id.get_mut(id);
-                found.ok_or(Conflict::Outdated)?.is_ahead_of_home = *is_ahead;
+            ReplicationChange::Keep { id, base, reason } => {
+                let standby = self.replication_at(*id, *base)?;
+                if standby.step != ReplicationStep::Standby {
+                    return Err(Conflict::Outdated);
+                }
+                self.keep(standby, *reason);
+            }
+            ReplicationChange::StartRescue { id, base, rescue } => {
+                self.start_rescue(self.replication_at(*id, *base)?, rescue)?;
+            }
+            ReplicationChange::FinishRescue { id, base, rescued } => {
+                self.finish_rescue(self.replication_at(*id, *base)?, *rescued)?;
             }
             ReplicationChange::Complete {
                 id,
                 base,
                 installation,
-            } => self.complete(self.replication_at(*id, *base)?, installation)?,
+                size_bytes,
+            } => {
+                self.complete(self.replication_at(*id, *base)?, installation, *size_bytes)?;
+            }
             ReplicationChange::Abort { id, base, reason } => {
                 self.abort(self.replication_at(*id, *base)?, reason)?;
             }
@@ -350,7 +391,9 @@ impl State {
             target,
             standby: None,
             restore: Some(restore.clone()),
-            is_ahead_of_home: false,
+            kept: None,
+            is_set_aside: false,
+            rescue: None,
             step,
             since: self.clock(),
             version: self.version(),
@@ -361,15 +404,14 @@ impl State {
 
     fn check_step(&self, replication: &Replication, next: ReplicationStep) -> Result<(), Conflict> {
         use ReplicationStep::{
-            Copying, Downloading, Fencing, Finishing, Promoting, Removing, Standby, Stopping,
-            Superseded,
+            Copying, Downloading, Fencing, Finishing, Kept, Promoting, Removing, Standby, Stopping,
         };
         let Replication {
             volumes, source, ..
         } = replication;
 
         let is_allowed = match (replication.step, next) {
-            (Standby, Copying) | (Standby | Superseded, Fencing(_)) => {
+            (Standby, Copying) | (Standby | Kept, Fencing(_)) => {
                 volumes
                     .iter()
                     .try_for_each(|it| self.check_not_moving(it))?;
@@ -381,13 +423,11 @@ impl State {
             (Stopping, Finishing) => {
                 volume_groups::tasks_using(self, *source, volumes).count() == 0
             }
-            (Downloading, Fencing(_))
-            | (Standby, Superseded | Removing)
-            | (Superseded, Removing) => true,
+            (Downloading, Fencing(_)) | (Standby | Kept, Removing) => true,
             (_, _) => false,
         };
 
-        if is_allowed {
+        if is_allowed && replication.rescue.is_none() {
             Ok(())
         } else {
             Err(Conflict::Outdated)
@@ -398,6 +438,21 @@ impl State {
         if step.changes_home() {
             self.set_move_failure(&replication, None);
         }
+        debug_assert!(
+            step != ReplicationStep::Kept || replication.kept.is_some(),
+            "a kept copy has a reason"
+        );
+
+        // A new order makes the other standbys sync at once. That shows whether the home has lost
+        // something since their last sync, which the move would hide.
+        if step == ReplicationStep::Copying {
+            let version = self.version();
+            for other in self.replications_mut().by_id.values_mut() {
+                if other.step == ReplicationStep::Standby && other.overlaps(&replication.volumes) {
+                    other.version = version;
+                }
+            }
+        }
 
         replication.step = step;
         replication.since = self.clock();
@@ -407,20 +462,73 @@ impl State {
             .insert(replication.id, replication);
     }
 
+    /// Ends the syncing. A copy that was kept before still has its first reason.
+    fn keep(&mut self, mut replication: Replication, reason: KeptReason) {
+        let kept = self.kept_now(replication.id, reason, replication.source);
+        replication.kept.get_or_insert(kept);
+        self.enter_step(replication, ReplicationStep::Kept);
+    }
+
+    fn start_rescue(
+        &mut self,
+        mut replication: Replication,
+        rescue: &Rescue,
+    ) -> Result<(), Conflict> {
+        let lost = &rescue.loss.volumes;
+        let is_possible = replication.step.syncs() && replication.rescue.is_none();
+        if !is_possible || lost.is_empty() || !lost.is_subset(&replication.volumes) {
+            return Err(Conflict::Outdated);
+        }
+
+        for name in &with_inner_paths(&replication, lost) {
+            self.start_timeline(name);
+        }
+
+        replication.rescue = Some(rescue.clone());
+        let step = replication.step;
+        self.enter_step(replication, step);
+        Ok(())
+    }
+
+    fn finish_rescue(
+        &mut self,
+        mut replication: Replication,
+        rescued: Rescued,
+    ) -> Result<(), Conflict> {
+        let Rescue { kept_as, loss } = replication.rescue.take().ok_or(Conflict::Outdated)?;
+
+        let kept = Kept {
+            time: rescued.time,
+            size_bytes: Some(rescued.size_bytes),
+            ..self.kept_now(kept_as, loss.reason(), replication.source)
+        };
+        self.enter_step(
+            part_of(&replication, &loss.volumes, kept),
+            ReplicationStep::Kept,
+        );
+
+        let step = replication.step;
+        self.enter_step(replication, step);
+        Ok(())
+    }
+
     fn complete(
         &mut self,
         replication: Replication,
         installation: &Installation,
+        size_bytes: Option<u64>,
     ) -> Result<(), Conflict> {
-        if !replication.step.installs() {
+        if !replication.step.installs() || replication.rescue.is_some() {
             return Err(Conflict::Outdated);
         }
-        let (reason, retirement) = if replication.step.is_move() {
-            (HomeReason::Move, Retirement::Moved)
+        let (home_reason, kept_reason) = if replication.step.is_move() {
+            (HomeReason::Move, KeptReason::Moved)
         } else if replication.restore.is_some() {
-            (HomeReason::Restore, Retirement::Diverged)
+            (HomeReason::Restore, KeptReason::Restored)
+        } else if replication.kept.is_some() {
+            (HomeReason::Command, KeptReason::HomeChanged)
         } else {
-            (HomeReason::Failover, Retirement::Diverged)
+            (HomeReason::Failover, KeptReason::FailedOver)
         };
 
         // The target still had its data, so nothing changes.
@@ -429,21 +537,31 @@ impl State {
             return Ok(());
         }
 
+        self.record_set_aside(&replication, installation, kept_reason);
+        let main_volume = volume_groups::main_volume(&replication.volumes);
+
         for name in &replication.volumes {
-            self.record_set_aside(&replication, name, installation);
             if let Some(former) = self.home(name) {
-                self.set_retirement(name, former, Some(retirement));
+                let kept = Kept {
+                    size_bytes,
+                    ..self.kept_of_home(main_volume, kept_reason, former)
+                };
+                self.set_kept_in_place(name, former, Some(kept));
             }
 
-            self.set_retirement(name, replication.target, None);
+            self.set_kept_in_place(name, replication.target, None);
             if let Some(volume) = self.volume_mut(name) {
-                let node = replication.target;
-                volume.home = Some(Home { node, reason });
+                volume.home = Some(Home {
+                    node: replication.target,
+                    reason: home_reason,
+                });
             }
-            self.supersede_standbys(name);
 
-            if replication.restore.is_some() && !installation.set_aside.contains(name) {
-                self.keep_superseded(name);
+            if replication.step.is_move() {
+                // The planner has kept the standbys that equal the home. Others may have more.
+                self.keep_standbys(name, KeptReason::HomeChanged);
+            } else {
+                self.replace_data(name, kept_reason);
             }
         }
 
@@ -451,25 +569,15 @@ impl State {
         Ok(())
     }
 
-    /// The data from before a restore may be lost, except for these copies. They can be newer than
-    /// the snapshot, so only a user removes them.
-    fn keep_superseded(&mut self, volume: &VolumeName) {
-        for replication in self.replications_mut().by_id.values_mut() {
-            if replication.step == ReplicationStep::Superseded
-                && replication.volumes.contains(volume)
-            {
-                replication.standby = None;
-            }
-        }
-    }
-
     fn abort(&mut self, replication: Replication, reason: &str) -> Result<(), Conflict> {
         let is_at_home = |it| self.home(it) == Some(replication.source);
-        let is_standby =
-            replication.standby.is_some() && replication.volumes.iter().all(is_at_home);
+        let is_standby = replication.standby.is_some()
+            && replication.kept.is_none()
+            && replication.volumes.iter().all(is_at_home);
 
         // If the source never returns, the copy of the move is all that is left of the data.
-        let is_unneeded = !is_standby && self.is_up(replication.source);
+        let is_unneeded =
+            !is_standby && self.is_up(replication.source) && replication.rescue.is_none();
 
         let next = match replication.step {
             // The repository still has what a restore has downloaded.
@@ -494,15 +602,19 @@ impl State {
             | ReplicationStep::Stopping
             | ReplicationStep::Finishing
             | ReplicationStep::Fencing(_)
-            | ReplicationStep::Promoting(_) => ReplicationStep::Superseded,
-            ReplicationStep::Standby | ReplicationStep::Superseded | ReplicationStep::Removing => {
+            | ReplicationStep::Promoting(_) => ReplicationStep::Kept,
+            ReplicationStep::Standby | ReplicationStep::Kept | ReplicationStep::Removing => {
                 return Err(Conflict::Outdated);
             }
         };
 
         self.set_move_failure(&replication, Some(reason));
         self.end_pending_drain(replication.source);
-        self.enter_step(replication, next);
+        if next == ReplicationStep::Kept {
+            self.keep(replication, KeptReason::Interrupted);
+        } else {
+            self.enter_step(replication, next);
+        }
         Ok(())
     }
 
@@ -518,63 +630,70 @@ impl State {
         let target = replication.target;
 
         // An aborted move may have installed volumes, which must not become unlisted data.
-        for name in &replication.volumes {
-            let is_elsewhere = self.home(name).is_some_and(|it| it != target);
-            let is_retired_since = self.volume(name).is_some_and(|volume| {
-                let holder = volume.holders.get(&target);
-                holder.is_some_and(|it| it.since.at >= replication.since.at)
-            });
+        self.record_set_aside(&replication, installation, KeptReason::HomeChanged);
+        let kept = self.kept_of_home(
+            volume_groups::main_volume(&replication.volumes),
+            KeptReason::Interrupted,
+            target,
+        );
 
-            if is_elsewhere && !is_retired_since && installation.installed.contains(name) {
-                self.record_set_aside(&replication, name, installation);
-                self.set_retirement(name, target, Some(Retirement::Moved));
-            } else if replication.restore.is_some() {
-                self.record_set_aside(&replication, name, installation);
+        for name in installation.installed.intersection(&replication.volumes) {
+            let is_elsewhere = self.home(name).is_some_and(|it| it != target);
+            let holder = self.volume(name).and_then(|it| it.holders.get(&target));
+            let aborted_at = replication.kept.map_or(replication.since.at, |it| it.since);
+            let has_other_data_since = holder.is_some_and(|it| it.since.at >= aborted_at);
+
+            if is_elsewhere && !has_other_data_since {
+                self.set_kept_in_place(name, target, Some(kept));
             }
         }
 
         self.replications_mut().by_id.remove(&id);
+        self.drop_unused_records();
         Ok(())
     }
 
-    /// Lists the data that the target has moved out of the way, as a volume of its own.
+    /// Lists the data that the target has moved out of the way. `reason` is for the data in use.
     fn record_set_aside(
         &mut self,
         replication: &Replication,
-        name: &VolumeName,
         installation: &Installation,
+        reason: KeptReason,
     ) {
-        if !installation.set_aside.contains(name) {
+        let id = replication.id.of_set_aside();
+        let target = replication.target;
+        let volumes = &installation.set_aside & &replication.volumes;
+        if volumes.is_empty() || self.replication(id).is_some() {
             return;
         }
 
-        // Only a user removes it. The volume may be moving back because its newer data is damaged.
-        let phase = VolumeHolderPhase::Kept;
-        let aside = name.set_aside_by(replication.id);
-        self.add_holder(&aside, &Default::default(), replication.target, phase);
+        let before = |name: &VolumeName| {
+            if self.home(name) == Some(target) {
+                return Some(self.kept_now(id, reason, target));
+            }
+            self.kept_in_place(self.volume(name)?, target)
+        };
+        let mut origins: Vec<Option<Kept>> = volumes.iter().map(before).collect();
+        origins.dedup();
+
+        let kept = match origins[..] {
+            [Some(kept)] => Kept { id, ..kept },
+            _ => self.kept_now(id, KeptReason::Found, target),
+        };
+        let copy = Replication {
+            is_set_aside: true,
+            ..part_of(replication, &volumes, kept)
+        };
+        self.enter_step(copy, ReplicationStep::Kept);
     }
 
     /// Call this when the volume has got another home, or has lost it.
-    pub(super) fn supersede_standbys(&mut self, volume: &VolumeName) {
+    pub(super) fn keep_standbys(&mut self, volume: &VolumeName, reason: KeptReason) {
         let standbys = self
             .replications_of(volume)
             .filter(|it| it.step == ReplicationStep::Standby);
         for standby in standbys.cloned().collect::<Vec<_>>() {
-            self.enter_step(standby, ReplicationStep::Superseded);
-        }
-    }
-
-    /// Call this when a user has removed the volume from its home.
-    pub(super) fn remove_standbys(&mut self, volume: &VolumeName) {
-        self.supersede_standbys(volume);
-
-        let is_unneeded = |it: &&Replication| {
-            it.step == ReplicationStep::Superseded
-                && it.volumes.iter().all(|name| self.home(name).is_none())
-        };
-        let unneeded = self.replications_of(volume).filter(is_unneeded);
-        for replication in unneeded.cloned().collect::<Vec<_>>() {
-            self.enter_step(replication, ReplicationStep::Removing);
+            self.keep(standby, reason);
         }
     }
 
@@ -590,35 +709,6 @@ impl State {
             self.replications_mut().by_id.remove(&replication.id);
         }
         self.end_pending_drain(node);
-    }
-
-    /// Call this when the machine of a former node has joined again. It may have started from an
-    /// old image of its card, so it gets new standbys, and only a user removes the previous ones.
-    pub(super) fn keep_standbys_of(&mut self, previous: NodeId) {
-        let standbys = self
-            .replications()
-            .filter(|it| it.source == previous && it.step == ReplicationStep::Standby);
-
-        for mut standby in standbys.cloned().collect::<Vec<_>>() {
-            standby.standby = None;
-            self.enter_step(standby, ReplicationStep::Superseded);
-        }
-    }
-
-    /// Call this for a recovered state, which may be old. A volume may have moved back since, and
-    /// then its newest data would expire as an old copy.
-    pub(crate) fn keep_old_copies(&mut self) {
-        let volumes: Vec<VolumeName> = self.volumes().map(|it| it.name.clone()).collect();
-        let nodes: Vec<NodeId> = self.nodes().map(|it| it.id).collect();
-
-        for volume in &volumes {
-            for node in &nodes {
-                let is_kept = self.phase_on(volume, *node) == Some(VolumeHolderPhase::Kept);
-                if is_kept && self.retirement_on(volume, *node) == Some(Retirement::Moved) {
-                    self.set_retirement(volume, *node, Some(Retirement::Diverged));
-                }
-            }
-        }
     }
 
     pub(super) fn end_pending_drain(&mut self, node: NodeId) {
@@ -638,4 +728,31 @@ impl State {
     fn replications_mut(&mut self) -> &mut Replications {
         Arc::make_mut(&mut self.tables.replications)
     }
+}
+
+/// Returns the record of a kept copy of some volumes, on the same node as `whole`.
+fn part_of(whole: &Replication, volumes: &BTreeSet<VolumeName>, kept: Kept) -> Replication {
+    Replication {
+        id: kept.id,
+        volumes: with_inner_paths(whole, volumes),
+        standby: None,
+        restore: None,
+        kept: Some(kept),
+        rescue: None,
+        ..whole.clone()
+    }
+}
+
+/// Orders and reports leave out the paths that are inside another one. This adds them again.
+fn with_inner_paths(
+    replication: &Replication,
+    outer: &BTreeSet<VolumeName>,
+) -> BTreeSet<VolumeName> {
+    let mut volumes = replication.volumes.clone();
+    volumes.retain(|name| {
+        outer
+            .iter()
+            .any(|it| it == name || homes::contains_path(it, name))
+    });
+    volumes
 }

@@ -12,9 +12,11 @@ use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
 use common::service::{Service, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::task::{Task, TaskState};
+use common::volume::kept::KeptReason;
+use common::volume::replication::ReplicationStep;
 use common::volume::{
-    Home, HomeReason, NodeIdentity, Retirement, Volume, VolumeHolder, VolumeHolderPhase,
-    VolumeKind, VolumeName, VolumeOptions,
+    Home, HomeReason, NodeIdentity, Volume, VolumeHolder, VolumeHolderPhase, VolumeKind,
+    VolumeName, VolumeOptions,
 };
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
@@ -45,10 +47,6 @@ impl State {
 
     pub(crate) fn phase_on(&self, volume: &VolumeName, node: NodeId) -> Option<VolumeHolderPhase> {
         self.volume(volume)?.phase_on(node)
-    }
-
-    pub(crate) fn retirement_on(&self, volume: &VolumeName, node: NodeId) -> Option<Retirement> {
-        self.volume(volume)?.holders.get(&node)?.retirement
     }
 
     /// The name of a node that holds the volume, even of a removed one.
@@ -105,7 +103,7 @@ impl State {
     }
 
     /// Whether the node has a copy beside the home, which no task uses or is going to use.
-    pub fn is_stray(&self, volume: &Volume, node: NodeId) -> bool {
+    pub fn is_unused_beside_home(&self, volume: &Volume, node: NodeId) -> bool {
         let is_beside_home = volume.home_node().is_some_and(|home| home != node);
         let mut tasks = self
             .tasks_on(node)
@@ -124,7 +122,7 @@ impl State {
         }
     }
 
-    /// Fails if a service uses the volume. But a stray copy can be removed while services use
+    /// Fails if a service uses the volume. But a kept copy can be removed while services use
     /// the volume's home.
     pub(crate) fn check_removable(
         &self,
@@ -136,7 +134,11 @@ impl State {
             .ok_or_else(|| Conflict::not_found("volume", name))?;
         self.check_not_moving(name)?;
 
-        if !nodes.is_empty() && nodes.iter().all(|node| self.is_stray(volume, *node)) {
+        if !nodes.is_empty()
+            && nodes
+                .iter()
+                .all(|node| self.is_unused_beside_home(volume, *node))
+        {
             return Ok(());
         }
 
@@ -244,15 +246,29 @@ impl State {
         }
         if self.home(name) != Some(home.node) {
             self.check_not_moving(name)?;
-            self.supersede_standbys(name);
+            self.replace_data(name, KeptReason::HomeChanged);
+
+            if let Some(former) = self.home(name)
+                && self.phase_on(name, former) == Some(VolumeHolderPhase::Kept)
+            {
+                // The volumes of a group that change their home together are one copy.
+                let new = self.kept_of_home(name, KeptReason::HomeChanged, former);
+                let kept = self
+                    .volumes()
+                    .filter_map(|it| it.holders.get(&former)?.kept)
+                    .find(|it| it.version == new.version && it.reason == new.reason)
+                    .unwrap_or(new);
+                self.set_kept_in_place(name, former, Some(kept));
+            }
         }
-        if self.retirement_on(name, home.node).is_some() {
-            self.set_retirement(name, home.node, None);
+        if self.is_former_home(name, home.node) {
+            self.set_kept_in_place(name, home.node, None);
         }
 
         let options = VolumeOptions::default();
         let volume = self.add_holder(name, &options, home.node, VolumeHolderPhase::Expected);
         volume.home = Some(home);
+        volume.move_failure = None;
         Ok(())
     }
 
@@ -286,6 +302,13 @@ impl State {
 
     fn move_holders(&mut self, previous: NodeId, node: NodeId) -> Result<(), Conflict> {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
+
+        // The machine may have started from an old image of its card.
+        let homed = self.volumes().filter(|it| it.home_node() == Some(previous));
+        for name in homed.map(|it| it.name.clone()).collect::<Vec<_>>() {
+            self.replace_data(&name, KeptReason::HomeChanged);
+        }
+
         for volume in self.tables.volumes.values_mut() {
             let Some(holder) = volume.holders.get(&previous).cloned() else {
                 continue;
@@ -303,8 +326,6 @@ impl State {
                 home.node = node;
             }
         }
-
-        self.keep_standbys_of(previous);
         Ok(())
     }
 
@@ -329,7 +350,7 @@ impl State {
         }
 
         if removes_home {
-            self.remove_standbys(name);
+            self.replace_data(name, KeptReason::HomeChanged);
         }
         Ok(())
     }
@@ -341,7 +362,7 @@ impl State {
     ) -> Result<(), Conflict> {
         self.check_not_moving(name)?;
         if self.home(name).is_some_and(|it| nodes.contains(&it)) {
-            self.supersede_standbys(name);
+            self.replace_data(name, KeptReason::HomeChanged);
         }
 
         for node in nodes {
@@ -517,31 +538,14 @@ impl State {
                 self.add_holder(&name, &options, node, VolumeHolderPhase::Kept);
             }
 
-            // The task has taken the old copy for its own data, so that must not expire.
-            if self.retirement_on(&name, node) == Some(Retirement::Moved) {
-                self.set_retirement(&name, node, None);
+            // The task has taken the kept copy for its own data, so that must not expire.
+            let kept = self
+                .volume(&name)
+                .and_then(|it| it.holders.get(&node)?.kept);
+            if kept.is_some_and(|it| it.reason.continues_timeline()) {
+                self.set_kept_in_place(&name, node, None);
             }
         }
-    }
-
-    /// Records that the node has the volume, and whether that is the copy of a former home.
-    pub(super) fn set_retirement(
-        &mut self,
-        name: &VolumeName,
-        node: NodeId,
-        retirement: Option<Retirement>,
-    ) {
-        let since = self.clock();
-        let volume = self.add_holder(
-            name,
-            &VolumeOptions::default(),
-            node,
-            VolumeHolderPhase::Kept,
-        );
-
-        let holder = volume.holders.get_mut(&node).expect("it was just added");
-        holder.retirement = retirement;
-        holder.since = since;
     }
 
     /// Gives up homes that only rejected tasks have had, so that another node can run them.
@@ -628,7 +632,7 @@ impl State {
             since,
             phase,
             removed_node: None,
-            retirement: None,
+            kept: None,
         };
         let holder = volume.holders.entry(node).or_insert(new);
         if holder.phase == VolumeHolderPhase::Expected {
@@ -645,7 +649,7 @@ impl State {
     }
 
     /// A record without a copy is only needed while a service waits to create the volume.
-    fn drop_unused_records(&mut self) {
+    pub(super) fn drop_unused_records(&mut self) {
         let is_awaited = |volume: &Volume| {
             let is_claimed = !volume.owners.is_empty() || volume.name.is_of_one_service();
             is_claimed
@@ -653,9 +657,13 @@ impl State {
                     .active_services()
                     .any(|it| self.is_in_spec(it, &volume.name))
         };
+        let has_copy = |volume: &Volume| {
+            self.replications_of(&volume.name)
+                .any(|it| it.step != ReplicationStep::Removing)
+        };
         let unused = self
             .volumes()
-            .filter(|it| it.holders.is_empty() && !is_awaited(it));
+            .filter(|it| it.holders.is_empty() && !has_copy(it) && !is_awaited(it));
 
         for name in unused.map(|it| it.name.clone()).collect::<Vec<_>>() {
             self.tables.volumes.remove(&name);

@@ -1,6 +1,9 @@
 //! What needs a user's attention: for `skep status`, the dashboard and alerts.
 
-use super::{ClusterView, Goal, backups, deployment, domains, failover, rebalancing, replications};
+use super::{
+    ClusterView, Goal, backups, deployment, domains, failover, kept_copies, rebalancing,
+    replications,
+};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
 use common::Version;
@@ -53,6 +56,7 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     }
 
     problems.extend(failover::problem(view));
+    problems.extend(kept_copies::problems(view));
     problems.extend(replications::problems(view));
     problems.extend(backups::problems(view));
     problems.extend(super::floating_addresses::problems(view.state));

@@ -63,7 +63,9 @@ pub fn protections(view: ClusterView<'_>) -> BTreeMap<VolumeName, Protection> {
             for volume in &group.volumes {
                 let copies = state
                     .replications_of(volume)
-                    .filter(|it| it.step != ReplicationStep::Removing)
+                    .filter(|it| {
+                        !matches!(it.step, ReplicationStep::Kept | ReplicationStep::Removing)
+                    })
                     .map(|it| copy_view(draft, &groups, it));
                 let others = group.volumes.iter().filter(|it| *it != volume);
 
@@ -115,12 +117,16 @@ pub(super) struct Size {
 }
 
 pub(super) fn size(view: ClusterView<'_>, volume: &VolumeName) -> Option<Size> {
-    let of_copy = view.state.replications_of(volume).find_map(|it| {
-        Some(Size {
-            bytes: view.reported.replication_report(it)?.size_bytes?,
-            volume_count: it.volumes.len(),
-        })
-    });
+    let of_copy = view
+        .state
+        .replications_of(volume)
+        .filter(|it| it.kept.is_none())
+        .find_map(|it| {
+            Some(Size {
+                bytes: view.reported.replication_report(it)?.size_bytes?,
+                volume_count: it.volumes.len(),
+            })
+        });
     let newest_snapshot = view.state.backups().snapshots_of(volume).next();
 
     of_copy.or(newest_snapshot.map(|it| Size {
@@ -234,9 +240,8 @@ fn of_group(draft: &Draft<'_>, groups: &[VolumeGroup], group: &VolumeGroup) -> O
         return of_down_home(draft, group, policy);
     }
 
-    // Other standbys may work, but they follow the home.
-    if let Some(standby) = group.replications(state).find(|it| it.is_refused_standby()) {
-        return Some(of_refused_standby(draft, group, standby));
+    if let Some(problem) = of_missing_data(draft, group) {
+        return Some(problem);
     }
 
     let policy = policy.filter(|it| it.copies > 0 && group.exists(state))?;
@@ -290,17 +295,20 @@ fn of_down_home(
     })
 }
 
-fn of_refused_standby(draft: &Draft<'_>, group: &VolumeGroup, standby: &Replication) -> Problem {
-    let name = group.name();
-    let node = node_name(draft.state, standby.target);
-    let summary = format!("the standby of {name} on {node} has data that its home lacks");
-
-    let report = draft.reported.replication_report(standby);
-    let failure = report.and_then(|it| it.failure.as_ref());
-    Problem {
-        reason: failure.map(|it| it.text.clone()),
-        ..problem(ProblemKind::Standby, group, summary)
+fn of_missing_data(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Problem> {
+    if group.services.is_empty() || !failover::is_missing_at_home(draft, group) {
+        return None;
     }
+    let newest = *failover::candidates(draft, group).first()?;
+
+    let name = group.name();
+    let home = node_name(draft.state, group.home);
+    let standby = node_name(draft.state, newest.replication.target);
+    let summary = format!("{name} is missing on {home}; {standby} has a standby");
+    Some(Problem {
+        command: format!("skep volume failover {}", quoted(name)),
+        ..problem(ProblemKind::FailoverPossible, group, summary)
+    })
 }
 
 fn of_standbys(draft: &Draft<'_>, group: &VolumeGroup, policy: StandbyPolicy) -> Option<Problem> {

@@ -52,24 +52,21 @@ fn a_restore_stops_the_task_only_after_the_download() {
 }
 
 #[test]
-fn a_standby_outlives_the_restore_of_its_lost_home() {
-    let restored = "standby data manual\nplan\nb synced\nplan
-        restore-cluster\nplan\ndb.1 shutdown\na installed\nplan\nplan\na installed\nplan";
-    let with_new_standby = format!("{restored}\nb synced\nplan\nreplications");
-
+fn a_restored_cluster_does_not_prefer_a_snapshot_to_a_standby() {
+    let restored = "standby data manual\nplan\nb synced\nplan\nrestore-cluster\nplan";
     assert_eq!(
-        after_backup(&with_new_standby),
-        "data on b: Standby\ndata on b: Superseded"
+        after_backup(&format!("{restored}\nreplications")),
+        "data on b: Standby"
     );
 }
 
 #[test]
 fn no_old_copy_expires_after_the_cluster_is_restored() {
     let moved = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan";
-    let old_copy = |commands| after_backup(&format!("{moved}\n{commands}retirement data a"));
+    let old_copy = |commands| after_backup(&format!("{moved}\n{commands}kept"));
 
-    assert_eq!(old_copy(""), "Some(Moved)");
-    assert_eq!(old_copy("restore-cluster\n"), "Some(Diverged)");
+    assert_eq!(old_copy(""), "a: Moved, expires");
+    assert_eq!(old_copy("restore-cluster\n"), "a: Moved, stays");
 }
 
 #[test]

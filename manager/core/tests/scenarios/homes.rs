@@ -270,7 +270,7 @@ fn scaling_keeps_the_data_with_the_first_replica() {
             db.2 removed
             --
             data: home on a
-            data: stray on b
+            data: kept on b
             --
             volume data is in use by db: remove it from the service first
             --
@@ -456,7 +456,7 @@ fn only_a_command_changes_a_home() {
             --
             next plan in 5000 ms
             --
-            data: stray on a
+            data: kept on a
             data: home on b
         "#]],
     );

@@ -2,29 +2,33 @@
 
 use crate::world::play;
 
-/// Plays the commands in a cluster whose volume `data` is on `a`. Returns the replications then.
 fn replications_after(service: &str, commands: &str) -> String {
+    output_after(service, &format!("{commands}\nplan\nreplications"))
+}
+
+/// Plays the commands in a cluster whose volume `data` is on `a`. Returns the last output.
+fn output_after(service: &str, commands: &str) -> String {
     let output = play(&format!(
         "node a
          service db replicas=1 volume=data {service}
          settle
          volumes a data
          node b
-         {commands}
-         plan
-         replications"
+         {commands}"
     ));
     let last = output.rsplit("--\n").next().unwrap_or_default();
     last.trim_end().to_owned()
 }
 
+const MOVED: &str = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan
+    b installed\nvolumes b data\nsettle";
 const WITH_STANDBY: &str = "standby data manual\nplan\nb synced\nplan";
 const WITH_AUTOMATIC_FAILOVER: &str = "standby data auto\nplan\nb synced\nplan";
 
 #[test]
 fn the_copy_of_a_move_can_take_over_from_a_source_that_dies() {
     let source_dies = "mv data b\nb synced\ndown a\nplan";
-    assert_eq!(replications_after("", source_dies), "data on b: Superseded");
+    assert_eq!(replications_after("", source_dies), "data on b: Kept");
 
     let failover = format!("{source_dies}\nfailover data");
     assert_eq!(
@@ -38,31 +42,34 @@ fn the_last_step_of_a_move_goes_on_without_the_source_until_it_fails() {
     let source_dies = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\ndown a\nplan";
     assert_eq!(replications_after("", source_dies), "data on b: Finishing");
 
-    let fails = format!("{source_dies}\nb refused");
-    assert_eq!(replications_after("", &fails), "data on b: Superseded");
+    let fails = format!("{source_dies}\nb cut-off");
+    assert_eq!(replications_after("", &fails), "data on b: Kept");
 }
 
 #[test]
-fn a_standby_that_the_home_refuses_to_update_is_removed_only_on_request() {
+fn a_standby_that_may_have_more_than_its_home_outlives_its_policy() {
     let after = |commands| replications_after("", &format!("{WITH_STANDBY}\n{commands}"));
 
-    assert_eq!(after("standby data reset"), "data on b: Removing");
-    assert_eq!(after("b refused\nstandby data reset"), "data on b: Standby");
-    assert_eq!(after("b refused\nstandby data off"), "data on b: Removing");
+    assert_eq!(after("standby data off"), "data on b: Removing");
+    assert_eq!(after("b cut-off\nstandby data off"), "data on b: Standby");
+    assert_eq!(
+        after("b refused\nstandby data off\nplan\nb synced"),
+        "data on b: Kept\ndata on b: Standby"
+    );
 }
 
 #[test]
-fn a_new_volume_in_the_group_does_not_replace_such_a_standby() {
-    let grows = "update db volume=data,logs\nsettle\nvolumes a data logs";
-    let after = |report| replications_after("", &format!("{WITH_STANDBY}\n{report}\n{grows}"));
+fn a_standby_goes_on_until_that_of_a_grown_group_has_taken_over() {
+    let grows = "update db volume=data,logs\nsettle\nvolumes a data logs\nplan\nadvance 1m";
+    let after = |report| replications_after("", &format!("{WITH_STANDBY}\n{grows}\n{report}"));
 
     assert_eq!(
-        after("b synced"),
-        "data on b: Superseded\ndata,logs on b: Standby"
+        after("b cut-off"),
+        "data on b: Standby\ndata,logs on b: Standby"
     );
     assert_eq!(
-        after("b refused"),
-        "data on b: Standby\ndata,logs on b: Standby"
+        after("b synced\nplan"),
+        "data on b: Removing\ndata,logs on b: Standby"
     );
 }
 
@@ -80,44 +87,33 @@ fn removing_the_home_starts_no_failover_for_a_writer_without_a_lease() {
 /// The previous standby can never sync again, and may have newer data than the machine.
 #[test]
 fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {
-    let removed = format!("{WITH_STANDBY}\ndown a\nremove-node a\nplan\nb refused");
+    let removed = format!("{WITH_STANDBY}\ndown a\nremove-node a\nplan\nb cut-off");
     let joined = format!("{removed}\nnode a-2 hostname=a\nvolumes a-2 data\nsettle\nb synced");
 
     assert_eq!(
         replications_after("", &joined),
-        "data on b: Standby\ndata on b: Superseded"
-    );
-}
-
-/// Meanwhile, `c` has got a standby with the data that the home has now.
-const B_IS_AHEAD: &str = "b refused\nplan\nnode c\ndown b\nadvance 11m\nplan\nc synced\nplan";
-
-#[test]
-fn a_failover_prefers_the_standby_with_the_data_that_the_home_has_lost() {
-    let returns = "up b\nb refused\nadvance 1m\nc synced\nplan";
-    let commands = format!("{WITH_STANDBY}\n{B_IS_AHEAD}\n{returns}\nfailover data");
-
-    assert_eq!(
-        replications_after("", &commands),
-        "data on b: Fencing(User)\ndata on c: Standby"
+        "data on b: Kept\ndata on b: Standby"
     );
 }
 
 #[test]
-fn such_a_standby_is_kept_when_the_volume_gets_another_home() {
-    let failover = "failover data\nplan\ndb.1 shutdown\nplan\nc installed\nplan";
-    let new_standby = "volumes c data\nc installed\nsettle\na synced";
-    let after = |report: &str| {
-        let commands = format!("{WITH_STANDBY}\n{report}\n{failover}\n{new_standby}");
-        replications_after("", &commands)
-    };
+fn the_copy_from_a_move_expires_only_while_its_timeline_goes_on() {
+    let kept = |commands: &str| output_after("", &format!("{MOVED}\n{commands}\nplan\nkept"));
 
-    assert_eq!(
-        after(B_IS_AHEAD),
-        "data on a: Standby\ndata on b: Superseded"
-    );
+    assert_eq!(kept(""), "a: Moved, expires");
+    assert_eq!(kept("advance 200h"), "");
+    assert_eq!(kept("down b\nadvance 200h"), "a: Moved, expires");
 
-    // The disk of the home was only not mounted.
-    let recovers = B_IS_AHEAD.replace("node c", "b synced\nplan\nnode c");
-    assert_eq!(after(&recovers), "data on a: Standby\ndata on b: Removing");
+    let emptied = "standby data manual\nplan\na refused\nplan\na synced\nplan\nadvance 200h";
+    assert_eq!(kept(emptied), "a: Emptied, stays\na: Moved, stays");
+}
+
+#[test]
+fn an_inbox_that_is_emptied_often_piles_nothing_up() {
+    let often = "\nb refused\nplan\nb synced\nplan".repeat(9);
+    let kept =
+        |commands: &str| output_after("", &format!("{WITH_STANDBY}{often}\n{commands}\nkept"));
+
+    assert_eq!(kept("plan").lines().count(), 4);
+    assert_eq!(kept("advance 200h\nplan"), "b: Emptied, stays");
 }

@@ -145,7 +145,7 @@ fn tone(copies: &[VolumeCopy]) -> Tone {
 
     if usable.clone().any(is_working) {
         Tone::Good
-    } else if usable.any(|it| it.state() != CopyState::Outdated) {
+    } else if usable.next().is_some() {
         Tone::Busy
     } else {
         Tone::Bad

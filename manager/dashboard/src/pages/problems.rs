@@ -95,7 +95,7 @@ impl Facts<'_> {
                     .iter()
                     .any(|it| it.services.contains(subject) && has_home(it, down_node))
             }
-            Some(ProblemKind::FailoverPossible | ProblemKind::Standby) => {
+            Some(ProblemKind::FailoverPossible | ProblemKind::DataLost | ProblemKind::Standby) => {
                 self.volumes.iter().any(|volume| {
                     let has_copy = volume.copies.iter().any(|it| it.node_name == down_node);
                     volume.name == *subject && (has_home(volume, down_node) || has_copy)
@@ -134,6 +134,7 @@ impl Card<'_> {
                 | ProblemKind::NoRoom
                 | ProblemKind::NodeWarning
                 | ProblemKind::Overloaded
+                | ProblemKind::DataLost
                 | ProblemKind::Standby
                 | ProblemKind::Versions,
             ) => Tone::Busy,

@@ -103,6 +103,10 @@ table::calls! {
             = volumes::start_move, Users, Leader, Privileged;
         fail_over_volume(FailOverVolumeRequest) -> Empty
             = volumes::fail_over, Users, Leader, Privileged;
+        use_kept_copy(KeptCopyRequest) -> Empty
+            = volumes::use_kept_copy, Users, Leader, Privileged;
+        remove_kept_copy(KeptCopyRequest) -> Empty
+            = volumes::remove_kept_copy, Users, Leader, Privileged;
         empty_node(EmptyNodeRequest) -> Empty
             = volumes::empty_node, Users, Leader, Privileged;
         cancel_volume_move(CancelVolumeMoveRequest) -> Empty

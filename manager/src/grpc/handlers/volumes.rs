@@ -7,13 +7,12 @@ use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, refused};
 use common::volume::replication::ReplicationStep;
-use common::volume::standby::CopyFilter;
-use common::volume::{PathState, Retirement, Volume, VolumeHolderPhase};
+use common::volume::{PathState, Volume, VolumeHolderPhase};
 use common::{NodeId, WallTime};
 use manager_core::requests::volumes::VolumeRemoval;
 use manager_core::requests::{self, RequestError};
 use manager_core::state::lookup;
-use manager_core::status::{self, ClusterView, CopyView, Protection};
+use manager_core::status::{self, ClusterView, CopyView, KeptCopyView, Protection};
 use proto::v1::{self, volume_copy::State as CopyState, volume_holder::State as HolderState};
 
 pub(crate) async fn create(call: &Context, request: v1::CreateVolumeRequest) -> Reply<v1::Empty> {
@@ -42,13 +41,28 @@ pub(crate) async fn fail_over(
     call: &Context,
     request: v1::FailOverVolumeRequest,
 ) -> Reply<v1::Empty> {
-    let filter = CopyFilter {
-        node: (!request.node.is_empty()).then(|| call.resolve_node(&request.node)),
-        only_outdated: request.only_outdated,
-    };
+    let node = (!request.node.is_empty()).then(|| call.resolve_node(&request.node));
     let confirmation = confirmation(request.is_confirmed);
 
-    replications::fail_over(call.cluster(), request.volume, filter, confirmation).await?;
+    replications::fail_over(call.cluster(), request.volume, node, confirmation).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn use_kept_copy(
+    call: &Context,
+    request: v1::KeptCopyRequest,
+) -> Reply<v1::Empty> {
+    let confirmation = confirmation(request.is_confirmed);
+    replications::use_kept_copy(call.cluster(), request.id, confirmation).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn remove_kept_copy(
+    call: &Context,
+    request: v1::KeptCopyRequest,
+) -> Reply<v1::Empty> {
+    let confirmation = confirmation(request.is_confirmed);
+    replications::remove_kept_copy(call.cluster(), request.id, confirmation).await?;
     Ok(v1::Empty {})
 }
 
@@ -105,9 +119,10 @@ pub(crate) async fn list(
 /// Returns the given volumes, or all if none is given.
 fn select(cluster: ClusterView<'_>, given: &[String]) -> Result<Vec<v1::VolumeView>, RequestError> {
     let protections = status::protections(cluster);
+    let kept_copies = status::kept_copies(cluster);
     let view = |volume: &Volume| {
         let protection = protections.get(&volume.name).cloned().unwrap_or_default();
-        view(cluster, volume, protection)
+        view(cluster, volume, protection, &kept_copies)
     };
 
     if given.is_empty() {
@@ -122,7 +137,12 @@ fn select(cluster: ClusterView<'_>, given: &[String]) -> Result<Vec<v1::VolumeVi
     Ok(views)
 }
 
-fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1::VolumeView {
+fn view(
+    cluster: ClusterView<'_>,
+    volume: &Volume,
+    protection: Protection,
+    kept_copies: &[KeptCopyView],
+) -> v1::VolumeView {
     let services = cluster.state.services_with_volume(&volume.name);
     let home_reason = volume.home.map(|it| it.reason.to_string());
 
@@ -130,6 +150,9 @@ fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1
     let mut holders: Vec<_> = nodes.map(|it| holder(cluster, volume, *it)).collect();
     holders.sort_by_key(|it| (!it.is_home, it.node_name.clone()));
 
+    let kept_copies = kept_copies
+        .iter()
+        .filter(|it| it.volumes.contains(&volume.name));
     let last_backup = cluster.state.backups().snapshots_of(&volume.name).next();
     let age_millis = |time: WallTime| cluster.now.wall.0.saturating_sub(time.0);
 
@@ -140,6 +163,7 @@ fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1
         labels: volume.options.labels.clone(),
         created: Some(v1::Stamp::from(&volume.created)),
         holders,
+        kept_copies: kept_copies.map(|it| kept_copy(cluster, it)).collect(),
         services: services.map(|it| it.spec.name.to_string()).collect(),
         home_reason: home_reason.unwrap_or_default(),
         standby_policy: protection.policy,
@@ -159,7 +183,7 @@ fn view(cluster: ClusterView<'_>, volume: &Volume, protection: Protection) -> v1
 fn copy(cluster: ClusterView<'_>, copy: CopyView) -> v1::VolumeCopy {
     let state = match copy.step {
         ReplicationStep::Standby => CopyState::Standby,
-        ReplicationStep::Superseded | ReplicationStep::Removing => CopyState::Outdated,
+        ReplicationStep::Kept | ReplicationStep::Removing => CopyState::Unspecified,
         ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Finishing => {
             CopyState::Moving
         }
@@ -184,6 +208,19 @@ fn copy(cluster: ClusterView<'_>, copy: CopyView) -> v1::VolumeCopy {
     }
 }
 
+fn kept_copy(cluster: ClusterView<'_>, copy: &KeptCopyView) -> v1::KeptCopy {
+    v1::KeptCopy {
+        id: copy.id.to_string(),
+        volumes: copy.volumes.iter().map(ToString::to_string).collect(),
+        node_name: copy.node_name.clone(),
+        node_down: !cluster.state.is_up(copy.node),
+        time_millis: copy.time.0,
+        size_bytes: copy.size_bytes,
+        reason: copy.reason.to_string(),
+        expires_in_millis: copy.expires_in.map(common::time::millis),
+    }
+}
+
 fn holder(cluster: ClusterView<'_>, volume: &Volume, node: NodeId) -> v1::VolumeHolder {
     let holder = &volume.holders[&node];
     let is_missing = cluster.reported.volume_state(node, &volume.name) == Some(PathState::Missing);
@@ -199,9 +236,7 @@ fn holder(cluster: ClusterView<'_>, volume: &Volume, node: NodeId) -> v1::Volume
         since: Some(v1::Stamp::from(&holder.since)),
         state: holder_state.into(),
         is_home: volume.home_node() == Some(node),
-        is_stray: cluster.state.is_stray(volume, node),
-        is_old_copy: holder.retirement == Some(Retirement::Moved),
-        is_diverged: holder.retirement == Some(Retirement::Diverged),
+        is_kept_copy: cluster.state.kept_in_place(volume, node).is_some(),
         node_down: !cluster.state.is_up(node),
         node_removed: holder.removed_node.is_some(),
     }

@@ -156,6 +156,6 @@ fn next_state(pass: Pass, state: State, found: Found<'_>, stamp: Stamp) -> State
 }
 
 /// Returns the size of a file without its holes, which cost no time.
-fn stored_bytes(status: &Statx) -> u64 {
+pub(super) fn stored_bytes(status: &Statx) -> u64 {
     status.stx_size.min(status.stx_blocks.saturating_mul(512))
 }

@@ -12,7 +12,6 @@ use crate::terminal::progress::Screen;
 use clap::Args;
 use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, VolumeRestore, Watched};
 use common::backup::SnapshotId;
-use common::volume::standby::CopyFilter;
 use common::{Name, WallTime};
 use proto::v1::VolumeView;
 use std::collections::BTreeMap;
@@ -39,9 +38,6 @@ pub(in crate::commands) struct Failover {
     /// Use the standby on this node, instead of the newest one
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
-    /// Use a copy that is listed as outdated, such as the one from before the home joined again
-    #[arg(long)]
-    outdated: bool,
     #[command(flatten)]
     confirm: ConfirmFlag,
     #[command(flatten)]
@@ -95,11 +91,11 @@ pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), Cl
     let volume = &short_names::expand_volume(client, &given.volume).await?;
     let before = client.volumes(std::slice::from_ref(volume)).await?;
 
-    let filter = CopyFilter {
-        node: given.to,
-        only_outdated: given.outdated,
+    let send = async |risks| {
+        client
+            .fail_over_volume(volume, given.to.as_deref(), risks)
+            .await
     };
-    let send = async |risks| client.fail_over_volume(volume, &filter, risks).await;
     given.confirm.send(send).await?;
     follow_with_services(client, before, &given.waiting).await
 }
@@ -129,7 +125,16 @@ pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliEr
     let send = async |risks| client.restore_volume(&request, risks).await;
     given.confirm.send(send).await?;
 
-    let Some(after) = watch(client, &[name], "restore", &given.waiting).await? else {
+    follow_restore(client, &[name], &given.waiting).await
+}
+
+/// Waits until earlier data is in the place of the volumes, and their services run with it.
+pub(super) async fn follow_restore(
+    client: &Client,
+    names: &[String],
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let Some(after) = watch(client, names, "restore", waiting).await? else {
         return Ok(());
     };
     for volume in &after {
@@ -143,7 +148,7 @@ pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliEr
         }
         out::line(&volumes::restored(volume))?;
     }
-    wait_for_services(client, after, &given.waiting).await
+    wait_for_services(client, after, waiting).await
 }
 
 /// Carries out `--move-volumes`. Returns whether all volumes have moved while the user has waited.

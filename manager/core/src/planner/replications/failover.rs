@@ -6,11 +6,13 @@ use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
 use crate::planner::eviction::RECONNECT_WAIT;
 use crate::planner::reported_state::Point;
+use crate::state::kept_copies;
 use crate::state::lookup::{node_name, slot_name};
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::formats::units::display_duration;
 use common::task::Task;
+use common::volume::PathState;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::{Name, Timestamp};
@@ -45,7 +47,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) point: Point,
 }
 
-/// Returns the complete copies on nodes that are up, the newest first.
+/// Returns the complete copies of the current timeline on nodes that are up, the newest first.
 pub(crate) fn candidates<'a>(draft: &Draft<'a>, group: &VolumeGroup) -> Vec<Candidate<'a>> {
     let mut candidates = Vec::new();
     for replication in draft
@@ -53,13 +55,14 @@ pub(crate) fn candidates<'a>(draft: &Draft<'a>, group: &VolumeGroup) -> Vec<Cand
         .replications()
         .filter(|it| it.overlaps(&group.volumes))
     {
-        let is_kept = matches!(
-            replication.step,
-            ReplicationStep::Standby | ReplicationStep::Superseded
-        );
+        let is_current = match kept_copies::of_replication(replication) {
+            Some(copy) => !replication.is_set_aside && copy.is_ancestor(draft.state),
+            None => replication.step == ReplicationStep::Standby,
+        };
         let is_reachable = replication.target != group.home && is_up(draft, replication.target);
 
-        if is_kept
+        if is_current
+            && replication.rescue.is_none()
             && is_reachable
             && let Some(point) = draft.reported.replication_point(replication.id)
         {
@@ -80,6 +83,12 @@ pub(crate) fn down_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Times
             Some(draft.state.former_member(volume, group.home)?.left_at)
         }
     }
+}
+
+/// Whether the home reports that it lacks a volume which it has had, such as with a new card.
+pub(crate) fn is_missing_at_home(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
+    let is_missing = |it| draft.reported.volume_state(group.home, it) == Some(PathState::Missing);
+    group.exists(draft.state) && group.volumes.iter().any(is_missing)
 }
 
 /// Returns a service whose tasks would prevent an automatic failover. A job does so only while it
@@ -199,6 +208,11 @@ pub(super) fn decide(draft: &Draft<'_>, replication: &Replication) -> Decision {
     }
     match failure {
         _ if !is_target_up => Decision::wait(format!("waiting for {target}, which is down")),
+        Some(failure)
+            if failure.is_target_unsuitable && replication.restore.is_none() && !is_automatic =>
+        {
+            Decision::Abort(failure.text.clone())
+        }
         Some(failure) => Decision::wait(format!("trying again after a failure: {}", failure.text)),
         None if replication.restore.is_some() => Decision::wait("restoring the snapshot"),
         None => Decision::wait("putting the volumes in their places"),

@@ -56,7 +56,9 @@ pub(super) fn decide(
         return Decision::Abort(failure.text.clone());
     }
 
-    if replication.step == ReplicationStep::Copying {
+    if replication.rescue.is_some() {
+        Decision::wait("keeping what the home has lost")
+    } else if replication.step == ReplicationStep::Copying {
         while_copying(draft, group, replication)
     } else if replication.step == ReplicationStep::Stopping {
         while_stopping(draft, replication)

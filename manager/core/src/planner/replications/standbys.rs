@@ -1,13 +1,11 @@
 //! Keeps the number of standbys that a policy asks for, while the home is up.
-//!
-//! skep removes a copy by itself only if that loses nothing: the copy is empty, it equals the home,
-//! or newer standbys have data. So a home that has lost its data cannot erase the last good copy.
 
-use super::{push, target};
+use super::{failover, push, removal, target};
 use crate::planner::draft::Draft;
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::VolumeGroup;
 use common::Timestamp;
+use common::volume::kept::KeptReason;
 use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use std::time::Duration;
@@ -18,60 +16,58 @@ const REPLACED_AFTER: Duration = Duration::from_secs(600);
 /// Returns when to check again.
 pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
     let state = draft.state;
-    if !group.exists(state) {
+    if !group.exists(state) || failover::is_missing_at_home(draft, group) {
         return None;
     }
 
-    for replication in group.replications(state) {
-        record_whether_ahead(draft, replication);
-    }
-
-    let policy = group.standby_policy(state).map(|(policy, _)| policy);
-    let mut has_superseded = false;
-    for replication in group.replications(state) {
-        // One that the home refuses to update stays a standby, so that no new one replaces it.
-        if replication.step == ReplicationStep::Standby
-            && !group.is_copied_by(replication)
-            && has_no_data_of_its_own(draft, replication)
-        {
-            set_step(draft, replication, ReplicationStep::Superseded);
-            has_superseded = true;
+    // A copy can have volumes of several groups. The group of its first volume decides.
+    let is_regrouped = |it: &&Replication| {
+        !group.is_copied_by(it)
+            && it
+                .volumes
+                .first()
+                .is_some_and(|first| group.volumes.contains(first))
+    };
+    for replication in group.replications(state).filter(is_regrouped) {
+        if is_taken_over(draft, group, replication) {
+            keep_if_in_sync(draft, replication, KeptReason::Regrouped);
         }
     }
-    if has_superseded {
-        return None;
-    }
 
-    match policy {
-        Some(policy) if policy.copies > 0 => keep_standbys(draft, group, policy),
-        Some(_) => {
-            remove_all(draft, group);
-            None
-        }
-        // No user has turned the standbys off. A rollback can take the policy away too.
-        None => {
-            if !group.services.is_empty() {
-                remove_surplus(draft, &group.standbys(state).collect::<Vec<_>>());
+    match group.standby_policy(state) {
+        Some((policy, _)) if policy.copies > 0 => keep_standbys(draft, group, policy),
+        None if group.services.is_empty() => None,
+        Some(_) | None => {
+            for standby in group.standbys(state) {
+                removal::remove_standby(draft, standby);
             }
             None
         }
     }
 }
 
-/// This is stored, because the copy's node may be down when the volumes get another home.
-fn record_whether_ahead(draft: &mut Draft<'_>, replication: &Replication) {
-    let report = draft.reported.replication_report(replication);
-    let failure = report.and_then(|it| it.failure.as_ref());
+/// Whether a standby from before a change of the group may stop. It syncs until after a new one has
+/// begun, so that no loss on the home falls between the two.
+fn is_taken_over(draft: &Draft<'_>, group: &VolumeGroup, previous: &Replication) -> bool {
+    let wants_standbys = group
+        .standby_policy(draft.state)
+        .is_some_and(|(it, _)| it.copies > 0);
+    let point = draft.reported.replication_point(previous.id);
 
-    let is_ahead = if replication.is_ahead_of_home {
-        !is_in_sync(draft, replication)
-    } else {
-        failure.is_some_and(|it| it.is_ahead_of_home)
-    };
+    let has_overlapped =
+        |new: &Replication| point.is_none_or(|it| it.age_at(new.since.at).is_zero());
+    !wants_standbys
+        || group
+            .standbys(draft.state)
+            .any(|it| is_in_sync(draft, it) && has_overlapped(it))
+}
 
-    if replication.step == ReplicationStep::Standby && is_ahead != replication.is_ahead_of_home {
-        let id = replication.id;
-        push(draft, ReplicationChange::SetAheadOfHome { id, is_ahead });
+/// Turns a standby into a kept copy of the current timeline, unless it may have more than its home.
+pub(super) fn keep_if_in_sync(draft: &mut Draft<'_>, standby: &Replication, reason: KeptReason) {
+    if standby.step == ReplicationStep::Standby && removal::lives_on(draft, standby) {
+        let id = standby.id;
+        let base = standby.version;
+        push(draft, ReplicationChange::Keep { id, base, reason });
     }
 }
 
@@ -110,10 +106,9 @@ fn keep_standbys(
 
     let (needed, surplus) = standbys.split_at(wanted.min(standbys.len()));
     if usable >= wanted && needed.iter().all(|it| is_in_sync(draft, it)) {
-        remove_surplus(draft, surplus);
-    }
-    if !needed.is_empty() && needed.iter().all(|it| has_current_data(draft, it)) {
-        remove_superseded(draft, group);
+        for standby in surplus {
+            removal::remove_standby(draft, standby);
+        }
     }
 
     let replaced_at = standbys.iter().filter_map(|it| replaced_at(draft, it));
@@ -143,72 +138,14 @@ fn replaced_at(draft: &Draft<'_>, standby: &Replication) -> Option<Timestamp> {
         .then(|| status.since.at + REPLACED_AFTER)
 }
 
-/// Whether the last sync has succeeded. The home refuses one if its data was emptied or replaced.
-fn is_in_sync(draft: &Draft<'_>, standby: &Replication) -> bool {
-    let report = draft.reported.replication_report(standby);
-    replaced_at(draft, standby).is_none()
-        && report.is_some_and(|it| it.has_caught_up && it.point.is_some() && it.failure.is_none())
-}
+/// Whether it is a standby whose last sync has succeeded.
+pub(super) fn is_in_sync(draft: &Draft<'_>, standby: &Replication) -> bool {
+    let Some(report) = draft.reported.replication_report(standby) else {
+        return false;
+    };
 
-fn has_current_data(draft: &Draft<'_>, standby: &Replication) -> bool {
-    let report = draft.reported.replication_report(standby);
-    is_in_sync(draft, standby) && report.is_some_and(|it| it.size_bytes > Some(0))
-}
-
-fn has_no_data_of_its_own(draft: &Draft<'_>, standby: &Replication) -> bool {
-    // An agent that has just started reports no point either, but no failure with it.
-    let report = draft.reported.replication_report(standby);
-    let is_empty = report.is_some_and(|it| it.point.is_none() && it.failure.is_some());
-
-    is_empty || is_in_sync(draft, standby)
-}
-
-fn remove_surplus(draft: &mut Draft<'_>, surplus: &[&Replication]) {
-    for standby in surplus {
-        if has_no_data_of_its_own(draft, standby) {
-            set_step(draft, standby, ReplicationStep::Removing);
-        }
-    }
-}
-
-fn remove_superseded(draft: &mut Draft<'_>, group: &VolumeGroup) {
-    for replication in group.replications(draft.state) {
-        // After a group has split, its standbys lack some of the copy's volumes.
-        let is_replaced = replication.volumes.is_subset(&group.volumes);
-        let was_standby = replication.standby.is_some();
-        let is_unneeded = was_standby && is_replaced && !replication.is_ahead_of_home;
-
-        if replication.step == ReplicationStep::Superseded && is_unneeded {
-            set_step(draft, replication, ReplicationStep::Removing);
-        }
-    }
-}
-
-fn remove_all(draft: &mut Draft<'_>, group: &VolumeGroup) {
-    for replication in group.replications(draft.state) {
-        if replication.step != ReplicationStep::Removing && decides_on(draft, group, replication) {
-            set_step(draft, replication, ReplicationStep::Removing);
-        }
-    }
-}
-
-/// A copy can have volumes of several groups. The first one decides, and only while the others are
-/// on the same node, which is up.
-fn decides_on(draft: &Draft<'_>, group: &VolumeGroup, replication: &Replication) -> bool {
-    let home_of = |it| draft.state.home(it);
-    let mut with_home = replication
-        .volumes
-        .iter()
-        .filter(|it| home_of(it).is_some());
-
-    with_home
-        .next()
-        .is_some_and(|first| group.volumes.contains(first))
-        && with_home.all(|it| home_of(it) == Some(group.home))
-}
-
-fn set_step(draft: &mut Draft<'_>, replication: &Replication, step: ReplicationStep) {
-    let id = replication.id;
-    let base = replication.version;
-    push(draft, ReplicationChange::SetStep { id, base, step });
+    let is_working =
+        standby.step == ReplicationStep::Standby && replaced_at(draft, standby).is_none();
+    let has_failed = report.failure.is_some() || report.loss.is_some();
+    is_working && report.has_caught_up && report.point.is_some() && !has_failed
 }

@@ -128,7 +128,7 @@ pub(crate) fn unknown_copy<'a>(
 ) -> Option<&'a VolumeName> {
     group.volumes.iter().find(|it| {
         draft.state.phase_on(it, node) == Some(VolumeHolderPhase::Kept)
-            && draft.state.retirement_on(it, node).is_none()
+            && !draft.state.is_former_home(it, node)
     })
 }
 

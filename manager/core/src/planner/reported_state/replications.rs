@@ -74,6 +74,9 @@ impl ReportedState {
                     .set_aside
                     .retain(|it| replication.volumes.contains(it));
             }
+            report
+                .loss
+                .take_if(|it| it.volumes.is_empty() || !it.volumes.is_subset(&replication.volumes));
 
             let previous = self.replications.get(&id);
             let progress_at = match previous {

@@ -91,7 +91,7 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
             let refusal = Refusal::OldCopy {
                 volume: volume.name.clone(),
             };
-            let has_old_copy = |node| draft.state.retirement_on(&volume.name, node).is_some();
+            let has_old_copy = |node| draft.state.is_former_home(&volume.name, node);
             refuse(candidates, &refusal, has_old_copy);
         }
 

@@ -50,11 +50,20 @@ fn replace_data(state: &State, volume: &VolumeName) -> Remedy {
 fn use_copy(state: &State, volume: &VolumeName) -> Option<Remedy> {
     if state
         .replications_of(volume)
-        .any(|it| it.step != ReplicationStep::Removing && it.restore.is_none())
+        .any(|it| it.step == ReplicationStep::Standby)
     {
         let purpose = "use the standby, which lacks the last changes";
         let volume = volume.to_string();
         return Some(RemedyAction::FailOver { volume }.remedy(purpose));
+    }
+
+    if state
+        .kept_copies()
+        .iter()
+        .any(|it| it.volumes.contains(volume))
+    {
+        let command = format!("skep volume kept ls {}", quoted(volume));
+        return Some(remedy("choose a copy for `skep volume kept use`", command));
     }
 
     let snapshot = state.backups().snapshots_of(volume).next()?;

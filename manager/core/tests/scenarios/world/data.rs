@@ -147,7 +147,7 @@ impl World {
             for (node, holder) in &volume.holders {
                 let role = match volume.home_node() {
                     Some(home) if home == *node => "home",
-                    _ if self.state.is_stray(volume, *node) => "stray",
+                    _ if self.state.is_unused_beside_home(volume, *node) => "kept",
                     _ => "copy",
                 };
                 let name = self.state.holder_name(&volume.name, *node);

@@ -97,6 +97,9 @@ impl World {
                     self.state.node(*node).expect("a node").name
                 )
             }
+            Change::Volume(VolumeChange::Remove { volume, .. }) => {
+                format!("a copy of {volume} expires")
+            }
             Change::Replication(_) => "a replication changes".to_owned(),
             Change::Backup(_) => "the backups change".to_owned(),
             Change::DropService { service } => {

@@ -4,16 +4,17 @@
 //! mv data b
 //! failover data
 //! standby data manual      also: auto, off, and reset, which removes the policy
-//! b synced                 the node reports on its copies; also: refused, by an emptied home
+//! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
-//! retirement data a        prints whether the node has an old copy
+//! kept                     prints the kept copies, and whether they expire
 //! replications             prints the volumes, the target and the step of each
 //! ```
 
 use super::World;
 use common::ReplicationId;
-use common::volume::VolumeName;
-use common::volume::replication::{Installation, PointTime, ReplicationFailure, ReplicationReport};
+use common::volume::replication::{
+    Installation, Loss, PointTime, ReplicationFailure, ReplicationReport, Rescued,
+};
 use common::volume::standby::{FailoverMode, StandbyPolicyUpdate};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::replications;
@@ -32,18 +33,15 @@ impl World {
             }
             ["failover", volume] => {
                 let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut self.ids);
-                let proposal = replications::fail_over(&draft, volume, &Default::default());
+                let proposal = replications::fail_over(&draft, volume, None);
                 self.commit(proposal.expect("it has a copy").changes);
             }
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
-            [node, "synced"] => self.report_copies(node, None),
-            [node, "refused"] => self.report_copies(node, Some("the home is empty")),
-            [node, "installed"] => self.report_installations(node),
-            ["retirement", volume, node] => {
-                let volume = self.state.volume(&VolumeName::new(*volume));
-                let holder = &volume.expect("it exists").holders[&self.node(node).id];
-                self.show(&[format!("{:?}", holder.retirement)]);
+            [node, outcome @ ("synced" | "refused" | "cut-off")] => {
+                self.report_copies(node, outcome)
             }
+            [node, "installed"] => self.report_installations(node),
+            ["kept"] => self.show_kept_copies(),
             ["replications"] => self.show_replications(),
             _ => return false,
         }
@@ -62,7 +60,7 @@ impl World {
         self.commit(changes.expect("the policy is valid"));
     }
 
-    fn report_copies(&mut self, node: &str, failure: Option<&str>) {
+    fn report_copies(&mut self, node: &str, outcome: &str) {
         let now = self.stamp();
         let report = ReplicationReport {
             point: Some(PointTime {
@@ -71,18 +69,30 @@ impl World {
             }),
             size_bytes: Some(1),
             has_caught_up: true,
-            failure: failure.map(|text| ReplicationFailure {
-                text: text.to_owned(),
-                attempts: 1,
-                is_target_unsuitable: false,
-                is_ahead_of_home: true,
-            }),
             ..ReplicationReport::default()
         };
 
         let reports = self.state.replications().map(|it| {
             let mut report = report.clone();
             report.version = it.version;
+
+            if it.rescue.is_some() {
+                report.rescued = Some(Rescued {
+                    time: now.wall,
+                    size_bytes: 1,
+                });
+            } else if outcome == "refused" {
+                report.loss = Some(Loss {
+                    volumes: it.volumes.clone(),
+                    has_gone_back: false,
+                });
+            } else if outcome == "cut-off" {
+                report.failure = Some(ReplicationFailure {
+                    text: "cannot reach the home".to_owned(),
+                    attempts: 1,
+                    is_target_unsuitable: false,
+                });
+            }
             (it.id, report)
         });
         self.send_reports(node, reports.collect());
@@ -109,6 +119,21 @@ impl World {
         self.reported
             .set_replications(&self.state, node, reports, now);
         self.planner.on_replications_reported();
+    }
+
+    fn show_kept_copies(&mut self) {
+        let mut lines = Vec::new();
+        for copy in manager_core::status::kept_copies(self.view()) {
+            let fate = if copy.expires_in.is_some() {
+                "expires"
+            } else {
+                "stays"
+            };
+            lines.push(format!("{}: {:?}, {fate}", copy.node_name, copy.reason));
+        }
+
+        lines.sort();
+        self.show(&lines);
     }
 
     fn show_replications(&mut self) {

@@ -1,0 +1,48 @@
+//! Kept copies: data that is neither in use nor a standby.
+//!
+//! The data of a volume has a *timeline*, as in Postgres. Writes and moves continue it. A new one
+//! begins whenever the data in use may lack something that was there before: after a failover, a
+//! restore, a home that a user has chosen, or a loss on the home. Only a copy from the current
+//! timeline is an ancestor of the data in use, so that its content lives on there.
+
+use crate::id::{ReplicationId, Version};
+use crate::time::{Timestamp, WallTime};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// For how long a copy stays if skep may remove it by itself.
+pub const KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    /// The volumes that were kept together have the same ID.
+    pub id: ReplicationId,
+    pub reason: KeptReason,
+    /// The copy has no write from after this time.
+    pub time: WallTime,
+    pub size_bytes: Option<u64>,
+    /// These two say when it has become a kept copy.
+    pub since: Timestamp,
+    pub version: Version,
+}
+
+string_enum! {
+    pub enum KeptReason {
+        Moved = "from before a move",
+        Regrouped = "a standby from before a change of the mounts",
+        Interrupted = "from a move or failover that was not finished",
+        FailedOver = "from before a failover",
+        Restored = "from before a restore",
+        HomeChanged = "from before other data was put to use",
+        Emptied = "from before the volume was emptied or replaced",
+        WentBack = "from before the home went back to older data",
+        Found = "found on another node than the home",
+    }
+}
+
+impl KeptReason {
+    /// Whether the data in use had all content of the copy at the time when it was kept.
+    pub fn continues_timeline(self) -> bool {
+        matches!(self, Self::Moved | Self::Regrouped | Self::Interrupted)
+    }
+}

@@ -1,0 +1,219 @@
+//! A copy goes only if its content lives on.
+//!
+//! This is the one place where skep decides by itself to delete a copy: [`fate`] for a kept copy,
+//! and [`remove_standby`] for a standby. All other deletions are commands of a user. A copy is
+//! overwritten only by a sync, which the home refuses if it has lost something.
+
+use super::standbys::is_in_sync;
+use crate::planner::draft::Draft;
+use crate::state::kept_copies::KeptCopy;
+use crate::state::replications::ReplicationChange;
+use common::Timestamp;
+use common::task::TaskState;
+use common::volume::kept::{KEPT_FOR, KeptReason};
+use common::volume::replication::{Replication, ReplicationStep};
+use common::volume::{PathState, VolumeName};
+use std::cmp::Reverse;
+
+/// Of the points from before a volume was emptied, so many of the largest stay, and the newest.
+const EMPTIED_POINTS_MAX: usize = 3;
+/// So many copies from moves stay for their whole time. A move back can have been an attempt to get
+/// away from damaged data, so one is not enough.
+const ANCESTORS_MAX: usize = 2;
+
+/// When skep removes a kept copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    /// It may have content that is nowhere else, so only a user removes it.
+    Stays,
+    /// It goes at this time, or later if the home does not have its data then.
+    Expires(Timestamp),
+    /// It has no data.
+    Empty,
+}
+
+/// `all` are the kept copies of the cluster.
+pub(crate) fn fate(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> Fate {
+    if let Some(replication) = copy.replication {
+        if replication.rescue.is_some() {
+            return Fate::Stays;
+        }
+        if is_empty(draft, replication) {
+            return Fate::Empty;
+        }
+    }
+    if copy.kept.reason == KeptReason::Emptied {
+        return fate_of_emptied(all, copy);
+    }
+
+    let is_ours_to_delete = copy.paths_in_place().next().is_none() && !may_be_edited(draft, copy);
+    if !copy.is_ancestor(draft.state) || !is_ours_to_delete {
+        return Fate::Stays;
+    }
+
+    let covers = |volumes| copy.volumes.is_subset(volumes);
+    let newer = all
+        .iter()
+        .filter(|it| it.kept.version > copy.kept.version && covers(&it.volumes));
+    let standbys = draft
+        .state
+        .replications()
+        .filter(|it| covers(&it.volumes) && is_in_sync(draft, it));
+
+    let mut later_sizes: Vec<Option<u64>> = newer.clone().map(|it| size_bytes(draft, it)).collect();
+    let mut has_standby = false;
+    for standby in standbys {
+        has_standby = true;
+        later_sizes.push(
+            draft
+                .reported
+                .replication_report(standby)
+                .and_then(|it| it.size_bytes),
+        );
+    }
+
+    // No sync has watched the data between this copy and the next one.
+    let half_bytes = size_bytes(draft, copy).unwrap_or(0) / 2;
+    if later_sizes.into_iter().flatten().any(|it| it < half_bytes) {
+        return Fate::Stays;
+    }
+
+    let is_replaced = if is_replica(copy) {
+        has_standby
+    } else {
+        newer
+            .filter(|it| !is_replica(it) && it.is_ancestor(draft.state))
+            .count()
+            >= ANCESTORS_MAX
+    };
+    expiry(copy, is_replaced)
+}
+
+/// Removes the kept copies whose time has come. Returns when the others expire.
+pub(super) fn remove_expired(draft: &mut Draft<'_>) -> Vec<Timestamp> {
+    let all = draft.state.kept_copies();
+    let mut times = Vec::new();
+
+    for copy in &all {
+        match fate(draft, &all, copy) {
+            Fate::Stays => continue,
+            Fate::Expires(at) if at > draft.now.at => {
+                times.push(at);
+                continue;
+            }
+            Fate::Expires(_) if !can_go_now(draft, copy) => continue,
+            Fate::Expires(_) | Fate::Empty => {}
+        }
+
+        for change in copy.removal() {
+            draft.push(change);
+        }
+    }
+    times
+}
+
+/// Removes a standby that no policy asks for, unless it may have more than its home.
+pub(super) fn remove_standby(draft: &mut Draft<'_>, standby: &Replication) {
+    if lives_on(draft, standby) {
+        draft.push(ReplicationChange::step(standby, ReplicationStep::Removing));
+    }
+}
+
+/// Whether the home has all that the standby has.
+pub(super) fn lives_on(draft: &Draft<'_>, standby: &Replication) -> bool {
+    standby.rescue.is_none() && (is_empty(draft, standby) || is_in_sync(draft, standby))
+}
+
+pub(crate) fn size_bytes(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> Option<u64> {
+    let reported = || {
+        draft
+            .reported
+            .replication_report(copy.replication?)?
+            .size_bytes
+    };
+    copy.kept.size_bytes.or_else(reported)
+}
+
+/// Whether it is a former standby or a part of one, and not plain files.
+pub(crate) fn is_replica(copy: &KeptCopy<'_>) -> bool {
+    copy.replication.is_some_and(|it| !it.is_set_aside)
+}
+
+/// The largest point stays. The others expire, so an inbox that is emptied daily fills no disk.
+fn fate_of_emptied(all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> Fate {
+    let mut points = all
+        .iter()
+        .filter(|it| it.kept.reason == KeptReason::Emptied && it.volumes == copy.volumes);
+    let rank = |it: &KeptCopy<'_>| (it.kept.size_bytes, Reverse(it.kept.version), it.kept.id);
+
+    let larger = points.clone().filter(|it| rank(it) > rank(copy)).count();
+    if larger == 0 {
+        return Fate::Stays;
+    }
+
+    let has_newer = points.any(|it| it.kept.version > copy.kept.version);
+    expiry(copy, larger >= EMPTIED_POINTS_MAX && has_newer)
+}
+
+fn expiry(copy: &KeptCopy<'_>, is_replaced: bool) -> Fate {
+    if is_replaced {
+        Fate::Expires(copy.kept.since)
+    } else {
+        Fate::Expires(copy.kept.since + KEPT_FOR)
+    }
+}
+
+fn is_empty(draft: &Draft<'_>, replication: &Replication) -> bool {
+    draft
+        .reported
+        .replication_report(replication)
+        .is_some_and(|it| it.is_empty)
+}
+
+/// Before data was set aside, it was in its usual place, where a user may have changed it.
+fn may_be_edited(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
+    let Some(replication) = copy.replication.filter(|it| it.is_set_aside) else {
+        return false;
+    };
+
+    let last_change = draft
+        .reported
+        .replication_report(replication)
+        .and_then(|it| it.point);
+    last_change.is_none_or(|it| it.wall > copy.kept.time)
+}
+
+/// A node that is down would delete the copy when it returns, whatever has happened until then.
+fn can_go_now(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
+    let state = draft.state;
+    let is_free = |name| match copy.replication {
+        Some(_) => state.check_not_moving(name).is_ok(),
+        None => state.check_removable(name, &[copy.node].into()).is_ok(),
+    };
+
+    super::is_up(draft, copy.node)
+        && copy
+            .volumes
+            .iter()
+            .all(|it| is_free(it) && is_at_home(draft, it))
+}
+
+/// Whether there is evidence that the home has the volume. If not, the copy may be the only one.
+fn is_at_home(draft: &Draft<'_>, volume: &VolumeName) -> bool {
+    let state = draft.state;
+    let Some(home) = state.home(volume).filter(|it| super::is_up(draft, *it)) else {
+        return false;
+    };
+
+    // Nodes report on the path of a bind mount only while a task waits for it.
+    if let Some(found) = draft.reported.volume_state(home, volume) {
+        return found == PathState::Content;
+    }
+    let mut running = state
+        .tasks_on(home)
+        .filter(|it| it.status.state == TaskState::Running);
+    running.any(|it| state.is_mounted_by(it, volume))
+        || state
+            .replications_of(volume)
+            .any(|it| is_in_sync(draft, it))
+}

@@ -1,0 +1,164 @@
+//! Requests that use or remove a kept copy. Both ask first.
+
+use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
+use super::{Answer, conflict};
+use crate::planner::draft::Draft;
+use crate::planner::replications::{removal, target};
+use crate::state::State;
+use crate::state::change::{Change, VolumeChange};
+use crate::state::kept_copies::KeptCopy;
+use crate::state::lookup::{NotFound, service_name};
+use crate::state::replications::ReplicationChange;
+use crate::state::volume_groups::{self, VolumeGroup, main_volume};
+use common::WallTime;
+use common::time::calendar::rfc3339;
+use common::volume::replication::{Initiator, ReplicationStep};
+use common::volume::{Home, HomeReason, PathState, VolumeName};
+
+/// Puts the copy in the place of the data in use, which becomes a kept copy itself.
+pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
+    let state = draft.state;
+    let copy = find(state, given)?;
+    let node = node_of(state, &copy);
+
+    if !state.is_up(copy.node) {
+        return conflict(format!(
+            "the copy is on {node}, which is down: start it first"
+        ));
+    }
+    if is_gone(draft, &copy) {
+        return conflict(format!("{node} no longer has the files of this copy"));
+    }
+
+    let mut risks = vec![format!(
+        "tasks continue with {}; the data in use becomes a kept copy",
+        describe(draft, &copy)
+    )];
+    let groups = volume_groups::groups(state);
+    for group in groups
+        .iter()
+        .filter(|it| !it.volumes.is_disjoint(&copy.volumes))
+    {
+        risks.extend(risks_for_group(draft, group, &copy)?);
+    }
+
+    let set_home = |volume: &VolumeName| {
+        let home = Home {
+            node: copy.node,
+            reason: HomeReason::Command,
+        };
+        Change::Volume(VolumeChange::SetHome {
+            volume: volume.clone(),
+            home,
+        })
+    };
+    let changes = match copy.replication {
+        Some(replication) => vec![ReplicationChange::step(
+            replication,
+            ReplicationStep::Fencing(Initiator::User),
+        )],
+        None => copy.volumes.iter().map(set_home).collect(),
+    };
+    Ok(Proposal { changes, risks })
+}
+
+pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
+    let state = draft.state;
+    let copy = find(state, given)?;
+    let changes = copy.removal();
+    state.dry_run(changes.clone())?;
+
+    let mut risks = vec![format!("this removes {}", describe(draft, &copy))];
+    let has_home = |it| state.home(it).is_some_and(|home| state.is_up(home));
+    if !copy.is_ancestor(state) || !copy.volumes.iter().all(has_home) {
+        risks.push("it may have data that is nowhere else".to_owned());
+    }
+    for path in copy.paths_in_place() {
+        risks.push(format!(
+            "the files in {} stay: skep only forgets them",
+            path.source()
+        ));
+    }
+    Ok(Proposal { changes, risks })
+}
+
+/// Returns the time after which the copy has no writes.
+pub(crate) fn time(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> WallTime {
+    match draft.reported.replication_point(copy.kept.id) {
+        Some(point) if removal::is_replica(copy) => point.wall,
+        Some(_) | None => copy.kept.time,
+    }
+}
+
+/// Whether the node reports that it has none of the volumes, such as after it has got a new card.
+pub(crate) fn is_gone(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
+    let is_missing = |it| draft.reported.volume_state(copy.node, it) == Some(PathState::Missing);
+    copy.replication.is_none() && copy.volumes.iter().all(is_missing)
+}
+
+pub(crate) fn node_of(state: &State, copy: &KeptCopy<'_>) -> String {
+    state.holder_name(main_volume(&copy.volumes), copy.node)
+}
+
+fn find<'a>(state: &'a State, given: &str) -> Answer<KeptCopy<'a>> {
+    let mut copies = state.kept_copies();
+    copies.retain(|it| !given.is_empty() && it.kept.id.to_string().starts_with(given));
+
+    match copies.pop() {
+        Some(copy) if copies.is_empty() => Ok(copy),
+        Some(_) => conflict(format!("the IDs of several kept copies begin with {given}")),
+        None => Err(NotFound::Nothing {
+            kind: "kept copy",
+            given: given.to_owned(),
+        }
+        .into()),
+    }
+}
+
+fn risks_for_group(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    copy: &KeptCopy<'_>,
+) -> Answer<Vec<String>> {
+    let state = draft.state;
+    let node = node_of(state, copy);
+    check_not_moving(state, group)?;
+
+    let restart = |it: &_| format!("{} restarts", service_name(state, *it));
+    let mut risks: Vec<String> = group.services.iter().map(restart).collect();
+
+    for missing in group.volumes.difference(&copy.volumes) {
+        if group.home != copy.node && state.is_up(group.home) {
+            return conflict(format!(
+                "the copy lacks {}, which the same tasks need: first run `skep volume mv {missing} \
+                 {node}`",
+                missing.describe()
+            ));
+        }
+        risks.push(format!(
+            "the copy lacks {}, which stays as it is",
+            missing.describe()
+        ));
+    }
+
+    if !state.is_up(group.home) {
+        risks.extend(unleased_writer_risks(draft, group, &copy.volumes));
+    }
+    if group.home != copy.node
+        && let Err(cause) = target::check_can_run(draft, group, copy.node)
+    {
+        risks.push(format!("{node} {cause}"));
+    }
+    Ok(risks)
+}
+
+fn describe(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> String {
+    let names: Vec<&str> = copy.volumes.iter().map(VolumeName::as_str).collect();
+    format!(
+        "the copy of {} on {} as of {}, {}",
+        names.join(", "),
+        node_of(draft.state, copy),
+        rfc3339(time(draft, copy)),
+        copy.kept.reason
+    )
+}

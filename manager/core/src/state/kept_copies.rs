@@ -1,0 +1,225 @@
+//! The kept copies of the cluster, and the timelines of its volumes ([`common::volume::kept`]).
+//!
+//! A kept copy is recorded in one of two places. If it is in the volume's own place on a node, such
+//! as on a former home, it is a holder of the volume. Otherwise it is a replication that no longer
+//! syncs. Users and the planner see both as a [`KeptCopy`].
+
+use crate::state::State;
+use crate::state::change::{Change, VolumeChange};
+use crate::state::replications::ReplicationChange;
+use common::volume::kept::{Kept, KeptReason};
+use common::volume::replication::{Replication, ReplicationStep};
+use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, VolumeOptions};
+use common::{IdGen, NodeId, ReplicationId, Version};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Clone)]
+pub struct KeptCopy<'a> {
+    pub kept: Kept,
+    pub node: NodeId,
+    pub volumes: BTreeSet<VolumeName>,
+    /// It is `None` if the data is in the volumes' own places on the node.
+    pub replication: Option<&'a Replication>,
+}
+
+impl KeptCopy<'_> {
+    /// Whether the data in use descends from this copy.
+    pub fn is_ancestor(&self, state: &State) -> bool {
+        let is_of_timeline = |name| {
+            state
+                .volume(name)
+                .is_some_and(|it| it.home.is_some() && it.timeline_start < self.kept.version)
+        };
+        self.kept.reason.continues_timeline() && self.volumes.iter().all(is_of_timeline)
+    }
+
+    /// Returns the bind mounts that are in their own places. skep deletes nothing there, because
+    /// other programs may use these paths.
+    pub(crate) fn paths_in_place(&self) -> impl Iterator<Item = &VolumeName> {
+        self.volumes
+            .iter()
+            .filter(|it| self.replication.is_none() && it.kind() != VolumeKind::Named)
+    }
+
+    /// Returns the changes that delete it.
+    pub(crate) fn removal(&self) -> Vec<Change> {
+        if let Some(replication) = self.replication {
+            return vec![ReplicationChange::step(
+                replication,
+                ReplicationStep::Removing,
+            )];
+        }
+
+        let remove = |volume: &VolumeName| {
+            Change::Volume(VolumeChange::Remove {
+                volume: volume.clone(),
+                nodes: [self.node].into(),
+            })
+        };
+        self.volumes.iter().map(remove).collect()
+    }
+}
+
+impl State {
+    /// Returns all kept copies, in the order in which they were kept.
+    pub fn kept_copies(&self) -> Vec<KeptCopy<'_>> {
+        let mut in_place: BTreeMap<(ReplicationId, NodeId), KeptCopy<'_>> = BTreeMap::new();
+        for volume in self.volumes() {
+            for node in volume.holders.keys().copied() {
+                let Some(kept) = self.kept_in_place(volume, node) else {
+                    continue;
+                };
+
+                let new = KeptCopy {
+                    kept,
+                    node,
+                    volumes: BTreeSet::new(),
+                    replication: None,
+                };
+                in_place
+                    .entry((kept.id, node))
+                    .or_insert(new)
+                    .volumes
+                    .insert(volume.name.clone());
+            }
+        }
+
+        let mut copies: Vec<KeptCopy<'_>> = in_place.into_values().collect();
+        copies.extend(self.replications().filter_map(of_replication));
+        copies.sort_by_key(|it| (it.kept.version, it.kept.id));
+        copies
+    }
+
+    /// Returns `None` unless what the node has in the volume's place is a kept copy.
+    pub fn kept_in_place(&self, volume: &Volume, node: NodeId) -> Option<Kept> {
+        let holder = volume.holders.get(&node)?;
+        let is_candidate = holder.phase == VolumeHolderPhase::Kept
+            && volume.name.kind() != VolumeKind::Device
+            && volume.home_node() != Some(node);
+        if !is_candidate {
+            return None;
+        }
+        if holder.kept.is_some() {
+            return holder.kept;
+        }
+
+        self.is_unused_beside_home(volume, node).then(|| Kept {
+            id: id_in_place(&volume.name, node, holder.since.at.0),
+            reason: KeptReason::Found,
+            time: holder.since.wall,
+            size_bytes: None,
+            since: holder.since.at,
+            version: Version::default(),
+        })
+    }
+
+    /// Whether the node still has the data that it had as the volume's home.
+    pub(crate) fn is_former_home(&self, volume: &VolumeName, node: NodeId) -> bool {
+        let holder = self.volume(volume).and_then(|it| it.holders.get(&node));
+        holder.is_some_and(|it| it.kept.is_some())
+    }
+
+    /// Describes data that becomes a kept copy now, and that `writer` has last written to.
+    pub(super) fn kept_now(&self, id: ReplicationId, reason: KeptReason, writer: NodeId) -> Kept {
+        let down = self.node(writer).filter(|it| it.status.state.is_down());
+
+        Kept {
+            id,
+            reason,
+            time: down.map_or(self.clock(), |it| it.status.since).wall,
+            size_bytes: None,
+            since: self.clock().at,
+            version: self.version(),
+        }
+    }
+
+    /// Like [`State::kept_now`], for what the `home` has in the place of this volume.
+    pub(super) fn kept_of_home(
+        &self,
+        volume: &VolumeName,
+        reason: KeptReason,
+        home: NodeId,
+    ) -> Kept {
+        self.kept_now(id_in_place(volume, home, self.version().0), reason, home)
+    }
+}
+
+// Mutations: only `apply` and the recovery of a cluster call these methods.
+impl State {
+    /// Call this whenever the data in use may lack something that was there before. From now on,
+    /// only a user removes the copies that were kept so far.
+    pub(super) fn start_timeline(&mut self, name: &VolumeName) {
+        let version = self.version();
+        if let Some(volume) = self.volume_mut(name) {
+            volume.timeline_start = version;
+        }
+    }
+
+    /// Call this when other data, or none, takes the place of the volume's data.
+    pub(super) fn replace_data(&mut self, name: &VolumeName, reason: KeptReason) {
+        self.start_timeline(name);
+        self.keep_standbys(name, reason);
+    }
+
+    /// Call this for a recovered state, which may be old. A volume may have moved since, so any
+    /// copy may be its newest data.
+    pub(crate) fn keep_all_copies(&mut self) {
+        let names: Vec<VolumeName> = self.volumes().map(|it| it.name.clone()).collect();
+
+        for name in &names {
+            self.start_timeline(name);
+
+            let holders = self
+                .volume_mut(name)
+                .into_iter()
+                .flat_map(|it| it.holders.values_mut());
+            for holder in holders.filter(|it| it.phase == VolumeHolderPhase::Leaving) {
+                holder.phase = VolumeHolderPhase::Kept;
+            }
+        }
+    }
+
+    /// Records that the node has data in the volume's place, and whether that is a kept copy.
+    pub(super) fn set_kept_in_place(
+        &mut self,
+        name: &VolumeName,
+        node: NodeId,
+        kept: Option<Kept>,
+    ) {
+        let since = self.clock();
+        let volume = self.add_holder(
+            name,
+            &VolumeOptions::default(),
+            node,
+            VolumeHolderPhase::Kept,
+        );
+
+        let holder = volume.holders.get_mut(&node).expect("it was just added");
+        holder.kept = kept;
+        holder.since = since;
+    }
+}
+
+/// Returns `None` unless the replication is a kept copy now.
+pub(crate) fn of_replication(replication: &Replication) -> Option<KeptCopy<'_>> {
+    if replication.step != ReplicationStep::Kept {
+        return None;
+    }
+
+    Some(KeptCopy {
+        kept: replication.kept?,
+        node: replication.target,
+        volumes: replication.volumes.clone(),
+        replication: Some(replication),
+    })
+}
+
+/// Other data in the same place gets another ID, so that a repeated command cannot remove it.
+fn id_in_place(volume: &VolumeName, node: NodeId, moment: u64) -> ReplicationId {
+    let words = volume
+        .as_str()
+        .bytes()
+        .map(u64::from)
+        .chain([node.0, moment]);
+    ReplicationId(words.fold(0, |hash, word| IdGen::from_seed(hash ^ word).next_u64()))
+}

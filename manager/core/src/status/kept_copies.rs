@@ -1,0 +1,118 @@
+//! The kept copies as users see them, and the losses of data that they have saved from.
+
+use super::ClusterView;
+use crate::planner::replications::removal::{self, Fate};
+use crate::requests::kept_copies::{is_gone, node_of, time};
+use crate::state::kept_copies::KeptCopy;
+use crate::state::volume_groups::main_volume;
+use common::cluster::alert::{Problem, ProblemKind};
+use common::formats::text::quoted;
+use common::formats::units::display_bytes;
+use common::time::calendar::rfc3339;
+use common::volume::VolumeName;
+use common::volume::kept::KeptReason;
+use common::{NodeId, ReplicationId, WallTime};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// An emptied volume is a problem for this long. Its kept copy stays listed afterwards.
+const EMPTIED_SHOWN_FOR: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeptCopyView {
+    pub id: ReplicationId,
+    pub volumes: BTreeSet<VolumeName>,
+    pub node: NodeId,
+    pub node_name: String,
+    /// The copy has no write from after this time.
+    pub time: WallTime,
+    pub size_bytes: Option<u64>,
+    pub reason: KeptReason,
+    /// It is `None` if the copy stays until a user removes it.
+    pub expires_in: Option<Duration>,
+}
+
+pub fn kept_copies(view: ClusterView<'_>) -> Vec<KeptCopyView> {
+    let all = view.state.kept_copies();
+
+    view.with_draft(|draft| {
+        let describe = |copy: &KeptCopy<'_>| KeptCopyView {
+            id: copy.kept.id,
+            volumes: copy.volumes.clone(),
+            node: copy.node,
+            node_name: node_of(view.state, copy),
+            time: time(draft, copy),
+            size_bytes: removal::size_bytes(draft, copy),
+            reason: copy.kept.reason,
+            expires_in: match removal::fate(draft, &all, copy) {
+                Fate::Stays => None,
+                Fate::Expires(at) => Some(at.since(view.now.at)),
+                Fate::Empty => Some(Duration::ZERO),
+            },
+        };
+        all.iter()
+            .filter(|it| !is_gone(draft, it))
+            .map(describe)
+            .collect()
+    })
+}
+
+pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
+    if view.state.replications().next().is_none() {
+        return Vec::new();
+    }
+
+    let all = view.state.kept_copies();
+    let mut subjects = BTreeSet::new();
+    let mut problems = Vec::new();
+
+    for copy in all.iter().rev() {
+        let Some(what) = describe_loss(view, &all, copy) else {
+            continue;
+        };
+        let name = main_volume(&copy.volumes);
+        if !subjects.insert(name) {
+            continue;
+        }
+
+        let id = copy.kept.id;
+        let node = node_of(view.state, copy);
+        let size = display_bytes(copy.kept.size_bytes.unwrap_or(0));
+        problems.push(Problem {
+            kind: ProblemKind::DataLost,
+            subject: name.to_string(),
+            summary: format!(
+                "{name} {what}; {node} keeps its {size} as of {}",
+                rfc3339(copy.kept.time)
+            ),
+            reason: Some(format!(
+                "`skep volume kept use {id}` goes back to that, and `skep volume kept rm {id}` \
+                 gives it up"
+            )),
+            command: format!("skep volume kept ls {}", quoted(name)),
+        });
+    }
+    problems
+}
+
+/// Returns `None` unless the copy has saved from a loss of which a user should know.
+fn describe_loss(
+    view: ClusterView<'_>,
+    all: &[KeptCopy<'_>],
+    copy: &KeptCopy<'_>,
+) -> Option<&'static str> {
+    let kept = copy.kept;
+    if kept.reason == KeptReason::WentBack {
+        return Some("has gone back to older data, as after a start from an old image of a card");
+    }
+
+    // An inbox is emptied daily, which is worth one alarm.
+    let is_precedent = |it: &KeptCopy<'_>| {
+        it.kept.reason == KeptReason::Emptied
+            && it.volumes == copy.volumes
+            && it.kept.version < kept.version
+            && it.kept.size_bytes >= kept.size_bytes.map(|size| size / 2)
+    };
+    let is_news = view.now.at < kept.since + EMPTIED_SHOWN_FOR && !all.iter().any(is_precedent);
+    (kept.reason == KeptReason::Emptied && is_news).then_some("was emptied or mostly replaced")
+}
