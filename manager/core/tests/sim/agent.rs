@@ -18,6 +18,7 @@ use agent_core::container::{
 use agent_core::leased_state;
 use agent_core::pace::{Pace, Work};
 use agent_core::reports::{Outbox, TaskReport};
+use agent_core::start_check::StartCheck;
 use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
 use common::node::overload::Overload;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
@@ -131,6 +132,10 @@ impl Agent {
             is_leaving: false,
             unresponsive_since: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn start_check(&self, task: TaskId) -> Option<StartCheck> {
+        StartCheck::of(self.worker.assignment(task)?, self.worker.assignments())
     }
 
     pub(crate) fn life(&self) -> u64 {

@@ -15,6 +15,7 @@ use agent_core::health::Health;
 use common::container::ImageShare;
 use common::task::assignment::Assignment;
 use common::volume::PathState;
+use common::volume::writers::{RunningWriter, WritableMount};
 use common::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +35,9 @@ pub(crate) struct Engine {
     paths: BTreeSet<String>,
     /// At most one per task, because the container's name contains the task ID.
     containers: BTreeMap<TaskId, Container>,
+    /// The containers that are not skep's. Without a list, agents do not look before a start, so
+    /// that the rules show whether the managers alone keep writers apart.
+    pub(crate) foreign: Option<Vec<RunningWriter>>,
     status: Status,
     unresponsive_since: Option<u64>,
     is_slow: bool,
@@ -56,6 +60,7 @@ enum Status {
 pub(crate) struct Container {
     pub(crate) id: ContainerId,
     pub(crate) phase: Phase,
+    writer: RunningWriter,
     volumes: BTreeSet<String>,
     paths: BTreeSet<String>,
 }
@@ -90,6 +95,7 @@ impl Engine {
             volumes: BTreeSet::new(),
             paths: BTreeSet::from([databases::DEVICE.to_owned()]),
             containers: BTreeMap::new(),
+            foreign: None,
             status: Status::Healthy,
             unresponsive_since: None,
             is_slow: false,
@@ -112,8 +118,27 @@ impl Engine {
         &self.volumes
     }
 
+    /// Adds a named volume, or the path of a bind mount.
     pub(crate) fn add_volume(&mut self, name: &str) {
-        self.volumes.insert(name.to_owned());
+        let known = if name.starts_with('/') {
+            &mut self.paths
+        } else {
+            &mut self.volumes
+        };
+        known.insert(name.to_owned());
+    }
+
+    pub(crate) fn has_volume(&self, name: &str) -> bool {
+        self.volumes.contains(name) || self.paths.contains(name)
+    }
+
+    pub(crate) fn writers(&self) -> Vec<RunningWriter> {
+        let tasks = self.containers.values().filter(|it| it.phase.is_running());
+        tasks
+            .map(|it| &it.writer)
+            .chain(self.foreign.iter().flatten())
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn path_state(&self, path: &str) -> PathState {
@@ -209,6 +234,13 @@ impl Engine {
         let container = Container {
             id: id.clone(),
             phase: Phase::Created,
+            writer: RunningWriter {
+                container: assignment.container_name(),
+                task: Some(assignment.task),
+                compose_service: None,
+                image: assignment.spec.container.image.full().to_owned(),
+                mounts: WritableMount::all_of(&assignment.spec),
+            },
             volumes,
             paths,
         };
@@ -399,6 +431,13 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
             Outcome::Created(created)
         }
         Operation::Start(id) => {
+            let machine = world.machine(node);
+            if machine.engine.foreign.is_some()
+                && let Some(check) = machine.agent.start_check(task)
+                && let Err(failure) = check.check(&machine.engine.writers())
+            {
+                return Outcome::Started(Err(failure));
+            }
             Outcome::Started(start(world, node, id).map(|()| Health::Unchecked))
         }
         Operation::Stop(id) | Operation::StopQuickly(id) => Outcome::Stopped(stop(world, node, id)),

@@ -20,11 +20,11 @@ mod faults;
 #[path = "../shared/invariants.rs"]
 mod invariants;
 mod leader;
+mod lives;
 mod log;
 mod machine;
 mod network;
 mod outages;
-mod replications;
 mod schedules;
 mod ticks;
 mod users;

@@ -68,11 +68,14 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
     let node = after.node(task.placement.node()?)?;
     let wait = wait_on(node, service, task)?;
 
-    // A user has chosen how long the failover of a volume waits.
+    // A user has chosen how long the failover of a volume waits, or has given it another home.
     let volumes = homes::volumes_of_task(after, task);
-    let is_leaving = volumes
-        .iter()
-        .any(|it| after.stopping_replication(&it.name).is_some());
+    let is_leaving = volumes.iter().any(|it| {
+        after.stopping_replication(&it.name).is_some()
+            || after
+                .home(&it.name)
+                .is_some_and(|home| it.tie == homes::Tie::Home && home != node.id)
+    });
 
     let has_other_reason = node.spec.availability == Availability::Drain
         || is_leaving

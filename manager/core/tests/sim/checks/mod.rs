@@ -55,6 +55,7 @@ pub(crate) enum Rule {
     AtMostOne,
     StartsWithItsData,
     OneWriter,
+    KeepsWrites,
     // After the faults and the time for recovery.
     HasLeader,
     Replicas,
@@ -108,6 +109,7 @@ impl Rule {
             Rule::MembersAreNotRemoved => "a member is not asked to leave",
             Rule::AtMostOne => "at-most-one tasks never run twice",
             Rule::StartsWithItsData => "a task starts only where its data is",
+            Rule::KeepsWrites => "each confirmed write is in use or in a listed copy",
             Rule::OneWriter => "data has one writer at a time",
             Rule::OneContainer => "a task has one container",
             Rule::HasLeader => "there is a leader",

@@ -8,6 +8,7 @@ use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{ServiceId, TaskId};
 use manager_core::state::State;
 use manager_core::state::change::{Batch, Change};
+use manager_core::state::homes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -79,7 +80,12 @@ fn stops_for_replacement(before: &State, after: &State, old: &Task) -> bool {
         old.template != it.template && !it.spec.task.is_satisfied_by(it.task_spec(old.template))
     });
     let runs = old.status.state == TaskState::Running && old.desired == DesiredState::Running;
-    may_stay && is_outdated && runs && replacement(before, old).is_some()
+    let is_data_leaving = homes::volumes_of_task(after, old).iter().any(|it| {
+        let is_elsewhere =
+            it.tie == homes::Tie::Home && after.home(&it.name) != old.placement.node();
+        is_elsewhere || after.stopping_replication(&it.name).is_some()
+    });
+    may_stay && !is_data_leaving && is_outdated && runs && replacement(before, old).is_some()
 }
 
 fn order(state: &State, task: &Task) -> Option<UpdateOrder> {

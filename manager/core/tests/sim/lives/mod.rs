@@ -1,0 +1,201 @@
+//! The life of a cluster with a database: what its owner types, and the accidents of a home.
+//!
+//! A seed gives a list of [`steps`]. The [`owner`] plays them against the real requests, planner
+//! and decisions of the agents, on simulated [`cards`]. The [`ledger`] has the rules. A life that
+//! breaks one is shrunk to the steps that matter, and printed as commands.
+
+mod cards;
+mod ledger;
+mod owner;
+mod steps;
+
+use crate::checks::Violation;
+use crate::world::World;
+use cards::{Card, Data};
+use common::backup::SnapshotId;
+use common::volume::VolumeName;
+use common::volume::kept::KeptReason;
+use common::{IdGen, NodeId};
+use ledger::Ledger;
+use manager_core::features::deployments;
+use manager_core::status::ClusterView;
+use owner::File;
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use steps::Step;
+
+const LIVES: u64 = 200;
+const TICK_MS: u64 = 250;
+
+struct Life {
+    world: World,
+    file: File,
+    cards: BTreeMap<NodeId, Card>,
+    /// The last image that the owner has made of each card.
+    images: BTreeMap<NodeId, Card>,
+    snapshots: Vec<(SnapshotId, BTreeMap<VolumeName, Data>)>,
+    ledger: Ledger,
+}
+
+#[test]
+fn no_life_loses_a_confirmed_write() {
+    let first = crate::number("SKEP_SIM_FROM").unwrap_or(0);
+    let seeds = match crate::number("SKEP_SIM_SEED") {
+        Some(seed) => seed..seed + 1,
+        None => first..first + crate::number("SKEP_SIM_SEEDS").unwrap_or(LIVES),
+    };
+
+    let mut failures = 0;
+    let mut reasons = Vec::new();
+    for seed in seeds.clone() {
+        let _running = crate::Running { seed };
+        let steps = steps::generate(seed);
+        let life = Life::play(seed, &steps);
+        reasons.extend(
+            life.world
+                .log
+                .state()
+                .kept_copies()
+                .iter()
+                .map(|it| it.kept.reason),
+        );
+
+        let Some(violation) = life.world.violations.first() else {
+            continue;
+        };
+        assert!(
+            crate::number("SKEP_SIM_KEEP_GOING").is_some(),
+            "{}",
+            describe(seed, &shrink(seed, steps, violation))
+        );
+
+        drop(writeln!(std::io::stderr(), "seed {seed}: {violation}"));
+        failures += 1;
+    }
+    assert_eq!(failures, 0, "lives have failed");
+
+    // Lives in which nothing happens would break no rule either.
+    if seeds.count() as u64 >= LIVES {
+        use KeptReason::{Emptied, FailedOver, HomeChanged, Moved, Restored};
+        for reason in [Moved, FailedOver, Restored, HomeChanged, Emptied] {
+            assert!(reasons.contains(&reason), "no life has a copy {reason}");
+        }
+    }
+}
+
+/// Leaves out each step without which the same rule is still broken.
+fn shrink(seed: u64, mut steps: Vec<Step>, violation: &Violation) -> Vec<Step> {
+    loop {
+        let count = steps.len();
+        let chunks = [16, 4, 1].into_iter().flat_map(|length| {
+            (0..count)
+                .step_by(length)
+                .rev()
+                .map(move |start| start..start + length)
+        });
+        for chunk in chunks {
+            if chunk.start >= steps.len() {
+                continue;
+            }
+            let mut fewer = steps.clone();
+            fewer.drain(chunk.start..chunk.end.min(steps.len()));
+
+            let life = Life::play(seed, &fewer);
+            if life
+                .world
+                .violations
+                .first()
+                .is_some_and(|it| it.rule == violation.rule)
+            {
+                steps = fewer;
+            }
+        }
+
+        if steps.len() == count {
+            return steps;
+        }
+    }
+}
+
+fn describe(seed: u64, steps: &[Step]) -> String {
+    let life = Life::play(seed, steps);
+    let violation = &life.world.violations[0];
+    format!(
+        "seed {seed}: {violation}\n    {}",
+        life.ledger.story.join("\n    ")
+    )
+}
+
+impl Life {
+    fn play(seed: u64, steps: &[Step]) -> Life {
+        let mut world = World::without_faults(seed);
+        world.trace_line(|| "a life begins".to_owned());
+        for machine in world.machines.values_mut() {
+            machine.engine.foreign = Some(Vec::new());
+        }
+        world.run_for(10_000);
+
+        let mut life = Life {
+            file: File::of_seed(seed),
+            cards: world
+                .machines
+                .keys()
+                .map(|it| (*it, Card::default()))
+                .collect(),
+            images: BTreeMap::new(),
+            snapshots: Vec::new(),
+            ledger: Ledger::default(),
+            world,
+        };
+
+        for step in steps {
+            life.take(*step);
+            life.check_writes();
+            if !life.world.violations.is_empty() {
+                return life;
+            }
+        }
+
+        life.recover();
+        life.check_writes();
+        life
+    }
+
+    fn run_for(&mut self, seconds: u64) {
+        for _ in 0..seconds * 1_000 / TICK_MS {
+            if !self.world.violations.is_empty() {
+                return;
+            }
+
+            self.world.run_for(TICK_MS);
+            self.write();
+            self.excuse_expiring_points();
+            self.carry_out_orders();
+
+            let mut ids = self.ids();
+            let due = self.view().map(|it| deployments::next_steps(it, &mut ids));
+            for step in due.into_iter().flatten() {
+                self.world.request(step.changes);
+            }
+        }
+    }
+
+    /// Returns `None` while there is no leader.
+    fn view(&self) -> Option<ClusterView<'_>> {
+        let leader = &self.world.leader.as_ref()?.core;
+        Some(ClusterView {
+            state: self.world.log.state(),
+            reported: leader.reported(),
+            waiting: leader.waiting(),
+            now: self.world.stamp(),
+        })
+    }
+
+    fn ids(&mut self) -> IdGen {
+        IdGen::from_seed(self.world.rng.next_u64())
+    }
+
+    fn card(&mut self, node: NodeId) -> &mut Card {
+        self.cards.get_mut(&node).expect("each machine has a card")
+    }
+}
