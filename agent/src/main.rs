@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 use common::doctor::{Depth, MachineReport, judge_links};
 use common::{node::NodeKind, secret::Secret};
 use proto::v1;
+use runtime::command_line::ExportOptions;
 use runtime::command_line::{DaemonOptions, PurgeOptions, RejoinOptions};
 use runtime::doctor::{DoctorOptions, Examination, Offer};
 use runtime::net::ConnectError;
@@ -68,6 +69,8 @@ enum Command {
     Rejoin(RejoinOptions),
     /// Check this machine for problems, and show how to mend them
     Doctor(DoctorOptions),
+    /// Turn a standby on this machine into plain files; this needs root, but no cluster
+    Export(ExportOptions),
     /// Leave the cluster
     Leave {
         /// Leave even if this machine was a manager before skep-agent was installed; this erases
@@ -117,6 +120,13 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let socket = PathBuf::from(arguments.host.trim_start_matches("unix://"));
     match arguments.command {
         Command::Run(options) => run_daemon(options, socket).await,
+        Command::Export(given) => {
+            let exported = copier::export(&given.from, &given.volume, &given.directory)?;
+            exported
+                .paths
+                .iter()
+                .try_for_each(|it| print_line(&it.display().to_string()))
+        }
         Command::Join {
             token,
             advertise_addr,

@@ -164,6 +164,26 @@ pub fn mount_point(path: &Path) -> Result<PathBuf, InstallError> {
     Ok(above.last().map_or(nearest, |(it, _)| it).to_owned())
 }
 
+/// Copies a volume of a checkout to a new path, so that no file is shared with the replica.
+pub(crate) fn copy_to(checkout: &Path, name: &str, path: &Path) -> Result<(), InstallError> {
+    let Some(staged) = staged(checkout, name)? else {
+        return Ok(());
+    };
+    Parent::create(path)?;
+
+    let aside = path.with_added_extension("old");
+    install_from_other_disk(
+        checkout,
+        name,
+        &staged,
+        Place {
+            path,
+            aside: &aside,
+        },
+    )?;
+    remove_folder(&temporary_folder(checkout, name, path))
+}
+
 /// Returns the folder or the single file of the volume, unless it is installed.
 fn staged(promoted: &Path, name: &str) -> Result<Option<PathBuf>, InstallError> {
     let folder = promoted.join(name);
@@ -369,7 +389,7 @@ fn remove_folder(path: &Path) -> Result<(), InstallError> {
     }
 }
 
-fn disk(path: &Path, error: impl Into<io::Error>) -> InstallError {
+pub(crate) fn disk(path: &Path, error: impl Into<io::Error>) -> InstallError {
     InstallError::Disk {
         path: path.to_owned(),
         source: error.into(),

@@ -8,6 +8,7 @@
 //! sides must provide authentication, integrity and timeouts. Closing it cancels a copy.
 
 mod census;
+mod export;
 mod format;
 mod install;
 mod pause;
@@ -16,6 +17,7 @@ mod sender;
 mod xattrs;
 
 pub use census::{Census, Recount};
+pub use export::{ExportError, Exported, export, write_names};
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
 pub use format::entry::Point;

@@ -10,6 +10,21 @@ use std::process::ExitCode;
 
 pub const DEFAULT_DATA_DIR: &str = "/var/lib/skep";
 pub const DEFAULT_DOCKER: &str = "unix:///var/run/docker.sock";
+/// This folder in the data directory has a symlink to each standby and kept copy on the node.
+pub const COPY_LINKS: &str = "copies";
+
+// Arguments of `skep volume export` and `skep-agent export`.
+#[derive(Debug, Clone, Args)]
+pub struct ExportOptions {
+    /// Directory with the copies, such as .skep-copies on a disk from another machine
+    #[arg(long, value_name = "DIR")]
+    #[arg(default_value_os_t = PathBuf::from(DEFAULT_DATA_DIR).join(COPY_LINKS))]
+    pub from: PathBuf,
+    /// Name of the volume, path of the bind mount, or ID of the copy
+    pub volume: String,
+    /// New directory, which gets all volumes of the copy
+    pub directory: PathBuf,
+}
 
 /// Commands that are never suggested for a misspelled one: `skep leaf` must not propose `leave`.
 /// All are destructive, except the internal `dial-stdio`.

@@ -303,3 +303,28 @@ fn a_home_with_an_old_image_of_its_card_does_not_overwrite_the_standby() {
     skep(&lab, &format!("volume kept use --yes {newer}")).ok();
     assert_eq!(lab.host(3).shell("cat /var/lib/app/settings").ok(), "newer");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_becomes_plain_files_without_a_cluster() {
+    let lab = cluster_with_counter("export", "{every: 2s}");
+    let files = lab.host(2).shell(LIST_FILES).ok();
+    wait_synced(&lab);
+
+    let last = lab.host(3);
+    lab.power_off(1);
+    lab.power_off(2);
+    last.kill_daemon(Signal::SIGKILL);
+
+    // Changes of the first export do not reach the standby.
+    for folder in ["/root/first", "/root/second"] {
+        last.skep(&["volume", "export", "app_rows", folder]).ok();
+
+        let listing = LIST_FILES.replace("cd /var", &format!("cd {folder}/var"));
+        assert_eq!(last.shell(&listing).ok(), files);
+        last.shell(&format!(
+            "cd {folder} && test -s app_rows/count && echo x >>var/lib/app/files/large"
+        ))
+        .ok();
+    }
+}

@@ -22,9 +22,6 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The folder with the symlinks, in the node's data directory.
-const LINKS: &str = "copies";
-
 /// What a copy has on the disk.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Content {
@@ -48,7 +45,10 @@ impl Storage {
         Storage {
             docker: context.docker.clone(),
             id,
-            link: context.data_dir.join(LINKS).join(id.to_string()),
+            link: context
+                .data_dir
+                .join(runtime::command_line::COPY_LINKS)
+                .join(id.to_string()),
         }
     }
 
@@ -93,11 +93,18 @@ impl Storage {
             }
         }
 
+        let names: Vec<String> = rescue
+            .loss
+            .volumes
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let rescued = on_host(move || {
             if !new_link.is_symlink() {
                 create_link(&new_folder, &new_link)?;
             }
             let kept = Replica::open(&folder)?.split_off(&new_names, &new_folder)?;
+            copier::write_names(&new_folder, &names)?;
 
             Ok(Rescued {
                 time: WallTime(kept.point().map_or(0, |it| it.time_ms)),
@@ -132,7 +139,13 @@ impl Storage {
             Some(folder) => folder,
             None => self.create(order).await?,
         };
-        on_host(move || Ok(Replica::open(&folder)?)).await
+        let names: Vec<String> = order.volumes.iter().map(|it| it.name.to_string()).collect();
+        on_host(move || {
+            let replica = Replica::open(&folder)?;
+            copier::write_names(&folder, &names)?;
+            Ok(replica)
+        })
+        .await
     }
 
     /// Returns the folder of the copy. Fails now, before a task stops, if a volume cannot go to its

@@ -16,10 +16,13 @@ use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Client, NewVolume, POLL_INTERVAL, VolumeRemoval};
 use common::Name;
+use common::WallTime;
+use common::time::calendar::rfc3339;
 use common::volume::standby::FailoverMode;
 use common::volume::{VolumeKind, VolumeName};
 use proto::v1::volume_holder::State;
 use proto::v1::{VolumeHolder, VolumeView};
+use runtime::command_line::ExportOptions;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -80,6 +83,8 @@ had becomes a kept copy.")]
     /// List, use and remove the copies that moves, failovers, restores and losses have left
     #[command(subcommand)]
     Kept(kept::KeptCommand),
+    /// Turn a standby on this machine into plain files; this needs root, but no cluster
+    Export(ExportOptions),
     /// Set the standbys of a volume, or the node whose copy its tasks use
     #[command(after_help = "\
 Examples:
@@ -162,6 +167,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
         VolumeCommand::Failover(given) => moves::fail_over(client, given).await,
         VolumeCommand::Restore(given) => moves::restore(client, given).await,
         VolumeCommand::Kept(given) => kept::run(client, given).await,
+        VolumeCommand::Export(given) => export(&given),
         VolumeCommand::Update(given) => update(client, given).await,
         VolumeCommand::Rm {
             nodes,
@@ -197,6 +203,17 @@ async fn create(client: &Client, given: Create) -> Result<(), CliError> {
     client.create_volume(&volume).await?;
 
     out::line(volume.name.as_str())
+}
+
+fn export(given: &ExportOptions) -> Result<(), CliError> {
+    out::note("Copying the files...");
+    let exported = copier::export(&given.from, &given.volume, &given.directory);
+    let exported =
+        exported.map_err(|it| CliError::Failed(format!("{:#}", anyhow::Error::from(it))))?;
+
+    let time = rfc3339(WallTime(exported.point.time_ms));
+    out::note(&format!("They have all that was written before {time}."));
+    out::lines(exported.paths.iter().map(|it| it.display().to_string()))
 }
 
 async fn list(client: &Client, given: &Ls<VolumeFilter>) -> Result<(), CliError> {
