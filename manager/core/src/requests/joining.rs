@@ -24,6 +24,22 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
             .is_some_and(|it| !stale_ids.contains(&it.id))
     };
 
+    let wanted = chosen.map_or_else(
+        || free_name(&joiner.description.hostname, |_| false),
+        Name::to_string,
+    );
+    if let Some(dead) = state.node_named(&wanted)
+        && dead.has_connected()
+        && dead.status.state != NodeState::Down(DownReason::Left)
+        && check_offline(dead).is_ok()
+    {
+        return conflict(format!(
+            "the node {wanted} is down. If this machine replaces it, as with a new card, run `skep \
+             rejoin --manager-token TOKEN MANAGER` on it, which keeps its role, labels and \
+             volumes. If it is a further node, choose another name with --name"
+        ));
+    }
+
     let name = match chosen {
         Some(name) if is_taken(name.as_str()) => {
             return conflict(format!(
@@ -227,6 +243,23 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn a_machine_with_the_name_of_a_dead_node_is_offered_to_replace_it() {
+        let mut dead = machine(1, 1, "pi");
+        dead.name = "pi".parse().expect("a name");
+        dead.description.feature_level = 1;
+        dead.status.state = NodeState::Down(DownReason::ShutDown);
+        let state = State::default()
+            .dry_run(vec![Change::AddNode(Box::new(dead))])
+            .expect("it is valid");
+
+        let refusal = admit(&state, &machine(2, 1, "pi"), None).expect_err("it is refused");
+        assert!(refusal.to_string().contains("skep rejoin"), "{refusal}");
+
+        let other = "pi-2".parse().expect("a name");
+        assert!(admit(&state, &machine(2, 1, "pi"), Some(&other)).is_ok());
     }
 
     #[test]
