@@ -90,10 +90,18 @@ pub(crate) fn time(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> WallTime {
     }
 }
 
-/// Whether the node reports that it has none of the volumes, such as after it has got a new card.
+/// Whether the node reports that it lacks the copy, as with a new card, or without its USB disk.
 pub(crate) fn is_gone(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
+    if let Some(replication) = copy.replication {
+        let failure = draft
+            .reported
+            .replication_report(replication)
+            .and_then(|it| it.failure.as_ref());
+        return replication.is_set_aside && failure.is_some_and(|it| it.is_target_unsuitable);
+    }
+
     let is_missing = |it| draft.reported.volume_state(copy.node, it) == Some(PathState::Missing);
-    copy.replication.is_none() && copy.volumes.iter().all(is_missing)
+    copy.volumes.iter().all(is_missing)
 }
 
 pub(crate) fn node_of(state: &State, copy: &KeptCopy<'_>) -> String {

@@ -36,10 +36,9 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) -> Diagnosis {
     let status = super::service(view, service, Goal::Spec);
     let remedies = Remedies {
-        state: view.state,
+        view,
         service,
         status: &status,
-        now: view.now,
     };
 
     let mut failures: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
@@ -135,11 +134,12 @@ fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
 /// a suitable node.
 fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     let Remedies {
-        state,
+        view,
         service,
         status,
-        ..
     } = *remedies;
+    let state = view.state;
+
     if service.stop.is_stopped {
         return Some(Finding {
             cause: "its stack is stopped".to_owned(),
@@ -337,7 +337,7 @@ fn waits_for_reports(reason: &PendingReason) -> bool {
 
 fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Finding {
     let reason = |(node, refusal): &(NodeId, Refusal)| {
-        let node = remedies.state.node(*node)?;
+        let node = remedies.view.state.node(*node)?;
         Some((
             node.name.to_string(),
             describe_refusal(remedies.service, node, refusal),

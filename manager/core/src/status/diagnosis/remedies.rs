@@ -4,6 +4,7 @@ use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::{State, volume_groups};
+use crate::status::{ClusterView, kept_copies};
 use common::container::MountSource;
 use common::formats::text::quoted;
 use common::node::Node;
@@ -13,9 +14,10 @@ use common::service::{Mode, RestartCondition, Service};
 use common::status::{Remedy, RemedyAction, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
+use common::volume::VolumeHolderPhase;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
-use common::{Name, NodeId, Stamp};
+use common::{Name, NodeId};
 use std::time::Duration;
 
 /// A node that has been down for less time is most likely restarting, and has its data.
@@ -28,10 +30,9 @@ const CPU_NANOS_STEP: u64 = 10_000_000;
 
 #[derive(Clone, Copy)]
 pub(super) struct Remedies<'a> {
-    pub(super) state: &'a State,
+    pub(super) view: ClusterView<'a>,
     pub(super) service: &'a Service,
     pub(super) status: &'a ServiceStatus,
-    pub(super) now: Stamp,
 }
 
 fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
@@ -43,22 +44,28 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
 }
 
 /// Returns the remedy for a volume whose home has lost it, or is lost itself.
-fn replace_data(state: &State, volume: &VolumeName) -> Remedy {
-    use_copy(state, volume).unwrap_or_else(|| give_up(volume))
+fn replace_data(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
+    use_copy(view, volume).unwrap_or_else(|| give_up(volume))
 }
 
-fn use_copy(state: &State, volume: &VolumeName) -> Option<Remedy> {
+fn use_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+    let state = view.state;
+    let is_empty = |it| {
+        view.reported
+            .replication_report(it)
+            .is_some_and(|report| report.is_empty)
+    };
+
     if state
         .replications_of(volume)
-        .any(|it| it.step == ReplicationStep::Standby)
+        .any(|it| it.step == ReplicationStep::Standby && !is_empty(it))
     {
         let purpose = "use the standby, which lacks the last changes";
         let volume = volume.to_string();
         return Some(RemedyAction::FailOver { volume }.remedy(purpose));
     }
 
-    if state
-        .kept_copies()
+    if kept_copies(view)
         .iter()
         .any(|it| it.volumes.contains(volume))
     {
@@ -89,7 +96,9 @@ fn other_home(state: &State, node: &Node, refusal: &Refusal) -> Option<Remedy> {
         return None;
     };
 
-    let is_movable = state.home(volume).is_some_and(|it| state.is_up(it))
+    let has_data =
+        |home| state.is_up(home) && state.phase_on(volume, home) == Some(VolumeHolderPhase::Kept);
+    let is_movable = state.home(volume).is_some_and(has_data)
         && state
             .volume(volume)
             .is_some_and(|it| volume_groups::is_copyable(it));
@@ -154,7 +163,9 @@ impl Remedies<'_> {
 
     fn rollback(&self) -> Option<Remedy> {
         let service = self.name();
-        let to = requests::roll_back(self.state, &service, None).ok()?.to;
+        let to = requests::roll_back(self.view.state, &service, None)
+            .ok()?
+            .to;
         Some(RemedyAction::RollBack { service }.remedy(format!("return to version {to}")))
     }
 
@@ -184,7 +195,7 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_dependencies(&self) -> Vec<Remedy> {
-        let of_dependency = |name: &str| match self.state.service_named(name) {
+        let of_dependency = |name: &str| match self.view.state.service_named(name) {
             None => remedy(format!("create {name}"), "skep stack deploy".to_owned()),
             Some(it) if it.spec.mode == (Mode::Replicated { replicas: 0 }) => {
                 scale(&format!("start {name}"), it, 1)
@@ -201,9 +212,9 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_down_node(&self, node: &Node, volume: Option<&VolumeName>) -> Vec<Remedy> {
-        let may_be_lost = node.status.since.age(self.now) >= GIVE_UP_AFTER;
+        let may_be_lost = node.status.since.age(self.view.now) >= GIVE_UP_AFTER;
         let replace =
-            |volume| use_copy(self.state, volume).or_else(|| may_be_lost.then(|| give_up(volume)));
+            |volume| use_copy(self.view, volume).or_else(|| may_be_lost.then(|| give_up(volume)));
 
         std::iter::once(inspect(node))
             .chain(volume.and_then(replace))
@@ -288,7 +299,10 @@ impl Remedies<'_> {
     }
 
     fn of_missing_path(&self, task: &Task, path: &str) -> Vec<Remedy> {
-        let node = task.placement.node().and_then(|it| self.state.node(it));
+        let node = task
+            .placement
+            .node()
+            .and_then(|it| self.view.state.node(it));
         let create = node.map(|it| {
             remedy(
                 format!("create it, on {}", it.name),
@@ -314,7 +328,7 @@ impl Remedies<'_> {
 
         let known = refusals
             .iter()
-            .filter_map(|(id, it)| Some((&**self.state.node(*id)?, it)));
+            .filter_map(|(id, it)| Some((&**self.view.state.node(*id)?, it)));
         let (mut candidates, excluded): (Vec<_>, Vec<_>) = known.partition(|(node, _)| {
             filter::check_constraints(node, &self.service.spec.task).is_ok()
         });
@@ -322,7 +336,7 @@ impl Remedies<'_> {
         // Nothing helps on a node without the data.
         let other_home = candidates
             .iter()
-            .find_map(|(node, it)| other_home(self.state, node, it));
+            .find_map(|(node, it)| other_home(self.view.state, node, it));
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
         let is_home_excluded = candidates.is_empty();
         if is_home_excluded {
@@ -356,14 +370,18 @@ impl Remedies<'_> {
         };
 
         let home = self
+            .view
             .state
             .home(volume)
-            .filter(|it| self.state.node(*it).is_none())?;
+            .filter(|it| self.view.state.node(*it).is_none())?;
 
-        let purpose = format!("let {} join again", self.state.holder_name(volume, home));
+        let purpose = format!(
+            "let {} join again",
+            self.view.state.holder_name(volume, home)
+        );
         Some(vec![
             remedy(purpose, "skep join-token worker".to_owned()),
-            replace_data(self.state, volume),
+            replace_data(self.view, volume),
         ])
     }
 
@@ -404,9 +422,9 @@ impl Remedies<'_> {
                 let remove = taken.map(|it| self.update("run without the port", &flags(it.target)));
                 scale_down.chain(remove).collect()
             }
-            Refusal::VolumeMissing { volume } => vec![replace_data(self.state, volume)],
+            Refusal::VolumeMissing { volume } => vec![replace_data(self.view, volume)],
             Refusal::DeviceMissing { device } => {
-                if self.state.home(device).is_none() {
+                if self.view.state.home(device).is_none() {
                     return Vec::new();
                 }
                 let command = format!("skep volume rm --forget {}", quoted(device));
