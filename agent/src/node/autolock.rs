@@ -44,7 +44,13 @@ where
             (Role::Worker, Role::Manager) => return,
             (Role::Worker, Role::Worker) if self.options.keys.unlock_key().is_none() => return,
             // What remains from its time as a manager must not be decrypted.
-            (Role::Worker, Role::Worker) => self.managers.stop(RaftLog::Erase).await,
+            (Role::Worker, Role::Worker) => {
+                self.managers.stop(RaftLog::SetAside).await;
+                if let Err(error) = self.options.keys.seal_manager_files() {
+                    tracing::error!(%error, "cannot lock the files of the former manager");
+                    return;
+                }
+            }
         }
 
         if let Err(error) = self.set_unlock_key(desired.unlock_key.as_ref()) {

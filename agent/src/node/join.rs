@@ -1,5 +1,6 @@
 //! Client of the cluster's certificate authority: joins a cluster and renews the certificate.
 
+use super::member::MemberRecord;
 use common::cluster::token::{BadToken, JoinToken};
 use common::node::Role;
 use common::{ClusterId, NodeId, secret::Secret};
@@ -135,11 +136,11 @@ pub async fn check_quorum(credentials: &Credentials, managers: &[String]) -> Res
 /// leader, and is not accepted.
 pub async fn renew(
     credentials: &Credentials,
-    managers: &[String],
+    record: &MemberRecord,
     first_serial: u64,
 ) -> Result<Identity, JoinError> {
     let request = |channel| async move {
-        let renewed = renew_at(channel, credentials).await?;
+        let renewed = renew_at(channel, credentials, record).await?;
         if renewed.serial() < first_serial {
             return Err(JoinError::Refused(
                 "the manager's state is outdated".to_owned(),
@@ -147,12 +148,17 @@ pub async fn renew(
         }
         Ok(renewed)
     };
-    with_any_manager(credentials, managers, request).await
+    with_any_manager(credentials, &record.managers, request).await
 }
 
-async fn renew_at(channel: Channel, credentials: &Credentials) -> Result<Identity, JoinError> {
+async fn renew_at(
+    channel: Channel,
+    credentials: &Credentials,
+    record: &MemberRecord,
+) -> Result<Identity, JoinError> {
     let certificate = runtime::identity::request_certificate()?;
     let request = v1::RenewRequest {
+        membership_version: record.membership_version.map(Into::into),
         csr_der: certificate.csr_der,
     };
     let answer = call(CaClient::new(channel).renew(request)).await?;

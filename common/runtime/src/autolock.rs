@@ -127,6 +127,20 @@ impl KeyFiles {
         self.convert_files(Some(&file_key))
     }
 
+    /// Call this before a former manager turns autolock off. Each database that it has set aside
+    /// gets a copy of the lock file, and stays encrypted with the present unlock key.
+    pub fn seal_manager_files(&self) -> io::Result<()> {
+        let lock = fs::read(self.data_dir.join(LOCK_FILE))?;
+        let manager_files = ManagerFiles::at(&self.data_dir);
+
+        for key in manager_files.set_aside_keys()? {
+            if !is_sealed(&key) {
+                files::write_atomic(&key.with_file_name(LOCK_FILE), &lock)?;
+            }
+        }
+        files::if_exists(fs::remove_dir_all(manager_files.backups())).map(drop)
+    }
+
     /// Turns autolock off. Key files that are still encrypted can never be read again.
     pub fn remove_lock(&self) -> io::Result<()> {
         files::erase(&self.data_dir.join(LOCK_FILE))?;
@@ -153,7 +167,10 @@ impl KeyFiles {
 
     /// Encrypts the key files that are in clear text. Without a key, decrypts the encrypted ones.
     fn convert_files(&self, file_key: Option<&Secret>) -> io::Result<()> {
-        let mut paths = ManagerFiles::at(&self.data_dir).store_keys()?;
+        let manager_files = ManagerFiles::at(&self.data_dir);
+        let mut paths = manager_files.set_aside_keys()?;
+        paths.retain(|it| !is_sealed(it));
+        paths.push(manager_files.store_key());
         paths.push(self.data_dir.join(NODE_KEY_FILE));
 
         for path in paths {
@@ -208,6 +225,10 @@ fn decrypt(key: &Secret, file: &[u8]) -> Option<Vec<u8>> {
         .ok()
 }
 
+fn is_sealed(set_aside_key: &Path) -> bool {
+    set_aside_key.with_file_name(LOCK_FILE).exists()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -234,6 +255,28 @@ mod tests {
         keys.set_unlock_key(None).unwrap();
         assert!(!restart().is_locked());
         assert_eq!(fs::read(&path).unwrap(), b"clear");
+    }
+
+    #[test]
+    fn a_store_that_was_set_aside_stays_locked_on_a_worker() {
+        let folder = tempfile::tempdir().unwrap();
+        let manager_files = ManagerFiles::at(folder.path());
+        let key = new_unlock_key();
+        let keys = KeyFiles::open(folder.path());
+        keys.set_unlock_key(Some(&key)).unwrap();
+        keys.write(&manager_files.store_key(), b"clear").unwrap();
+        fs::create_dir(manager_files.store_folder()).unwrap();
+
+        manager_files.set_store_aside().unwrap();
+        keys.seal_manager_files().unwrap();
+        keys.set_unlock_key(None).unwrap();
+
+        let aside = folder.path().join("set-aside/1");
+        let path = aside.join("store.key");
+        let keys = KeyFiles::open(&aside);
+        assert!(keys.read(&path).is_err());
+        keys.unlock(key).unwrap();
+        assert_eq!(keys.read(&path).unwrap(), b"clear");
     }
 
     #[test]

@@ -61,9 +61,9 @@ impl ManagerFiles {
         files::sync_folder_of(&self.store_folder())
     }
 
-    /// Returns the keys of the database, and of those that were set aside.
-    pub fn store_keys(&self) -> io::Result<Vec<PathBuf>> {
-        let mut keys = vec![self.store_key()];
+    /// Returns the keys of the databases that were set aside.
+    pub(crate) fn set_aside_keys(&self) -> io::Result<Vec<PathBuf>> {
+        let mut keys = Vec::new();
         for entry in if_exists(fs::read_dir(self.set_aside_folder()))?
             .into_iter()
             .flatten()
@@ -79,7 +79,8 @@ impl ManagerFiles {
         if if_exists(fs::remove_dir_all(self.store_folder()))?.is_some() {
             tracing::info!("erased this manager's database");
         }
-        for key in self.store_keys()? {
+        files::erase(&self.store_key())?;
+        for key in self.set_aside_keys()? {
             files::erase(&key)?;
         }
 

@@ -50,12 +50,14 @@ pub(crate) struct Learner {
     pub(crate) feature_level: u32,
 }
 
-/// The leader's answer to a [`Learner`].
+/// The answer to a [`Learner`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Admission {
     Member,
     /// Raft has removed this log, or has never had it. It may be from another history.
     LogOutdated,
+    /// Only the leader, at this address, can answer. An empty store may know no other manager.
+    AskLeader(SocketAddr),
 }
 
 /// While this manager leads, changes Raft's voters to match the managers in the state.
@@ -115,6 +117,7 @@ async fn take_step(cluster: &ClusterHandle, step: MembershipChange) -> Result<()
 /// decide that: Raft may have removed this manager without sending it the entry.
 pub(super) async fn register_as_learner(cluster: ClusterHandle, bootstrap_managers: Vec<String>) {
     let raft_node = cluster.raft_node();
+    let mut leaders = BTreeSet::new();
 
     loop {
         if raft_node.member_on(cluster.node()) == Some(raft_node.id()) {
@@ -127,14 +130,19 @@ pub(super) async fn register_as_learner(cluster: ClusterHandle, bootstrap_manage
 
         let mut addresses = BTreeSet::from_iter(cluster.manager_addresses());
         addresses.extend(bootstrap_managers.iter().cloned());
+        addresses.append(&mut leaders);
 
-        // Only the leader can add a learner. The others refuse.
-        join_all(addresses.iter().map(|it| request_add_learner(&cluster, it))).await;
+        let answers = join_all(addresses.iter().map(|it| request_add_learner(&cluster, it))).await;
+        leaders.extend(answers.into_iter().filter_map(|it| it.ok()?));
         tokio::time::sleep(ADD_LEARNER_RETRY).await;
     }
 }
 
-async fn request_add_learner(cluster: &ClusterHandle, manager: &str) -> Result<(), CallError> {
+/// Returns the address of the leader, if that is another manager.
+async fn request_add_learner(
+    cluster: &ClusterHandle,
+    manager: &str,
+) -> Result<Option<String>, CallError> {
     let raft_node = cluster.raft_node();
     let mut client = RaftClient::new(raft_node.channels.connect_to_manager(manager).await?);
 
@@ -149,7 +157,7 @@ async fn request_add_learner(cluster: &ClusterHandle, manager: &str) -> Result<(
     if response.get_ref().is_log_outdated {
         raft_node.give_up_log(manager.to_owned());
     }
-    Ok(())
+    Ok(response.into_inner().leader)
 }
 
 /// Admits an empty log, in place of the one that its node has had before.
@@ -161,6 +169,9 @@ pub(crate) async fn add_learner(
     let raft_node = cluster.raft_node();
     let node = learner.id.node;
 
+    if let Leadership::Other { address, .. } = raft_node.leadership() {
+        return Ok(Admission::AskLeader(address));
+    }
     if raft_node.member_on(node) == Some(learner.id) {
         return Ok(Admission::Member);
     }

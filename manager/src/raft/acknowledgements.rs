@@ -5,14 +5,14 @@
 //! unreachable until the leader has removed it, and its node returns with a new identity.
 
 use super::RaftId;
+use super::pre_vote::is_quorum;
 use super::raft_node::RaftNode;
 use openraft::{LogId, Vote};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
-/// A removal that takes longer has no quorum without the member that it removes.
+/// For so long, the other voters may come back, before a removal counts as blocked.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(5);
 
 /// What the members have acknowledged in this manager's latest leadership. Clones share it, and
@@ -24,8 +24,10 @@ pub(super) struct Acknowledgements(watch::Sender<OfLeadership>);
 struct OfLeadership {
     vote: Vote<RaftId>,
     last_entries: BTreeMap<RaftId, LogId<RaftId>>,
-    /// The members that have lost entries, and when that was noticed.
-    reverted: BTreeMap<RaftId, Instant>,
+    /// The members that have lost entries.
+    reverted: BTreeSet<RaftId>,
+    /// There is no quorum without these members.
+    is_removal_blocked: bool,
 }
 
 impl Acknowledgements {
@@ -61,11 +63,7 @@ impl Acknowledgements {
                 .last_entries
                 .get(&member)
                 .is_some_and(|it| *it >= entry);
-            let is_new = vote == known.vote && has_had_it && !known.reverted.contains_key(&member);
-            if is_new {
-                known.reverted.insert(member, Instant::now());
-            }
-            is_new
+            vote == known.vote && has_had_it && known.reverted.insert(member)
         });
 
         if is_new {
@@ -75,17 +73,37 @@ impl Acknowledgements {
 
     pub(super) fn has_reverted(&self, vote: Vote<RaftId>, member: RaftId) -> bool {
         let known = self.0.borrow();
-        known.vote == vote && known.reverted.contains_key(&member)
+        known.vote == vote && known.reverted.contains(&member)
     }
 
-    /// Whether a member that has lost entries cannot be removed, such as one of two voters.
-    pub(super) fn is_removal_blocked(&self, member: RaftId) -> bool {
-        let noticed_at = self.0.borrow().reverted.get(&member).copied();
-        noticed_at.is_some_and(|it| it.elapsed() > REMOVAL_LIMIT)
+    /// Whether the members that have lost entries cannot be removed, such as one of two voters.
+    pub(super) fn is_removal_blocked(&self) -> bool {
+        self.0.borrow().is_removal_blocked
     }
 }
 
 impl RaftNode {
+    /// Notices removals that lack a quorum. One that is only slow, because another voter must
+    /// catch up first, is no reason to give up the leadership.
+    pub(super) async fn watch_removals(self) {
+        loop {
+            let reversion = self.next_reversion();
+            if self.voters().reverted.is_empty() {
+                reversion.await;
+            }
+            tokio::time::sleep(REMOVAL_LIMIT).await;
+
+            let voters = self.voters();
+            let is_intact = |it| voters.answering.contains(&it) && !voters.reverted.contains(&it);
+            let has_quorum = is_quorum(&self.raft.metrics().borrow(), is_intact);
+
+            self.acknowledgements.0.send_if_modified(|known| {
+                known.is_removal_blocked = !voters.reverted.is_empty() && !has_quorum;
+                false
+            });
+        }
+    }
+
     /// Resolves when a further member is found to have lost entries.
     pub(crate) fn next_reversion(&self) -> impl Future<Output = ()> + use<> {
         let mut changes = self.acknowledgements.0.subscribe();

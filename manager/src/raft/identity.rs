@@ -148,7 +148,9 @@ impl RaftNode {
         let credentials = &self.channels.credentials;
         for (address, answer) in recovery::ask_managers(addresses.collect(), credentials).await {
             let theirs = answer.membership_version.map(MembershipVersion::from);
-            let is_newer = NodeId(answer.node) != own && theirs > self.membership_version();
+            let node = NodeId(answer.node);
+            let is_newer =
+                node != own && !state.was_removed(node) && theirs > self.membership_version();
 
             if is_newer && self.is_only_voter() {
                 return self.give_up_log(address);

@@ -141,7 +141,7 @@ impl RaftNetwork<TypeConfig> for Connection {
         // This manager has all committed entries. In a new term, the member has acknowledged
         // nothing, so it can get them again and take part in its own removal. A higher vote is the
         // only way to make openraft's leader step down.
-        if self.acknowledgements.is_removal_blocked(self.target) {
+        if self.acknowledgements.is_removal_blocked() {
             let next_term = Vote::new(vote.leader_id.term + 1, self.target);
             return Ok(AppendEntriesResponse::HigherVote(next_term));
         }

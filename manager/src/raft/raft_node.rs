@@ -146,6 +146,12 @@ impl RaftNode {
             outdated_by: watch::Sender::default(),
         };
 
+        scope.spawn_until_cancelled(
+            "Raft removals",
+            OnFailure::StopScope,
+            node.clone().watch_removals(),
+        );
+
         let outdated = scope
             .token()
             .run_until_cancelled_owned(node.clone().wait_until_outdated());

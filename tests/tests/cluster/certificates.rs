@@ -136,7 +136,12 @@ async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
         ("session", dispatcher.session(no_agent).await.map(drop)),
         (
             "renew",
-            ca.renew(v1::RenewRequest { csr_der }).await.map(drop),
+            ca.renew(v1::RenewRequest {
+                csr_der,
+                membership_version: None,
+            })
+            .await
+            .map(drop),
         ),
     ]
 }

@@ -1,5 +1,6 @@
 //! The calls of `skep ca`, and of nodes that renew their certificates.
 
+use super::dispatcher::check_not_older;
 use crate::features::certificates;
 use crate::grpc::access;
 use crate::grpc::context::Context;
@@ -17,6 +18,8 @@ pub(crate) async fn renew(call: &Context, request: v1::RenewRequest) -> Reply<v1
             "the call has no serial number of a certificate",
         ));
     };
+
+    check_not_older(call.cluster(), request.membership_version.map(Into::into))?;
 
     let state = call.cluster().state();
     access::check_serial(&state, node, serial)?;

@@ -102,14 +102,17 @@ fn confirmed_leader(cluster: &ClusterHandle) -> Reply<LeaderHandle> {
 
 /// Refuses a node that has `seen` a newer membership. It would stop its tasks, or cease to be a
 /// manager, because of a state from the past.
-fn check_not_older(cluster: &ClusterHandle, seen: Option<MembershipVersion>) -> Reply<()> {
+pub(super) fn check_not_older(
+    cluster: &ClusterHandle,
+    seen: Option<MembershipVersion>,
+) -> Reply<()> {
     let raft_node = cluster.raft_node();
     if seen <= raft_node.membership_version() {
         return Ok(());
     }
 
     raft_node.suspect_newer_membership();
-    Err(Status::unavailable(
+    Err(Status::permission_denied(
         "this manager's state is older than what the node has seen, as on an old image of a card: \
          start the other managers, or else run `skep init --force-new-cluster` on this one",
     ))
