@@ -39,8 +39,12 @@ fn a_second_writer_is_never_a_surprise() {
     write_file(&lab, "db");
 
     // Docker Compose still runs the database. Not even `--yes` starts a second one.
-    host.shell("docker run -d --name app-db-1 -v app_rows:/data box:1 sleep")
+    // The tag of its image is gone, as after a pull.
+    host.shell("docker tag box:1 box:old").ok();
+    host.shell("docker run -d --name app-db-1 -v app_rows:/data box:old sleep")
         .ok();
+    host.shell("docker rmi box:old").ok();
+
     let question = skep(&lab, DEPLOY).refused();
     assert!(
         question.contains("app-db-1 on rasp1 runs the same program"),
@@ -64,6 +68,13 @@ fn a_second_writer_is_never_a_surprise() {
     wait_running(&lab, host, "app_db", 1);
     skep(&lab, "service update --force app_db").ok();
     host.shell("docker rm -f backup").ok();
+
+    // Another program may be meant to run beside it.
+    host.shell("docker tag box:1 other:1").ok();
+    let compose = COMPOSE.replace("NAME", "other").replace("box:1", "other:1");
+    host.write_file("/root/app.yml", compose.as_bytes());
+    let refusal = skep(&lab, &format!("{DEPLOY} --resolve-image never")).refused();
+    assert!(refusal.contains("use --prune"), "{refusal}");
 
     // A renamed service replaces the old one, also without `--prune`.
     write_file(&lab, "postgres");

@@ -61,8 +61,26 @@ impl Docker {
         let running = ListContainersOptionsBuilder::new().build();
         let containers = self.quickly(client.list_containers(Some(running))).await?;
 
-        let writers = containers.into_iter().map(|it| running_writer(it, node));
-        Ok(writers.filter(|it| !it.mounts.is_empty()).collect())
+        let mut writers: Vec<RunningWriter> = containers
+            .into_iter()
+            .map(|it| running_writer(it, node))
+            .collect();
+        writers.retain(|it| !it.mounts.is_empty());
+
+        // After a pull has moved a tag, the list has only the ID of the container's image.
+        for writer in writers
+            .iter_mut()
+            .filter(|it| it.task.is_none() && it.image.starts_with("sha256:"))
+        {
+            let inspected =
+                async { unless_missing(health_checks::inspect(&client, &writer.container).await) };
+            let inspected = self.quickly(Box::pin(inspected)).await?;
+
+            if let Some(name) = inspected.and_then(|it| it.config?.image) {
+                writer.image = name;
+            }
+        }
+        Ok(writers)
     }
 
     /// Returns the containers with a writable mount at or below one of the paths, also those

@@ -17,6 +17,7 @@ use common::stack::{
     NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
 };
 use common::task::Task;
+use common::volume::writers::is_same_program;
 use common::{IdGen, Name, NodeId, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,7 +76,7 @@ impl StackPlan {
 
         if !spec.is_partial {
             let orphans = orphans(state, stack, &deployed);
-            plan.find_renamed(state, &orphans, &deployed)?;
+            plan.find_renamed(state, &orphans, &deployed, spec.prune)?;
 
             for orphan in orphans {
                 if spec.prune || plan.renamed.contains_key(&orphan.spec.name) {
@@ -231,6 +232,7 @@ impl StackPlan {
         state: &State,
         orphans: &[&Arc<Service>],
         deployed: &BTreeSet<Name>,
+        prune: bool,
     ) -> Answer<()> {
         if orphans.is_empty() {
             return Ok(());
@@ -251,6 +253,15 @@ impl StackPlan {
             };
 
             let old_name = &orphan.spec.name;
+            let old_image = &orphan.spec.task.container.image;
+            if !prune && !is_same_program(old_image, &new.spec.task.container.image) {
+                return invalid(format!(
+                    "{} would write to the data of {old_name}, which is not in the file: use \
+                     --prune to replace it, or add it to the file to run both",
+                    new.spec.name
+                ));
+            }
+
             let warning = format!("it takes over the data of {old_name}, which is removed first");
             self.warn(&new.spec.name, vec![warning]);
             self.renamed.insert(old_name.clone(), new.spec.name.clone());
