@@ -7,8 +7,11 @@
 use serde::{Deserialize, Serialize};
 
 /// Programs such as Redis save their state to a new file, which they rename over the old one. So
-/// the replacement of this few files is no loss, unless the volume has shrunk by a tenth.
+/// the replacement of this few files is no loss, unless the volume has shrunk by a tenth, or has
+/// doubled.
 const REWRITTEN_FILES_MAX: u64 = 8;
+/// Below this size, it is usual that a state doubles.
+const SMALL_BYTES: u64 = 64 << 10;
 
 /// A count of the files in a volume. Folders do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,8 +64,9 @@ impl Recount {
             return before.files > 0;
         }
 
-        let has_kept_size = now.bytes >= before.bytes - before.bytes / 10;
-        let is_rewritten = before.files <= REWRITTEN_FILES_MAX && has_kept_size;
+        let has_shrunk = now.bytes < before.bytes - before.bytes / 10;
+        let has_doubled = now.bytes / 2 > before.bytes && now.bytes > SMALL_BYTES;
+        let is_rewritten = before.files <= REWRITTEN_FILES_MAX && !has_shrunk && !has_doubled;
         surviving_bytes < before.bytes / 2 && !is_rewritten
     }
 }
@@ -81,6 +85,7 @@ mod tests {
             ("most photos deleted", (100, 100), (40, 100), (0, 0), true),
             ("a new Postgres", (900, 100), (0, 0), (900, 100), true),
             ("a new SQLite", (1, 900), (0, 0), (1, 100), true),
+            ("one with a long log", (1, 900), (0, 0), (2, 90_000), true),
             ("a truncated file", (1, 900), (1, 0), (0, 0), true),
             ("a new dump of Redis", (1, 900), (0, 0), (1, 890), false),
         ] {

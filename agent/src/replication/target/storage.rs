@@ -56,7 +56,7 @@ impl Storage {
         if order.is_set_aside {
             return self.measure_set_aside(order).await;
         }
-        let Some(folder) = self.folder().await? else {
+        let Some(folder) = self.find_folder(order).await? else {
             return Ok(Content::Nothing);
         };
 
@@ -299,6 +299,31 @@ impl Storage {
     async fn folder(&self) -> Result<Option<PathBuf>, TargetError> {
         let link = self.link.clone();
         on_host(move || if_exists(fs::read_link(&link)).map_err(disk(&link))).await
+    }
+
+    /// Like [`Storage::folder`], but also finds a copy on a disk that has outlived the node's card,
+    /// and with it the link.
+    async fn find_folder(&self, order: &ReplicationOrder) -> Result<Option<PathBuf>, TargetError> {
+        if let Some(folder) = self.folder().await? {
+            return Ok(Some(folder));
+        }
+
+        let data_root = Box::pin(self.docker.free_space()).await?.folder;
+        let names: Vec<VolumeName> = order.volumes.iter().map(|it| it.name.clone()).collect();
+        let id = self.id.to_string();
+        let link = self.link.clone();
+
+        on_host(
+            move || match copies_folder(&data_root, &names).map(|it| it.join(id)) {
+                Ok(folder) if folder.is_dir() => {
+                    create_link(&folder, &link)?;
+                    Ok(Some(folder))
+                }
+                // The first sync reports a place that cannot have copies.
+                Ok(_) | Err(_) => Ok(None),
+            },
+        )
+        .await
     }
 
     async fn create(&self, order: &ReplicationOrder) -> Result<PathBuf, TargetError> {

@@ -13,7 +13,7 @@ use crate::state::volume_groups::{self, VolumeGroup, main_volume};
 use common::WallTime;
 use common::time::calendar::rfc3339;
 use common::volume::replication::{Initiator, ReplicationStep};
-use common::volume::{Home, HomeReason, PathState, VolumeName};
+use common::volume::{Home, HomeReason, VolumeName};
 
 /// Puts the copy in the place of the data in use, which becomes a kept copy itself.
 pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
@@ -26,8 +26,16 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
             "the copy is on {node}, which is down: start it first"
         ));
     }
-    if is_gone(draft, &copy) {
+    if removal::is_gone(draft, &copy) {
         return conflict(format!("{node} no longer has the files of this copy"));
+    }
+
+    // The tasks must not stop for a copy that cannot be installed.
+    let report = copy
+        .replication
+        .and_then(|it| draft.reported.replication_report(it));
+    if let Some(failure) = report.and_then(|it| it.failure.as_ref()) {
+        return conflict(format!("{node} cannot read this copy: {}", failure.text));
     }
 
     let mut risks = vec![format!(
@@ -88,20 +96,6 @@ pub(crate) fn time(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> WallTime {
         Some(point) if removal::is_replica(copy) => point.wall,
         Some(_) | None => copy.kept.time,
     }
-}
-
-/// Whether the node reports that it lacks the copy, as with a new card, or without its USB disk.
-pub(crate) fn is_gone(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
-    if let Some(replication) = copy.replication {
-        let failure = draft
-            .reported
-            .replication_report(replication)
-            .and_then(|it| it.failure.as_ref());
-        return replication.is_set_aside && failure.is_some_and(|it| it.is_target_unsuitable);
-    }
-
-    let is_missing = |it| draft.reported.volume_state(copy.node, it) == Some(PathState::Missing);
-    copy.volumes.iter().all(is_missing)
 }
 
 pub(crate) fn node_of(state: &State, copy: &KeptCopy<'_>) -> String {

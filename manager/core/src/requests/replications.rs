@@ -141,8 +141,12 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
         .restore
         .as_ref()
         .is_some_and(|it| !it.keeps_existing);
-    let is_at_home = replication.kept.is_some() && state.home(name) == Some(replication.target);
-    if (replaces_data || is_at_home) && replication.step.installs() {
+
+    // A kept copy would lose its record. Only a dead node is worth that, to free the home's tasks.
+    let is_at_home = state.home(name) == Some(replication.target);
+    let uses_kept = replication.kept.is_some() && (is_at_home || state.is_up(replication.target));
+
+    if (replaces_data || uses_kept) && replication.step.installs() {
         return conflict(format!(
             "the restore may have replaced some data already, so it must finish (see `skep volume \
              inspect {name}`; if its node is lost, use `skep node rm`)"

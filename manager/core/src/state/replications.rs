@@ -611,6 +611,12 @@ impl State {
         self.set_move_failure(&replication, Some(reason));
         self.end_pending_drain(replication.source);
         if next == ReplicationStep::Kept {
+            // The kept data may now be in the place of a copy that would expire.
+            if replication.step.installs() && replication.kept.is_some() {
+                for name in &replication.volumes {
+                    self.start_timeline(name);
+                }
+            }
             self.keep(replication, KeptReason::Interrupted);
         } else {
             self.enter_step(replication, next);

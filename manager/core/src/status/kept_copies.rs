@@ -1,8 +1,8 @@
 //! The kept copies as users see them, and the losses of data that they have saved from.
 
 use super::ClusterView;
-use crate::planner::replications::removal::{self, Fate};
-use crate::requests::kept_copies::{is_gone, node_of, time};
+use crate::planner::replications::removal::{self, Fate, is_gone};
+use crate::requests::kept_copies::{node_of, time};
 use crate::state::kept_copies::KeptCopy;
 use crate::state::volume_groups::main_volume;
 use common::cluster::alert::{Problem, ProblemKind};
@@ -10,7 +10,7 @@ use common::formats::text::quoted;
 use common::formats::units::display_bytes;
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
-use common::volume::kept::KeptReason;
+use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::{NodeId, ReplicationId, WallTime};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -62,7 +62,9 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         return Vec::new();
     }
 
-    let all = view.state.kept_copies();
+    let mut all = view.state.kept_copies();
+    view.with_draft(|draft| all.retain(|it| !is_gone(draft, it)));
+
     let mut subjects = BTreeSet::new();
     let mut problems = Vec::new();
 
@@ -111,6 +113,7 @@ fn describe_loss(
         it.kept.reason == KeptReason::Emptied
             && it.volumes == copy.volumes
             && it.kept.version < kept.version
+            && kept.since < it.kept.since + KEPT_FOR
             && it.kept.size_bytes >= kept.size_bytes.map(|size| size / 2)
     };
     let is_news = view.now.at < kept.since + EMPTIED_SHOWN_FOR && !all.iter().any(is_precedent);

@@ -39,11 +39,18 @@ pub(crate) fn fate(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>)
             return Fate::Stays;
         }
         if is_empty(draft, replication) {
-            return Fate::Empty;
+            // The disk with its data may only be unplugged.
+            let had_data = copy.kept.size_bytes.is_some_and(|it| it > 0);
+            return if had_data { Fate::Stays } else { Fate::Empty };
         }
     }
     if copy.kept.reason == KeptReason::Emptied {
-        return fate_of_emptied(all, copy);
+        return fate_of_emptied(draft, all, copy);
+    }
+
+    // It has stopped syncing when its source failed, which may have returned with older data.
+    if copy.kept.reason == KeptReason::Interrupted && is_replica(copy) {
+        return Fate::Stays;
     }
 
     let is_ours_to_delete = copy.paths_in_place().next().is_none() && !may_be_edited(draft, copy);
@@ -140,10 +147,11 @@ pub(crate) fn is_replica(copy: &KeptCopy<'_>) -> bool {
 }
 
 /// The largest point stays. The others expire, so an inbox that is emptied daily fills no disk.
-fn fate_of_emptied(all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> Fate {
+fn fate_of_emptied(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> Fate {
     let mut points = all
         .iter()
-        .filter(|it| it.kept.reason == KeptReason::Emptied && it.volumes == copy.volumes);
+        .filter(|it| it.kept.reason == KeptReason::Emptied && it.volumes == copy.volumes)
+        .filter(|it| super::is_up(draft, it.node) && !is_gone(draft, it));
     let rank = |it: &KeptCopy<'_>| (it.kept.size_bytes, Reverse(it.kept.version), it.kept.id);
 
     let larger = points.clone().filter(|it| rank(it) > rank(copy)).count();
@@ -161,6 +169,22 @@ fn expiry(copy: &KeptCopy<'_>, is_replaced: bool) -> Fate {
     } else {
         Fate::Expires(copy.kept.since + KEPT_FOR)
     }
+}
+
+/// Whether the node reports that it lacks the copy, as with a new card, or without its USB disk.
+pub(crate) fn is_gone(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
+    if let Some(replication) = copy.replication {
+        let failure = draft
+            .reported
+            .replication_report(replication)
+            .and_then(|it| it.failure.as_ref());
+        let is_missing =
+            replication.is_set_aside && failure.is_some_and(|it| it.is_target_unsuitable);
+        return is_missing || is_empty(draft, replication);
+    }
+
+    let is_missing = |it| draft.reported.volume_state(copy.node, it) == Some(PathState::Missing);
+    copy.volumes.iter().all(is_missing)
 }
 
 fn is_empty(draft: &Draft<'_>, replication: &Replication) -> bool {
