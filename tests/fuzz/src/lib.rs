@@ -8,7 +8,7 @@ mod generator;
 mod stacks;
 mod targets;
 
-use targets::{apply, archive, backup, compose, datagram, dns, protobuf, routing};
+use targets::{apply, archive, backup, compose, datagram, dns, protobuf, replica, routing};
 
 pub struct Target {
     pub name: &'static str,
@@ -24,7 +24,7 @@ pub enum Verdict {
     Refused,
 }
 
-pub const TARGETS: [Target; 8] = [
+pub const TARGETS: [Target; 9] = [
     Target {
         name: "apply",
         run: apply::run,
@@ -64,6 +64,11 @@ pub const TARGETS: [Target; 8] = [
         name: "routing",
         run: routing::run,
         seeds: routing::seeds,
+    },
+    Target {
+        name: "replica",
+        run: replica::run,
+        seeds: replica::seeds,
     },
 ];
 

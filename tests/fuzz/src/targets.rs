@@ -7,4 +7,5 @@ pub(crate) mod compose;
 pub(crate) mod datagram;
 pub(crate) mod dns;
 pub(crate) mod protobuf;
+pub(crate) mod replica;
 pub(crate) mod routing;
