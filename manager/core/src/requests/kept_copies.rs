@@ -12,6 +12,7 @@ use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup, main_volume};
 use common::WallTime;
 use common::time::calendar::rfc3339;
+use common::volume::PathState;
 use common::volume::replication::{Initiator, ReplicationStep};
 use common::volume::{Home, HomeReason, VolumeName};
 
@@ -130,7 +131,8 @@ fn risks_for_group(
     let mut risks: Vec<String> = group.services.iter().map(restart).collect();
 
     for missing in group.volumes.difference(&copy.volumes) {
-        if group.home != copy.node && state.is_up(group.home) {
+        let is_lost = draft.reported.volume_state(group.home, missing) == Some(PathState::Missing);
+        if group.home != copy.node && state.is_up(group.home) && !is_lost {
             return conflict(format!(
                 "the copy lacks {}, which the same tasks need: first run `skep volume mv {missing} \
                  {node}`",

@@ -3,7 +3,7 @@
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::filter;
 use crate::requests;
-use crate::state::{State, volume_groups};
+use crate::state::volume_groups;
 use crate::status::{ClusterView, kept_copies};
 use common::container::MountSource;
 use common::formats::text::quoted;
@@ -14,6 +14,7 @@ use common::service::{Mode, RestartCondition, Service};
 use common::status::{Remedy, RemedyAction, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
+use common::volume::PathState;
 use common::volume::VolumeHolderPhase;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
@@ -91,10 +92,18 @@ fn give_up(volume: &VolumeName) -> Remedy {
     )
 }
 
-fn other_home(state: &State, node: &Node, refusal: &Refusal) -> Option<Remedy> {
+fn other_home(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<Remedy> {
     let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
         return None;
     };
+
+    let state = view.state;
+    let at_home = state
+        .home(volume)
+        .and_then(|it| view.reported.volume_state(it, volume));
+    if at_home == Some(PathState::Missing) {
+        return Some(replace_data(view, volume));
+    }
 
     let has_data =
         |home| state.is_up(home) && state.phase_on(volume, home) == Some(VolumeHolderPhase::Kept);
@@ -336,7 +345,7 @@ impl Remedies<'_> {
         // Nothing helps on a node without the data.
         let other_home = candidates
             .iter()
-            .find_map(|(node, it)| other_home(self.view.state, node, it));
+            .find_map(|(node, it)| other_home(self.view, node, it));
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
         let is_home_excluded = candidates.is_empty();
         if is_home_excluded {
