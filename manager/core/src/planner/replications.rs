@@ -19,7 +19,7 @@ use crate::state::volume_groups::{self, VolumeGroup};
 use common::node::{Availability, NodeSpec};
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Installation, Replication, ReplicationStep, Rescue};
-use common::{NodeId, Timestamp};
+use common::{NodeId, ReplicationId, Timestamp, Version};
 
 /// Makes sure that clusters without these features spend no time on them.
 #[derive(Debug, Default)]
@@ -37,6 +37,11 @@ pub(crate) enum Decision {
         until: Option<Timestamp>,
     },
     Continue(ReplicationStep),
+    /// This other standby gets a new order, which makes it sync at once.
+    Sync {
+        standby: ReplicationId,
+        base: Version,
+    },
     Complete(Installation),
     Abort(String),
 }
@@ -117,10 +122,17 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     let groups = volume_groups::groups(state);
     let mut times = Vec::new();
 
+    // Rescues come first, because the end of a move changes the other standbys too.
+    let mut others = Vec::new();
     for replication in state.replications() {
-        if let Some(change) = next_of_rescue(draft, replication) {
-            push(draft, change);
-        } else if let Some(decision) = decide(draft, &groups, replication) {
+        match next_of_rescue(draft, replication) {
+            Some(change) => push(draft, change),
+            None => others.push(replication),
+        }
+    }
+
+    for replication in others {
+        if let Some(decision) = decide(draft, &groups, replication) {
             times.extend(carry_out(draft, replication, decision));
         } else if replication.step == ReplicationStep::Removing
             && let Some(installation) = draft.reported.replication_result(replication)
@@ -166,6 +178,22 @@ fn next_of_rescue(draft: &mut Draft<'_>, replication: &Replication) -> Option<Re
     Some(ReplicationChange::StartRescue { id, base, rescue })
 }
 
+/// The standbys that have synced since the home's last loss become ancestors of the moved data.
+fn keep_standbys_of_move(draft: &mut Draft<'_>, the_move: &Replication) {
+    let state = draft.state;
+    let volumes = the_move.volumes.iter().filter_map(|it| state.volume(it));
+    let timeline_start = volumes
+        .map(|it| it.timeline_start)
+        .max()
+        .unwrap_or_default();
+
+    for other in state.replications() {
+        if other.overlaps(&the_move.volumes) && other.version > timeline_start {
+            standbys::keep_if_in_sync(draft, other, KeptReason::Moved);
+        }
+    }
+}
+
 /// Returns when to decide again.
 fn carry_out(
     draft: &mut Draft<'_>,
@@ -178,15 +206,14 @@ fn carry_out(
     let change = match decision {
         Decision::Wait { until, .. } => return until,
         Decision::Continue(step) => ReplicationChange::SetStep { id, base, step },
+        Decision::Sync { standby, base } => ReplicationChange::SetStep {
+            id: standby,
+            base,
+            step: ReplicationStep::Standby,
+        },
         Decision::Complete(installation) => {
             if replication.step.is_move() {
-                let others = draft
-                    .state
-                    .replications()
-                    .filter(|it| it.overlaps(&replication.volumes));
-                for other in others {
-                    standbys::keep_if_in_sync(draft, other, KeptReason::Moved);
-                }
+                keep_standbys_of_move(draft, replication);
             }
 
             // The former home has as much as the copy, unless that was a kept one.

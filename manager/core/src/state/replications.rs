@@ -423,7 +423,7 @@ impl State {
             (Stopping, Finishing) => {
                 volume_groups::tasks_using(self, *source, volumes).count() == 0
             }
-            (Downloading, Fencing(_)) | (Standby | Kept, Removing) => true,
+            (Downloading, Fencing(_)) | (Standby | Kept, Removing) | (Standby, Standby) => true,
             (_, _) => false,
         };
 
@@ -442,17 +442,6 @@ impl State {
             step != ReplicationStep::Kept || replication.kept.is_some(),
             "a kept copy has a reason"
         );
-
-        // A new order makes the other standbys sync at once. That shows whether the home has lost
-        // something since their last sync, which the move would hide.
-        if step == ReplicationStep::Copying {
-            let version = self.version();
-            for other in self.replications_mut().by_id.values_mut() {
-                if other.step == ReplicationStep::Standby && other.overlaps(&replication.volumes) {
-                    other.version = version;
-                }
-            }
-        }
 
         replication.step = step;
         replication.since = self.clock();

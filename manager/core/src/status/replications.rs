@@ -184,9 +184,15 @@ fn copy_view(draft: &Draft<'_>, groups: &[VolumeGroup], replication: &Replicatio
 
     let activity = match (replications::decide(draft, groups, replication), failure) {
         (Some(Decision::Wait { reason, .. }), _) => reason,
-        (Some(Decision::Continue(_) | Decision::Complete(_) | Decision::Abort(_)), _) => {
-            String::new()
-        }
+        (
+            Some(
+                Decision::Continue(_)
+                | Decision::Sync { .. }
+                | Decision::Complete(_)
+                | Decision::Abort(_),
+            ),
+            _,
+        ) => String::new(),
         (None, Some(failure)) => failure.text.clone(),
         (None, None) if point.is_none() && replication.step == ReplicationStep::Standby => {
             moves::describe_copy(report.and_then(|it| it.progress))

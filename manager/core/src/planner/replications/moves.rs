@@ -16,6 +16,8 @@ const ATTEMPTS_MAX: u32 = 4;
 const FINISHING_STALL_LIMIT: Duration = Duration::from_secs(600);
 /// The target copies the images while it copies the data, and gets at least this long for them.
 const IMAGES_LIMIT: Duration = Duration::from_secs(900);
+/// A standby that needs longer for a sync becomes a kept copy that does not expire.
+const STANDBY_LIMIT: Duration = Duration::from_secs(60);
 
 /// `group` is `None` if the volumes of the move no longer form a group.
 pub(super) fn decide(
@@ -121,6 +123,13 @@ fn while_copying(draft: &Draft<'_>, group: &VolumeGroup, replication: &Replicati
         };
     }
 
+    let mut standbys = state
+        .replications()
+        .filter(|it| it.step == ReplicationStep::Standby && it.overlaps(&replication.volumes));
+    if let Some(decision) = standbys.find_map(|it| sync_standby(draft, replication, it)) {
+        return decision;
+    }
+
     // A job would lose its work, and a migration must not run twice.
     let mut tasks = volume_groups::tasks_using(state, replication.source, &replication.volumes);
     let job = tasks.find(|task| {
@@ -132,6 +141,39 @@ fn while_copying(draft: &Draft<'_>, group: &VolumeGroup, replication: &Replicati
         Some(job) => Decision::wait(format!("waiting for the job {}", slot_name(state, job))),
         None => Decision::Continue(ReplicationStep::Stopping),
     }
+}
+
+/// A standby syncs once more after the move has its first point. A loss on the home between their
+/// two points would otherwise go unnoticed, and the standby would count as an ancestor.
+fn sync_standby(
+    draft: &Draft<'_>,
+    the_move: &Replication,
+    standby: &Replication,
+) -> Option<Decision> {
+    let report = draft.reported.replication_report(standby);
+    if standby.rescue.is_some() || report.is_some_and(|it| it.is_empty || it.loss.is_some()) {
+        return None;
+    }
+    if standby.version <= the_move.version {
+        return Some(Decision::Sync {
+            standby: standby.id,
+            base: standby.version,
+        });
+    }
+
+    let has_answered = report.is_some_and(|it| it.has_caught_up || it.failure.is_some());
+    let until = standby.since.at + STANDBY_LIMIT;
+    if has_answered || until <= draft.now.at || !is_up(draft, standby.target) {
+        return None;
+    }
+
+    Some(Decision::Wait {
+        reason: format!(
+            "syncing the standby on {}",
+            node_name(draft.state, standby.target)
+        ),
+        until: Some(until),
+    })
 }
 
 fn while_stopping(draft: &Draft<'_>, replication: &Replication) -> Decision {
