@@ -68,7 +68,8 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let mut subjects = BTreeSet::new();
     let mut problems = Vec::new();
 
-    for copy in all.iter().rev() {
+    // After several losses in a row, the first copy is the one with the real data.
+    for copy in &all {
         let Some(what) = describe_loss(view, &all, copy) else {
             continue;
         };
@@ -106,6 +107,19 @@ fn describe_loss(
     let kept = copy.kept;
     if kept.reason == KeptReason::WentBack {
         return Some("has gone back to older data, as after a start from an old image of a card");
+    }
+
+    // The user has chosen other data since.
+    let is_answer = |it: &KeptCopy<'_>| {
+        matches!(
+            it.kept.reason,
+            KeptReason::HomeChanged | KeptReason::Restored
+        ) && !removal::is_replica(it)
+            && it.kept.version > kept.version
+            && copy.volumes.is_subset(&it.volumes)
+    };
+    if all.iter().any(is_answer) {
+        return None;
     }
 
     // An inbox is emptied daily, which is worth one alarm.

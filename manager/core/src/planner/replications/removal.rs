@@ -146,7 +146,8 @@ pub(crate) fn is_replica(copy: &KeptCopy<'_>) -> bool {
     copy.replication.is_some_and(|it| !it.is_set_aside)
 }
 
-/// The largest point stays. The others expire, so an inbox that is emptied daily fills no disk.
+/// The largest point stays, and so does the first: a new database can be larger than a used one.
+/// The others expire, so an inbox that is emptied daily fills no disk.
 fn fate_of_emptied(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> Fate {
     let mut points = all
         .iter()
@@ -155,12 +156,22 @@ fn fate_of_emptied(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>)
     let rank = |it: &KeptCopy<'_>| (it.kept.size_bytes, Reverse(it.kept.version), it.kept.id);
 
     let larger = points.clone().filter(|it| rank(it) > rank(copy)).count();
+    let older = points
+        .clone()
+        .filter(|it| it.kept.version < copy.kept.version);
+    let Some(previous_at) = older.map(|it| it.kept.since).max() else {
+        return Fate::Stays;
+    };
     if larger == 0 {
         return Fate::Stays;
     }
 
     let has_newer = points.any(|it| it.kept.version > copy.kept.version);
-    expiry(copy, larger >= EMPTIED_POINTS_MAX && has_newer)
+    let is_first_of_week = previous_at + KEPT_FOR <= copy.kept.since;
+    expiry(
+        copy,
+        larger >= EMPTIED_POINTS_MAX && has_newer && !is_first_of_week,
+    )
 }
 
 fn expiry(copy: &KeptCopy<'_>, is_replaced: bool) -> Fate {

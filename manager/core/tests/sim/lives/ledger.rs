@@ -120,7 +120,7 @@ impl Life {
         self.ledger.may_go_back = true;
     }
 
-    /// Of the points from before a volume was emptied, only the largest one is promised.
+    /// Of the points from before a volume was emptied, only the first and the largest are promised.
     pub(super) fn excuse_expiring_points(&mut self) {
         let state = self.world.log.state();
         if std::mem::replace(&mut self.ledger.excused_at, state.version()) == state.version() {
@@ -138,7 +138,11 @@ impl Life {
                     && other.volumes == point.volumes
                     && other_kept.size_bytes >= kept.size_bytes
             });
-            if has_larger && let Some(copy) = self.cards[&point.target].copies.get(&point.id) {
+            let has_older = points.iter().any(|(_, other)| other.version < kept.version);
+            if has_larger
+                && has_older
+                && let Some(copy) = self.cards[&point.target].copies.get(&point.id)
+            {
                 for row in copy.volumes.values().flat_map(|it| &it.rows) {
                     self.ledger.confirmed.remove(row);
                 }
