@@ -1,6 +1,7 @@
 //! Turns a replica into plain files. It needs no cluster, and leaves the replica as it is.
 
 use crate::install::{copy_to, disk};
+use crate::replica::layout;
 use crate::{InstallError, Point, Replica, ReplicaError};
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -108,7 +109,6 @@ fn find(replicas: &Path, wanted: &str) -> Result<Found, ExportError> {
         }
     }
 
-    let describe = |it: &Found| format!("{} ({})", it.id, it.names.join(", "));
     let (mut matching, others): (Vec<Found>, Vec<Found>) = all
         .into_iter()
         .partition(|it| it.id == wanted || it.names.iter().any(|name| name == wanted));
@@ -125,6 +125,17 @@ fn find(replicas: &Path, wanted: &str) -> Result<Found, ExportError> {
             copies: matching.iter().map(describe).collect(),
         }),
     }
+}
+
+/// Its age shows which of several copies is the standby.
+fn describe(found: &Found) -> String {
+    let mut facts = found.names.clone();
+
+    let written_at = fs::metadata(found.folder.join(layout::POINT)).and_then(|it| it.modified());
+    if let Ok(Ok(age)) = written_at.map(|it| it.elapsed()) {
+        facts.push(format!("last changed {} minutes ago", age.as_secs() / 60));
+    }
+    format!("{} ({})", found.id, facts.join(", "))
 }
 
 fn list(introduction: &str, copies: &[String]) -> String {

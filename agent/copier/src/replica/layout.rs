@@ -3,7 +3,7 @@
 use crate::format::entry::ObjectId;
 
 /// This record has the manifest of the point. Replacing it is the commit.
-pub(super) const POINT: &str = "point";
+pub(crate) const POINT: &str = "point";
 pub(super) const NEXT_POINT: &str = "point.new";
 /// This folder has a file for each object.
 pub(super) const OBJECTS: &str = "objects";

@@ -7,7 +7,7 @@ use crate::planner::replications::{removal, target};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::kept_copies::KeptCopy;
-use crate::state::lookup::{NotFound, service_name};
+use crate::state::lookup::service_name;
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup, main_volume};
 use common::WallTime;
@@ -110,11 +110,9 @@ fn find<'a>(state: &'a State, given: &str) -> Answer<KeptCopy<'a>> {
     match copies.pop() {
         Some(copy) if copies.is_empty() => Ok(copy),
         Some(_) => conflict(format!("the IDs of several kept copies begin with {given}")),
-        None => Err(NotFound::Nothing {
-            kind: "kept copy",
-            given: given.to_owned(),
-        }
-        .into()),
+        None => conflict(format!(
+            "no such kept copy: {given} (`skep volume kept ls` lists them)"
+        )),
     }
 }
 
