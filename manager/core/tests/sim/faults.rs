@@ -141,7 +141,7 @@ pub(crate) fn power_on(world: &mut World) {
     }
 }
 
-fn toggle_cable(world: &mut World, id: NodeId) {
+pub(crate) fn toggle_cable(world: &mut World, id: NodeId) {
     let machine = world.machine_mut(id);
     machine.is_cut = !machine.is_cut;
     let cut = machine.is_cut;

@@ -201,6 +201,14 @@ impl Life {
                 self.tell(format!("# node{} is unplugged", node.0));
                 faults::lose_machine(&mut self.world, node);
             }
+            Step::ToggleCable(which) => {
+                let node = self.node(which);
+                self.tell(format!(
+                    "# the cable of node{} is pulled or plugged in",
+                    node.0
+                ));
+                faults::toggle_cable(&mut self.world, node);
+            }
             Step::Blackout => {
                 self.tell("# a blackout".to_owned());
                 for node in self.cards.keys() {

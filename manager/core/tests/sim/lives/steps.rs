@@ -37,6 +37,8 @@ pub(super) enum Step {
     OldImage(Which),
     NewCard(Which),
     Unplug(Which),
+    /// The network cable is pulled, or plugged in again. The node's tasks go on writing.
+    ToggleCable(Which),
     Blackout,
     /// A fault of the network, of a process or of an engine.
     Disturb(Which),
@@ -125,6 +127,7 @@ fn draw(kind: u64, random: &mut IdGen) -> Step {
         20 => Step::NewCard(node),
         21 => Step::Unplug(node),
         22 => Step::Blackout,
+        23 => Step::ToggleCable(node),
         _ => Step::Disturb(node),
     }
 }
