@@ -128,7 +128,8 @@ impl KeyFiles {
     }
 
     /// Call this before a former manager turns autolock off. Each database that it has set aside
-    /// gets a copy of the lock file, and stays encrypted with the present unlock key.
+    /// gets a copy of the lock file, and stays encrypted with the present unlock key. The daily
+    /// backups are erased, because they would be decrypted.
     pub fn seal_manager_files(&self) -> io::Result<()> {
         let lock = fs::read(self.data_dir.join(LOCK_FILE))?;
         let manager_files = ManagerFiles::at(&self.data_dir);
@@ -138,7 +139,7 @@ impl KeyFiles {
                 files::write_atomic(&key.with_file_name(LOCK_FILE), &lock)?;
             }
         }
-        files::if_exists(fs::remove_dir_all(manager_files.backups())).map(drop)
+        manager_files.erase_backups()
     }
 
     /// Turns autolock off. Key files that are still encrypted can never be read again.

@@ -84,9 +84,18 @@ impl ManagerFiles {
             files::erase(&key)?;
         }
 
-        if_exists(fs::remove_dir_all(self.set_aside_folder()))?;
+        if if_exists(fs::remove_dir_all(self.set_aside_folder()))?.is_some() {
+            tracing::warn!("erased the databases that were set aside");
+        }
         if_exists(fs::remove_file(self.reserve()))?;
-        if_exists(fs::remove_dir_all(self.backups())).map(drop)
+        self.erase_backups()
+    }
+
+    pub(crate) fn erase_backups(&self) -> io::Result<()> {
+        if if_exists(fs::remove_dir_all(self.backups()))?.is_some() {
+            tracing::info!("erased the daily backups of the cluster state");
+        }
+        Ok(())
     }
 
     fn set_aside_folder(&self) -> PathBuf {
