@@ -7,6 +7,7 @@ use agent::engine::ContainerEngine;
 use agent::node::{NodeEnvironment, NodeOptions, ShutdownReason};
 use manager::grpc;
 use manager::grpc::local_role::LocalRole;
+use manager::raft::SnapshotThreshold;
 use runtime::command_line::DaemonOptions;
 use runtime::supervisor::Scope;
 use std::path::Path;
@@ -16,7 +17,13 @@ pub async fn run(options: DaemonOptions) -> anyhow::Result<()> {
     runtime::telemetry::init(&format!("{},{}", options.log, manager::raft::LOG_FILTER));
     let environment =
         agent::node::daemon::environment(options.docker.clone(), options.run_dir.clone());
-    Box::pin(serve(options, environment, watch::Sender::default())).await
+    Box::pin(serve(
+        options,
+        environment,
+        watch::Sender::default(),
+        SnapshotThreshold::default(),
+    ))
+    .await
 }
 
 pub async fn purge(options: DaemonOptions) -> anyhow::Result<()> {
@@ -25,7 +32,12 @@ pub async fn purge(options: DaemonOptions) -> anyhow::Result<()> {
     let data = DataDir::lock(&options.data_dir)?;
     let node = NodeOptions::new(&options, data.keys.clone());
     let local_role = watch::Sender::default();
-    let full_node = FullNode::new(data, local_role, node.unresponsive_peers.clone());
+    let full_node = FullNode::new(
+        data,
+        local_role,
+        node.unresponsive_peers.clone(),
+        SnapshotThreshold::default(),
+    );
     Box::pin(agent::node::purge::run(&options, node, full_node)).await
 }
 
@@ -35,6 +47,7 @@ pub async fn serve<E, C, S>(
     options: DaemonOptions,
     environment: NodeEnvironment<E, S>,
     local_role: watch::Sender<LocalRole>,
+    snapshot_threshold: SnapshotThreshold,
 ) -> anyhow::Result<()>
 where
     E: Fn() -> C + Send + Sync + 'static,
@@ -44,7 +57,12 @@ where
     let roles = local_role.subscribe();
     let data = DataDir::lock(&options.data_dir)?;
     let node = NodeOptions::new(&options, data.keys.clone());
-    let full_node = FullNode::new(data, local_role, node.unresponsive_peers.clone());
+    let full_node = FullNode::new(
+        data,
+        local_role,
+        node.unresponsive_peers.clone(),
+        snapshot_threshold,
+    );
 
     let metrics_addr = options.metrics_addr;
     let usage = node.usage.clone();

@@ -19,7 +19,7 @@ use manager::manager::Manager;
 use manager::raft;
 use manager::raft::log_store::LogStore;
 use manager::raft::snapshot_store::SnapshotStore;
-use manager::raft::{Parts, RaftId, Start};
+use manager::raft::{Parts, RaftId, SnapshotThreshold, Start};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
 use runtime::identity::{Identity, has_expired, request_certificate};
@@ -44,6 +44,7 @@ pub(crate) struct FullNode {
     data_dir: DataDir,
     local_role: watch::Sender<LocalRole>,
     unresponsive_peers: UnresponsivePeers,
+    snapshot_threshold: SnapshotThreshold,
     store: Option<(Store, WriterThread)>,
     running: Option<(Scope, Manager)>,
     /// The address of the manager because of which the log was set aside. An old image of a card
@@ -56,11 +57,13 @@ impl FullNode {
         data_dir: DataDir,
         local_role: watch::Sender<LocalRole>,
         unresponsive_peers: UnresponsivePeers,
+        snapshot_threshold: SnapshotThreshold,
     ) -> FullNode {
         FullNode {
             data_dir,
             local_role,
             unresponsive_peers,
+            snapshot_threshold,
             store: None,
             running: None,
             outdated_by: None,
@@ -149,6 +152,7 @@ impl FullNode {
             address: record.address,
             log: LogStore::open(self.store()?)?,
             snapshots: SnapshotStore::open(self.store()?)?,
+            snapshot_threshold: self.snapshot_threshold,
             credentials: credentials.clone(),
             random: IdGen::from_seed(runtime::clock::seed()),
             unresponsive_peers: self.unresponsive_peers.subscribe(),

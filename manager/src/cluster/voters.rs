@@ -63,12 +63,11 @@ pub(crate) enum Admission {
 /// While this manager leads, changes Raft's voters to match the managers in the state.
 pub(super) async fn reconcile(cluster: ClusterHandle) {
     let raft_node = cluster.raft_node();
-    // The metrics change with the leader, the voters and the log.
-    let mut metrics = raft_node.raft.metrics();
     let mut states = cluster.states();
     let mut leader_watch = cluster.leader.clone();
 
     loop {
+        let raft_change = raft_node.next_change();
         let reversion = raft_node.next_reversion();
         let mut is_pending = false;
 
@@ -88,15 +87,15 @@ pub(super) async fn reconcile(cluster: ClusterHandle) {
             }
         }
 
-        let changed = tokio::select! {
-            changed = metrics.changed() => changed,
-            changed = states.changed() => changed,
-            changed = leader_watch.changed() => changed,
-            () = reversion => Ok(()),
+        let is_running = tokio::select! {
+            is_running = raft_change => is_running,
+            changed = states.changed() => changed.is_ok(),
+            changed = leader_watch.changed() => changed.is_ok(),
+            () = reversion => true,
             // An unreachable voter may respond again.
-            () = tokio::time::sleep(VOTERS_RETRY), if is_pending => Ok(()),
+            () = tokio::time::sleep(VOTERS_RETRY), if is_pending => true,
         };
-        if changed.is_err() {
+        if !is_running {
             return;
         }
     }

@@ -99,7 +99,7 @@ async fn has_lost_vote(cluster: &ClusterHandle) -> bool {
     };
 
     let mut client = RaftClient::new(channel);
-    let response = client.pre_vote(v1::PreVoteRequest::default()).await;
+    let response = client.pre_vote(v1::RaftMessage::default()).await;
     response.is_err_and(|it| CallError::of(it).is_denied())
 }
 

@@ -5,9 +5,10 @@
 //! unreachable until the leader has removed it, and its node returns with a new identity.
 
 use super::RaftId;
-use super::pre_vote::is_quorum;
+use super::membership::is_quorum;
 use super::raft_node::RaftNode;
-use openraft::{LogId, Vote};
+use crate::raft::types::{LogId, Vote};
+use openraft::async_runtime::WatchReceiver as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -22,8 +23,8 @@ pub(super) struct Acknowledgements(watch::Sender<OfLeadership>);
 
 #[derive(Debug, Default)]
 struct OfLeadership {
-    vote: Vote<RaftId>,
-    last_entries: BTreeMap<RaftId, LogId<RaftId>>,
+    vote: Option<Vote>,
+    last_entries: BTreeMap<RaftId, LogId>,
     /// The members that have lost entries.
     reverted: BTreeSet<RaftId>,
     /// There is no quorum without these members.
@@ -32,21 +33,16 @@ struct OfLeadership {
 
 impl Acknowledgements {
     /// Records that the member has the log up to this entry.
-    pub(super) fn on_success(
-        &self,
-        vote: Vote<RaftId>,
-        member: RaftId,
-        entry: Option<LogId<RaftId>>,
-    ) {
+    pub(super) fn on_success(&self, vote: Vote, member: RaftId, entry: Option<LogId>) {
         self.0.send_if_modified(|known| {
-            if vote > known.vote {
+            if Some(vote) > known.vote {
                 *known = OfLeadership {
-                    vote,
+                    vote: Some(vote),
                     ..OfLeadership::default()
                 };
             }
 
-            if vote == known.vote
+            if Some(vote) == known.vote
                 && let Some(entry) = entry
             {
                 let last = known.last_entries.entry(member).or_insert(entry);
@@ -56,24 +52,25 @@ impl Acknowledgements {
         });
     }
 
-    /// Records that the member lacks this entry.
-    pub(super) fn on_conflict(&self, vote: Vote<RaftId>, member: RaftId, entry: LogId<RaftId>) {
-        let is_new = self.0.send_if_modified(|known| {
-            let has_had_it = known
-                .last_entries
-                .get(&member)
-                .is_some_and(|it| *it >= entry);
-            vote == known.vote && has_had_it && known.reverted.insert(member)
-        });
+    pub(super) fn has_acknowledged(&self, vote: Vote, member: RaftId, entry: LogId) -> bool {
+        let known = self.0.borrow();
+        known.vote == Some(vote) && known.last_entries.get(&member) >= Some(&entry)
+    }
+
+    /// Records that the member lacks an entry that it had acknowledged.
+    pub(super) fn on_reversion(&self, vote: Vote, member: RaftId) {
+        let is_new = self
+            .0
+            .send_if_modified(|known| known.vote == Some(vote) && known.reverted.insert(member));
 
         if is_new {
             tracing::warn!(%member, "a manager has lost log entries, and must join Raft again");
         }
     }
 
-    pub(super) fn has_reverted(&self, vote: Vote<RaftId>, member: RaftId) -> bool {
+    pub(super) fn has_reverted(&self, vote: Vote, member: RaftId) -> bool {
         let known = self.0.borrow();
-        known.vote == vote && known.reverted.contains(&member)
+        known.vote == Some(vote) && known.reverted.contains(&member)
     }
 
     /// Whether the members that have lost entries cannot be removed, such as one of two voters.
@@ -95,7 +92,7 @@ impl RaftNode {
 
             let voters = self.voters();
             let is_intact = |it| voters.answering.contains(&it) && !voters.reverted.contains(&it);
-            let has_quorum = is_quorum(&self.raft.metrics().borrow(), is_intact);
+            let has_quorum = is_quorum(&self.raft.metrics().borrow_watched(), is_intact);
 
             self.acknowledgements.0.send_if_modified(|known| {
                 known.is_removal_blocked = !voters.reverted.is_empty() && !has_quorum;

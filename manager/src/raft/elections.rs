@@ -1,37 +1,38 @@
 //! Elections: decides when this manager becomes a candidate.
 //!
-//! openraft's own election timer is off. It draws its timeout once per process, so two managers
-//! with similar timeouts could split the votes forever. It also raises the term before it knows
-//! whether other managers would vote for it.
+//! openraft runs the pre-vote and the election. Its own timer is off, because it does not see the
+//! heartbeats ([`super::heartbeats`]).
 
 use super::RaftId;
-use super::channel_pool::ChannelKind;
 use super::heartbeats::peers;
-use super::pre_vote::is_quorum;
+use super::log_store::VoteWrite;
+use super::network::Connection;
 use super::raft_node::RaftNode;
-use super::types::{Metrics, Peer};
+use super::requests::RequestKind;
+use super::types::{Metrics, TypeConfig};
 use common::{IdGen, NodeId};
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::join_all;
 use openraft::ServerState;
-use proto::v1::{PreVoteRequest, PreVoteResponse};
-use std::collections::BTreeSet;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{VoteRequest, VoteResponse};
 use std::ops::Range;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Each election draws a new timeout from this range.
-pub(super) const ELECTION_TIMEOUT_MS: Range<u64> = 1_000..2_000;
+const ELECTION_TIMEOUT_MS: Range<u64> = 1_000..2_000;
 /// The voter after the leader draws from this part of it, because agents try that voter first. The
 /// others draw longer timeouts.
 const NEXT_VOTER_TIMEOUT_MS: Range<u64> = 1_150..1_450;
 /// After a lost election, there is no leader whose heartbeat might still arrive.
 const ELECTION_RETRY_MS: Range<u64> = 150..900;
-const PRE_VOTE_LIMIT: Duration = Duration::from_millis(500);
-/// How long a running election is not disturbed. A vote needs a disk sync, which may be slow.
-pub(super) const CAMPAIGN_LIMIT: Duration = Duration::from_millis(800);
+/// How long a running election is not disturbed, in addition to the time for its disk syncs.
+const CAMPAIGN_LIMIT: Duration = Duration::from_millis(800);
+/// One sync that has stalled must not delay the next election for minutes.
+const SYNC_TIME_MAX: Duration = Duration::from_secs(2);
 /// After a power cut, SD cards may have lost entries that they had confirmed. So at first, a
-/// candidate waits for all pre-votes, and leaves the election to a voter with a newer log.
+/// manager leaves the election to any voter with a newer log, even if it could win.
 const NEWEST_LOG_TIME: Duration = Duration::from_secs(10);
 
 /// The time after which this manager asks for pre-votes, unless a heartbeat arrives.
@@ -56,7 +57,11 @@ impl ElectionTimer {
 
 impl RaftNode {
     /// Returns when Raft has stopped.
-    pub(super) async fn run_elections(self, mut random: IdGen) {
+    pub(super) async fn run_elections(
+        self,
+        mut random: IdGen,
+        vote_write: watch::Receiver<VoteWrite>,
+    ) {
         let mut metrics = self.raft.metrics();
         // The start counts as a heartbeat: a leader may exist and send its next heartbeat soon.
         let mut timer = ElectionTimer::starting_now(ELECTION_TIMEOUT_MS);
@@ -90,7 +95,9 @@ impl RaftNode {
                     continue;
                 }
 
-                if !self.wins_pre_vote(started).await {
+                let has_just_started = started.elapsed() < NEWEST_LOG_TIME
+                    && self.heartbeats.last_heartbeat().is_none();
+                if has_just_started && self.has_voter_with_newer_log(&current).await {
                     timer = ElectionTimer::starting_now(ELECTION_RETRY_MS);
                     continue;
                 }
@@ -99,87 +106,59 @@ impl RaftNode {
                 if self.outdated_by().is_some() {
                     return std::future::pending().await;
                 }
-
-                // The first manager of a new cluster has an election under way from its start.
-                if metrics.borrow().state == ServerState::Leader {
-                    continue;
-                }
             }
 
-            if self.raft.trigger().elect().await.is_err() {
+            let may_campaign = !is_election_running(*vote_write.borrow());
+            let with_pre_vote = true;
+            if may_campaign && self.raft.trigger().elect(with_pre_vote).await.is_err() {
                 return;
             }
-            let won = metrics.wait_for(|it| it.state == ServerState::Leader);
-            drop(tokio::time::timeout(CAMPAIGN_LIMIT, won).await);
+
             timer = ElectionTimer::starting_now(ELECTION_RETRY_MS);
+            let won = metrics.wait_until(|it| it.state == ServerState::Leader);
+            drop(tokio::time::timeout(Duration::from_millis(ELECTION_RETRY_MS.start), won).await);
         }
     }
 
-    /// Whether this manager would win an election, and no other candidate is ahead of it.
-    async fn wins_pre_vote(&self, started: Instant) -> bool {
-        if !self.pre_vote.begin() {
-            return false;
-        }
+    /// Whether this manager leads a quorum, or gets the heartbeats of a leader.
+    pub(super) fn has_live_leader(&self) -> bool {
+        let limit = Duration::from_millis(ELECTION_TIMEOUT_MS.start);
+        let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
 
-        let has_majority = self.has_majority(started).await;
-        let is_only_candidate = self.pre_vote.end();
-        is_only_candidate && has_majority
+        self.heartbeats.recent_heartbeat(limit).is_some() || leads && self.has_quorum()
     }
 
-    /// Asks the other voters for their pre-votes. So a manager that was disconnected does not
-    /// return with a higher term and depose a leader that the others follow.
-    async fn has_majority(&self, started: Instant) -> bool {
-        let metrics = self.raft.metrics().borrow().clone();
+    /// Asks the voters for a pre-vote, which changes nothing, only to see the ends of their logs.
+    async fn has_voter_with_newer_log(&self, metrics: &Metrics) -> bool {
+        let own_end = self.raft.data_metrics().borrow_watched().last_log;
+        let request = &VoteRequest::<TypeConfig>::new(metrics.vote, own_end);
 
-        let mut requests = FuturesUnordered::new();
-        for (id, peer) in peers(&metrics) {
-            if is_voter(&metrics, id) {
-                let request = self.pre_vote.request(&metrics, id);
-                requests.push(self.request_pre_vote(id.node, peer, request));
-            }
-        }
-
-        let needs_newest_log =
-            started.elapsed() < NEWEST_LOG_TIME && self.heartbeats.last_heartbeat().is_none();
-        let mut granted = BTreeSet::from([metrics.id.node]);
-        loop {
-            let waits_for_all = needs_newest_log && !requests.is_empty();
-            if !waits_for_all && is_quorum(&metrics, |it| granted.contains(&it)) {
-                return true;
-            }
-
-            let Some((node, response)) = requests.next().await else {
-                return false;
+        let voters = peers(metrics)
+            .into_iter()
+            .filter(|(id, _)| is_voter(metrics, *id));
+        let answers = voters.map(|(target, peer)| async move {
+            let connection = Connection {
+                channels: self.channels.clone(),
+                acknowledgements: self.acknowledgements.clone(),
+                target,
+                peer,
             };
-            match response {
-                Some(response) if response.granted => {
-                    granted.insert(node);
-                }
-                Some(response) if response.has_newer_log && needs_newest_log => return false,
-                Some(_) => self.pre_vote.refused(),
-                None => {}
-            }
-        }
+            let response = connection.call(RequestKind::PreVote, request).await;
+            response.is_ok_and(|it: VoteResponse<TypeConfig>| it.last_log_id > own_end)
+        });
+        join_all(answers).await.contains(&true)
     }
+}
 
-    /// Returns the node with its response, or with `None` if it has not responded in time.
-    async fn request_pre_vote(
-        &self,
-        node: NodeId,
-        peer: Peer,
-        request: PreVoteRequest,
-    ) -> (NodeId, Option<PreVoteResponse>) {
-        let exchange = async {
-            let mut client = self.channels.raft(node, peer.address).await.ok()?;
-            let response = client.pre_vote(request).await.ok()?;
-            Some(response.into_inner())
-        };
-
-        let Ok(Some(response)) = tokio::time::timeout(PRE_VOTE_LIMIT, exchange).await else {
-            self.channels.drop_channel(node, ChannelKind::Raft);
-            return (node, None);
-        };
-        (node, Some(response))
+/// Whether this manager has just voted, for itself or for another one.
+///
+/// The voters sync after the candidate, and the winner syncs once more. On slow disks, a fixed
+/// timeout would interrupt each election with the next.
+fn is_election_running(vote_write: VoteWrite) -> bool {
+    match vote_write {
+        VoteWrite::None => false,
+        VoteWrite::Running => true,
+        VoteWrite::Done { at, took } => at.elapsed() < CAMPAIGN_LIMIT + 2 * took.min(SYNC_TIME_MAX),
     }
 }
 

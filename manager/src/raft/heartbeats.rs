@@ -8,11 +8,12 @@
 use super::RaftId;
 use super::channel_pool::ChannelKind;
 use super::clock::ClusterClock;
-use super::pre_vote::is_quorum;
+use super::membership::is_quorum;
 use super::raft_node::RaftNode;
 use super::types::{Metrics, Peer};
 use common::{NodeId, Timestamp};
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
 use proto::v1::{RaftHeartbeatRequest, RaftHeartbeatResponse};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
@@ -141,6 +142,12 @@ impl HeartbeatTracker {
         TransferAnnouncement(self.is_stepping_down.clone())
     }
 
+    /// Whether this manager or its leader is handing the leadership over.
+    pub(super) fn is_transfer_announced(&self) -> bool {
+        let heartbeat = self.recent_heartbeat(HEARTBEAT_TIMEOUT);
+        *self.is_stepping_down.borrow() || heartbeat.is_some_and(|it| it.is_stepping_down)
+    }
+
     /// Whether the node has responded lately. A manager that has just joined counts as reachable.
     /// The result is valid only on the leader.
     pub(super) fn is_reachable(&self, node: NodeId) -> bool {
@@ -220,9 +227,10 @@ impl RaftNode {
         let mut metrics = self.raft.metrics();
         let leads = |it: &Metrics| it.state == ServerState::Leader;
 
-        while metrics.wait_for(leads).await.is_ok() {
-            let term = metrics.borrow().current_term;
-            self.heartbeats.start_term(&peers(&metrics.borrow()));
+        while metrics.wait_until(leads).await.is_ok() {
+            let term = metrics.borrow_watched().current_term;
+            self.heartbeats
+                .start_term(&peers(&metrics.borrow_watched()));
             self.send_heartbeats(&tasks, term).await;
         }
     }
@@ -234,7 +242,7 @@ impl RaftNode {
 
         loop {
             let is_stepping_down = *stepping_down.borrow_and_update();
-            let current = self.raft.metrics().borrow().clone();
+            let current = self.raft.metrics().borrow_watched().clone();
             if current.state != ServerState::Leader || current.current_term != term {
                 return;
             }

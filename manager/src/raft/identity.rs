@@ -20,6 +20,7 @@ use common::cluster::MembershipVersion;
 use common::id::StoreId;
 use common::node::NodeKind;
 use common::{IdGen, NodeId};
+use openraft::async_runtime::WatchReceiver as _;
 use runtime::store::{Store, StoreError, Tree};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -82,18 +83,18 @@ impl From<u64> for RaftId {
 
 impl RaftNode {
     pub fn id(&self) -> RaftId {
-        self.raft.metrics().borrow().id
+        self.raft.metrics().borrow_watched().id
     }
 
     /// Returns `None` if the log is empty.
     pub fn membership_version(&self) -> Option<MembershipVersion> {
-        membership_version(&self.raft.metrics().borrow())
+        membership_version(&self.raft.metrics().borrow_watched())
     }
 
     /// Returns `None` while a later leader could still discard the last change of the membership.
     pub fn committed_membership_version(&self) -> Option<MembershipVersion> {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
 
         if *metrics.membership_config.log_id() > metrics.last_applied {
             return None;
@@ -182,7 +183,7 @@ impl RaftNode {
 
     fn is_only_voter(&self) -> bool {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics.membership_config.voter_ids().eq([metrics.id])
     }
 }

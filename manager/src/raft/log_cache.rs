@@ -1,8 +1,7 @@
 //! Caches the newest log entries, which can be applied and replicated before they are on disk. Also
 //! tracks the bounds of the log, because the disk lags behind.
 
-use super::types::TypeConfig;
-use openraft::Entry;
+use super::types::Entry;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -12,7 +11,7 @@ const BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub struct LogCache {
     /// Contiguous entries up to the end of the log, with their sizes.
-    entries: VecDeque<(Entry<TypeConfig>, usize)>,
+    entries: VecDeque<(Entry, usize)>,
     bytes: usize,
     /// The indexes of all entries in the log, cached or not.
     log: Range<u64>,
@@ -23,7 +22,7 @@ pub struct LogCache {
 pub struct Located {
     /// These entries come first, and must be read from disk.
     pub on_disk: Range<u64>,
-    pub cached: Vec<Entry<TypeConfig>>,
+    pub cached: Vec<Entry>,
 }
 
 impl LogCache {
@@ -40,7 +39,7 @@ impl LogCache {
     }
 
     /// Appends an entry. `bytes` is about the entry's size in memory.
-    pub fn push(&mut self, entry: Entry<TypeConfig>, bytes: usize) {
+    pub fn push(&mut self, entry: Entry, bytes: usize) {
         let index = entry.log_id.index;
         if self.log.is_empty() {
             self.log = index..index;
@@ -120,6 +119,7 @@ impl LogCache {
 mod tests {
     use super::*;
     use crate::raft::RaftId;
+    use crate::raft::types::TypeConfig;
     use openraft::testing::blank_ent;
 
     /// Entries 5 to 14, shrunk while the entries before `durable_end` are durable.

@@ -10,12 +10,9 @@ mod records;
 mod recovery;
 
 use super::log_cache::{Located, LogCache};
-use super::types::{StorageResult, TypeConfig};
-use crate::raft::RaftId;
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{
-    Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
-};
+use super::types::{Entry, LogId, TypeConfig, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogIdOptionExt as _, LogState, OptionalSend, RaftLogReader};
 pub use records::Defect;
 use records::{BOUNDS_KEY, Bounds, ScannedEntry, VOTE_KEY};
 use runtime::codec::CodecError;
@@ -27,12 +24,14 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The size limit of the entries in one message to a follower. A larger entry is sent alone.
 const REPLICATED_BYTES_MAX: usize = 1 << 20;
 
-type Entries = Vec<Entry<TypeConfig>>;
+type Entries = Vec<Entry>;
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
@@ -59,12 +58,11 @@ impl LogError {
 #[derive(Debug)]
 pub struct LogStore {
     reader: LogReader,
-    vote: Option<Vote<RaftId>>,
-    purged: Option<LogId<RaftId>>,
-    committed: Option<LogId<RaftId>>,
-    /// The ID of the newest entry. It is published, so that readers do not wait while the core task
-    /// waits for the disk.
-    last: watch::Sender<Option<LogId<RaftId>>>,
+    vote_write: watch::Sender<VoteWrite>,
+    purged: Option<LogId>,
+    committed: Option<LogId>,
+    /// The ID of the newest entry, durable or not.
+    last: Option<LogId>,
     /// The first index that is not durable. The writer thread updates it.
     durable_end: Arc<AtomicU64>,
 }
@@ -75,16 +73,20 @@ pub struct LogReader {
     store: Store,
     /// Only the core task writes to it. It is locked only briefly, and never across an await.
     cache: Arc<RwLock<LogCache>>,
+    vote: watch::Sender<Option<Vote>>,
+}
+
+/// The latest write of the vote. It shows that an election is running, and how slow the disk is.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum VoteWrite {
+    None,
+    Running,
+    Done { at: Instant, took: Duration },
 }
 
 impl LogStore {
-    /// Returns a receiver for the ID of the newest entry, durable or not.
-    pub fn watch_last_log_id(&self) -> watch::Receiver<Option<LogId<RaftId>>> {
-        self.last.subscribe()
-    }
-
-    fn last(&self) -> Option<LogId<RaftId>> {
-        *self.last.borrow()
+    pub(super) fn watch_vote_write(&self) -> watch::Receiver<VoteWrite> {
+        self.vote_write.subscribe()
     }
 
     /// Starts each batch of writes with the current bounds, which then need no write of their own.
@@ -102,27 +104,18 @@ impl LogStore {
         Ok(vec![put])
     }
 
-    /// Returns the ID of the entry before `index`, which is in the log or was the last purged one.
-    fn log_id_before(&self, index: u64) -> Result<Option<LogId<RaftId>>, LogError> {
-        let Some(before) = index.checked_sub(1) else {
-            return Ok(None);
-        };
-        match self.reader.read(before..index, usize::MAX)?.first() {
-            Some(entry) => Ok(Some(entry.log_id)),
-            None => Ok(self.purged),
-        }
+    async fn write_vote(&self, vote: &Vote) -> Result<(), StoreError> {
+        let store = &self.reader.store;
+
+        let mut writes = self.batch(u64::MAX)?;
+        writes.push(store.put(Tree::RaftState, VOTE_KEY.to_vec(), vote)?);
+        store.write(writes).await
     }
 
-    async fn truncate_from(&mut self, index: u64) -> Result<(), LogError> {
-        self.last.send_replace(self.log_id_before(index)?);
-        self.reader.cache_mut().remove_from(index);
-        Ok(self.delete(index..u64::MAX, index).await?)
-    }
-
-    async fn purge_upto(&mut self, log_id: LogId<RaftId>) -> Result<(), StoreError> {
+    async fn purge_upto(&mut self, log_id: LogId) -> Result<(), StoreError> {
         let end = log_id.index + 1;
         self.purged = self.purged.max(Some(log_id));
-        self.last.send_replace(self.last().max(Some(log_id)));
+        self.last = self.last.max(Some(log_id));
         self.reader.cache_mut().remove_below(end);
         self.delete(0..end, u64::MAX).await
     }
@@ -145,7 +138,7 @@ impl LogStore {
     async fn append_all(
         &mut self,
         entries: Entries,
-        callback: LogFlushed<TypeConfig>,
+        callback: IOFlushed<TypeConfig>,
     ) -> Result<(), StoreError> {
         let mut writes = self.batch(u64::MAX)?;
         let mut sizes = Vec::with_capacity(entries.len());
@@ -154,7 +147,7 @@ impl LogStore {
         }
 
         let durable_end = self.durable_end.load(Ordering::Acquire);
-        let last = entries.last().map(|it| it.log_id).or(self.last());
+        let last = entries.last().map(|it| it.log_id).or(self.last);
         {
             let mut cache = self.reader.cache_mut();
             for (entry, bytes) in entries.into_iter().zip(sizes) {
@@ -162,7 +155,7 @@ impl LogStore {
             }
             cache.shrink(durable_end);
         }
-        self.last.send_replace(last);
+        self.last = last;
 
         let entries_end = last.map_or(0, |it| it.index + 1);
         let durable_end = Arc::clone(&self.durable_end);
@@ -170,7 +163,7 @@ impl LogStore {
             if result.is_ok() {
                 durable_end.store(entries_end, Ordering::Release);
             }
-            callback.log_io_completed(result.map_err(io::Error::other));
+            callback.io_completed(result.map_err(io::Error::other));
         });
         self.reader.store.submit(writes, done).await
     }
@@ -251,41 +244,32 @@ fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
     start..end
 }
 
-fn write_error(error: impl std::error::Error + 'static) -> StorageError<RaftId> {
-    StorageIOError::write_logs(&error).into()
-}
-
 impl RaftLogReader<TypeConfig> for LogReader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> StorageResult<Entries> {
+    ) -> io::Result<Entries> {
         let entries = self.read(half_open(&range), usize::MAX);
-        entries.map_err(|error| StorageIOError::read_logs(&error).into())
+        entries.map_err(io::Error::other)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> StorageResult<Entries> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(*self.vote.borrow())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Entries> {
         let entries = self.read(start..end, REPLICATED_BYTES_MAX);
-        entries.map_err(|error| StorageIOError::read_logs(&error).into())
-    }
-}
-
-impl RaftLogReader<TypeConfig> for LogStore {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> StorageResult<Entries> {
-        self.reader.try_get_log_entries(range).await
+        entries.map_err(io::Error::other)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogReader;
 
-    async fn get_log_state(&mut self) -> StorageResult<LogState<TypeConfig>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         Ok(LogState {
             last_purged_log_id: self.purged,
-            last_log_id: self.last(),
+            last_log_id: self.last,
         })
     }
 
@@ -293,49 +277,56 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.reader.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<RaftId>) -> StorageResult<()> {
-        let failed = |error: StoreError| StorageIOError::<RaftId>::write_vote(&error);
-        let store = &self.reader.store;
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let started = Instant::now();
+        self.vote_write.send_replace(VoteWrite::Running);
 
-        let mut writes = self.batch(u64::MAX).map_err(failed)?;
-        let put = store.put(Tree::RaftState, VOTE_KEY.to_vec(), vote);
-        writes.push(put.map_err(failed)?);
-        store.write(writes).await.map_err(failed)?;
+        self.write_vote(vote).await.map_err(io::Error::other)?;
 
-        self.vote = Some(*vote);
+        self.reader.vote.send_replace(Some(*vote));
+        self.vote_write.send_replace(VoteWrite::Done {
+            at: Instant::now(),
+            took: started.elapsed(),
+        });
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> StorageResult<Option<Vote<RaftId>>> {
-        Ok(self.vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId<RaftId>>) -> StorageResult<()> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.committed = committed;
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> StorageResult<Option<LogId<RaftId>>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> StorageResult<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries: Entries = entries.into_iter().collect();
         self.append_all(entries, callback)
             .await
-            .map_err(write_error)
+            .map_err(io::Error::other)
     }
 
-    async fn truncate(&mut self, log_id: LogId<RaftId>) -> StorageResult<()> {
-        self.truncate_from(log_id.index).await.map_err(write_error)
+    async fn truncate_after(&mut self, last_kept: Option<LogId>) -> io::Result<()> {
+        let last_kept = last_kept.max(self.purged);
+        let end = last_kept.next_index();
+        if end >= self.last.next_index() {
+            return Ok(());
+        }
+
+        self.last = last_kept;
+        self.reader.cache_mut().remove_from(end);
+        self.delete(end..u64::MAX, end)
+            .await
+            .map_err(io::Error::other)
     }
 
-    async fn purge(&mut self, log_id: LogId<RaftId>) -> StorageResult<()> {
-        self.purge_upto(log_id).await.map_err(write_error)
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.purge_upto(log_id).await.map_err(io::Error::other)
     }
 }
 

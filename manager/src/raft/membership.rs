@@ -1,26 +1,27 @@
-//! Reads and changes Raft's membership, and transfers the leadership. `cluster::voters` decides
-//! when.
+//! Reads and changes Raft's membership. `cluster::voters` decides when.
+//!
+//! Each change concerns one member, so it is one log entry and needs no joint consensus.
 
 use super::RaftId;
-use super::channel_pool::CallError;
 use super::heartbeats::QUORUM_LOST_AFTER;
+use super::lease::{WriteError, with_lease};
 use super::raft_node::RaftNode;
-use super::types::Peer;
+use super::types::{Metrics, Peer};
 use common::NodeId;
 use manager_core::leader::membership::{MembershipChange, Voters};
-use openraft::error::{ClientWriteError, RaftError};
-use openraft::{ChangeMembers, ServerState};
-use proto::v1;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::{EntryPayload, Membership, Precondition, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::time::Instant;
 
-/// This is twice the leader lease of about 50 ms, in which followers vote for no other candidate.
-const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
-const TRANSFER_LIMIT: Duration = Duration::from_secs(2);
-
-type WriteError = RaftError<RaftId, ClientWriteError<RaftId, Peer>>;
+/// What a member becomes.
+#[derive(Debug, Clone, Copy)]
+enum MemberChange {
+    AddLearner(SocketAddr),
+    Promote,
+    Remove,
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
@@ -30,8 +31,6 @@ pub enum MembershipError {
     NoMajorityWithout { node: NodeId },
     #[error("cannot change the Raft voters: no other manager responds")]
     NoOtherVoter,
-    #[error("cannot change the Raft voters: {0}")]
-    TransferNotAccepted(#[from] CallError),
     #[error("cannot change the Raft voters: the selected manager did not become the leader")]
     NotElected,
 }
@@ -45,7 +44,7 @@ impl From<WriteError> for MembershipError {
 impl RaftNode {
     pub fn is_voter(&self, node: NodeId) -> bool {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics
             .membership_config
             .voter_ids()
@@ -60,7 +59,7 @@ impl RaftNode {
     /// Returns the identity with which the node is a voter or a learner. It has at most one.
     pub fn member_on(&self, node: NodeId) -> Option<RaftId> {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let mut members = metrics.membership_config.nodes().map(|(id, _)| *id);
         members.find(|it| it.node == node)
     }
@@ -69,7 +68,7 @@ impl RaftNode {
     /// follower, all other voters do not respond.
     pub fn voters(&self) -> Voters {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
 
         let last = metrics.last_log_index.unwrap_or(0);
@@ -89,11 +88,10 @@ impl RaftNode {
         Voters {
             leader: metrics.id.node,
             voters: voters().collect(),
-            learners: membership.learner_ids().map(|it| it.node).collect(),
-            lags: membership.learner_ids().filter_map(lag).collect(),
+            learners: membership.non_write_voter_ids().map(|it| it.node).collect(),
+            lags: membership.non_write_voter_ids().filter_map(lag).collect(),
             answering: voters().filter(answers).collect(),
             reverted: reverted.map(|it| it.node).collect(),
-            is_joint: membership.get_joint_config().len() > 1,
         }
     }
 
@@ -104,25 +102,24 @@ impl RaftNode {
         address: SocketAddr,
     ) -> Result<(), MembershipError> {
         if !self.is_member(id.node) {
-            self.raft.add_learner(id, Peer { address }, false).await?;
+            self.change_member(id, MemberChange::AddLearner(address))
+                .await?;
         }
         Ok(())
     }
 
     pub async fn change_membership(&self, step: MembershipChange) -> Result<(), MembershipError> {
-        let one = |node| BTreeSet::from_iter(self.member_on(node));
-        let change = match step {
+        let (node, change) = match step {
             MembershipChange::TransferLeadership => return self.transfer_leadership().await,
             MembershipChange::RemoveVoter(node) => return self.remove_voter(node, || true).await,
-            MembershipChange::LeaveJointConsensus => ChangeMembers::AddVoterIds(BTreeSet::new()),
-            MembershipChange::RemoveLearner(node) => ChangeMembers::RemoveNodes(one(node)),
-            MembershipChange::PromoteLearner(node) => ChangeMembers::AddVoterIds(one(node)),
+            MembershipChange::RemoveLearner(node) => (node, MemberChange::Remove),
+            MembershipChange::PromoteLearner(node) => (node, MemberChange::Promote),
         };
 
-        // With this flag, openraft keeps voters that leave as learners.
-        let retain = matches!(step, MembershipChange::PromoteLearner(_));
-        self.raft.change_membership(change, retain).await?;
-        Ok(())
+        match self.member_on(node) {
+            Some(id) => self.change_member(id, change).await,
+            None => Ok(()),
+        }
     }
 
     /// Removes the voter, if that is still wanted once the others have shown that they respond.
@@ -131,12 +128,13 @@ impl RaftNode {
         node: NodeId,
         is_still_wanted: impl FnOnce() -> bool,
     ) -> Result<(), MembershipError> {
-        let voter = BTreeSet::from_iter(self.member_on(node));
+        let voter = self.member_on(node);
         self.wait_for_majority_without(node).await?;
 
-        if is_still_wanted() {
-            let change = ChangeMembers::RemoveVoters(voter);
-            self.raft.change_membership(change, false).await?;
+        if let Some(voter) = voter
+            && is_still_wanted()
+        {
+            self.change_member(voter, MemberChange::Remove).await?;
         }
         Ok(())
     }
@@ -161,33 +159,51 @@ impl RaftNode {
         }
     }
 
-    /// Asks the follower with the longest log to start an election, and waits until this manager is
-    /// no longer the leader. A second request would make the follower start again.
-    pub async fn transfer_leadership(&self) -> Result<(), MembershipError> {
-        let _announcement = self.heartbeats.announce_transfer();
-        // Followers vote for no candidate within the lease after the leader's last message. The
-        // pause also lets them receive the last entries and the announcement.
-        tokio::time::sleep(TRANSFER_PAUSE).await;
+    /// Returns once the change is committed, and [`RaftNode::voters`] shows it.
+    async fn change_member(&self, id: RaftId, change: MemberChange) -> Result<(), MembershipError> {
+        let mut metrics = self.raft.metrics();
+        let before = metrics.borrow_watched().membership_config.clone();
+        let mut voters: BTreeSet<RaftId> = before.voter_ids().collect();
+        let mut members: BTreeMap<RaftId, Peer> = before
+            .nodes()
+            .map(|(id, peer)| (*id, peer.clone()))
+            .collect();
 
-        let metrics = self.raft.metrics().borrow().clone();
-        let membership = metrics.membership_config.membership();
-        let replicated = |id: &RaftId| metrics.replication.as_ref()?.get(id).copied();
+        match change {
+            MemberChange::AddLearner(address) => {
+                members.insert(id, Peer { address });
+            }
+            MemberChange::Promote => {
+                voters.insert(id);
+            }
+            MemberChange::Remove => {
+                members.remove(&id);
+            }
+        }
+        voters.retain(|it| members.contains_key(it));
+        let after = Membership::new(vec![voters], members).expect("each voter is a member");
 
-        let others = membership.voter_ids().filter(|it| *it != metrics.id);
-        let reachable = others.filter(|it| self.heartbeats.is_reachable(it.node));
-        let id = reachable
-            .max_by_key(replicated)
-            .ok_or(MembershipError::NoOtherVoter)?;
-        let peer = membership
-            .get_node(&id)
-            .ok_or(MembershipError::NoOtherVoter)?;
+        let append = || {
+            let is_unchanged = Precondition::LastMembershipLogId {
+                last_membership_log_id: *before.log_id(),
+            };
+            self.raft
+                .append_membership(after.clone(), EntryPayload::Blank, [is_unchanged])
+        };
+        let entry = with_lease(&self.raft, append).await?.log_id;
 
-        let mut client = self.channels.raft(id.node, peer.address).await?;
-        let accepted = client.transfer_leadership(v1::TransferLeadershipRequest {});
-        accepted.await.map_err(CallError::of)?;
-
-        let lost = self.wait_for_leadership_loss(metrics.current_term);
-        let lost = tokio::time::timeout(TRANSFER_LIMIT, lost).await;
-        lost.map_err(|_| MembershipError::NotElected)
+        // An error means that Raft has stopped.
+        drop(
+            metrics
+                .wait_until(|it| it.last_applied >= Some(entry))
+                .await,
+        );
+        Ok(())
     }
+}
+
+/// Whether the counted nodes are a majority of the voters.
+pub(super) fn is_quorum(metrics: &Metrics, counts: impl Fn(NodeId) -> bool) -> bool {
+    let voters = || metrics.membership_config.voter_ids();
+    voters().filter(|it| counts(it.node)).count() * 2 > voters().count()
 }

@@ -1,11 +1,11 @@
 //! Proposes changes to Raft. Simultaneous batches share one log entry, and so one disk sync.
 
-use super::types::{Command, Peer, Raft};
-use crate::raft::RaftId;
+use super::lease::{WriteError, with_lease};
+use super::types::{Command, Raft};
 use common::Version;
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Conflict;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, RaftError};
 use runtime::supervisor::{OnFailure, Scope};
 use tokio::sync::{mpsc, oneshot};
 
@@ -46,7 +46,7 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    pub fn start(scope: &Scope, raft: Raft) -> Proposer {
+    pub(super) fn start(scope: &Scope, raft: Raft) -> Proposer {
         let (queue, proposals) = mpsc::channel(QUEUE_MAX);
         let writer = write_entries(raft, proposals);
         scope.spawn_until_cancelled("proposer", OnFailure::StopScope, writer);
@@ -113,12 +113,13 @@ async fn write_entry(
     let encoded = runtime::codec::encode(&batches);
     let encoded = encoded.map_err(|error| ProposeError::Storage(error.to_string()))?;
 
-    let written = raft.client_write(Command::from(encoded)).await;
+    let command = Command::from(encoded);
+    let written = with_lease(raft, || raft.client_write(command.clone())).await;
     let written = written.map_err(propose_error)?;
     Ok((Version(written.log_id.index), written.data.refused))
 }
 
-fn propose_error(error: RaftError<RaftId, ClientWriteError<RaftId, Peer>>) -> ProposeError {
+fn propose_error(error: WriteError) -> ProposeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ProposeError::NotLeader,
         error => ProposeError::Storage(error.to_string()),

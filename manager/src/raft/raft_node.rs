@@ -5,18 +5,18 @@ use super::acknowledgements::Acknowledgements;
 use super::channel_pool::ChannelPool;
 use super::clock::ClusterClock;
 use super::heartbeats::HeartbeatTracker;
+use super::lease::LEADER_LEASE;
 use super::log_store::LogStore;
 use super::network::Network;
-use super::pre_vote::PreVote;
 use super::proposer::Proposer;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::{Feed, StateMachine};
 use super::types::{Metrics, Peer, Raft};
 use common::{IdGen, NodeId, Timestamp};
 use manager_core::leader::PreviousLeader;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Config, ServerState, SnapshotPolicy};
 use proto::v1;
-use runtime::codec::{self, CodecError};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +26,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// A snapshot is taken after this many entries.
-const ENTRIES_PER_SNAPSHOT: u64 = 2_000;
-/// These entries before the snapshot stay in the log, for followers that lag behind.
-const ENTRIES_KEPT: u64 = 500;
-const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
 /// Calls are not forwarded to a leader whose heartbeats have stopped for this long.
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(2);
 
@@ -48,6 +43,17 @@ pub enum RaftNodeError {
 }
 
 type RaftResult<T = ()> = Result<T, RaftNodeError>;
+
+/// A snapshot is taken after this many log entries. A quarter of them stays in the log, for
+/// followers that lag behind.
+#[derive(Debug, Clone, Copy)]
+pub struct SnapshotThreshold(pub u64);
+
+impl Default for SnapshotThreshold {
+    fn default() -> SnapshotThreshold {
+        SnapshotThreshold(2_000)
+    }
+}
 
 /// Where this manager's log comes from.
 #[derive(Debug, Clone, Copy)]
@@ -68,13 +74,12 @@ pub enum Leadership {
 
 #[derive(Clone)]
 pub struct RaftNode {
-    pub(crate) raft: Raft,
+    pub(super) raft: Raft,
     pub(crate) feed: Feed,
     pub(super) heartbeats: HeartbeatTracker,
     pub(crate) channels: ChannelPool,
     pub(crate) proposer: Proposer,
     pub(crate) clock: ClusterClock,
-    pub(super) pre_vote: Arc<PreVote>,
     pub(super) acknowledgements: Acknowledgements,
     /// Another node seems to have a newer membership.
     pub(super) suspicion: Arc<Notify>,
@@ -95,6 +100,7 @@ pub struct Parts {
     pub address: SocketAddr,
     pub log: LogStore,
     pub snapshots: SnapshotStore,
+    pub snapshot_threshold: SnapshotThreshold,
     pub credentials: Credentials,
     pub random: IdGen,
     /// The nodes that do not respond to this node's agent.
@@ -110,8 +116,7 @@ impl RaftNode {
 
         let channels = ChannelPool::new(parts.credentials, feed.clone());
         let heartbeats = HeartbeatTracker::new(clock.clone(), parts.unresponsive_peers);
-        let last_log_id = parts.log.watch_last_log_id();
-        let pre_vote = Arc::new(PreVote::new(last_log_id, heartbeats.clone()));
+        let vote_write = parts.log.watch_vote_write();
 
         let acknowledgements = Acknowledgements::default();
         let network = Network {
@@ -119,8 +124,8 @@ impl RaftNode {
             acknowledgements: acknowledgements.clone(),
         };
 
-        let config = Arc::new(config());
-        let raft = Raft::new(parts.id, config, network, parts.log, machine).await;
+        let config = Arc::new(config(parts.snapshot_threshold));
+        let raft = Box::pin(Raft::new(parts.id, config, network, parts.log, machine)).await;
         let raft = raft.map_err(|error| RaftNodeError::Stopped(error.to_string()))?;
         if let Start::NewCluster = start {
             let own = Peer {
@@ -140,7 +145,6 @@ impl RaftNode {
             channels,
             proposer,
             clock,
-            pre_vote,
             acknowledgements,
             suspicion: Arc::default(),
             outdated_by: watch::Sender::default(),
@@ -162,7 +166,7 @@ impl RaftNode {
         let heartbeats = node.clone().send_heartbeats_while_leading(scope.clone());
         scope.spawn_until_cancelled("heartbeats to managers", OnFailure::StopScope, heartbeats);
 
-        let elections = node.clone().run_elections(parts.random);
+        let elections = node.clone().run_elections(parts.random, vote_write);
         scope.spawn_until_cancelled("elections", OnFailure::StopScope, elections);
 
         Ok(node)
@@ -175,7 +179,7 @@ impl RaftNode {
 
     pub fn leadership(&self) -> Leadership {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
 
         if metrics.state == ServerState::Leader {
             // A new leader must not handle calls before it has applied all committed entries.
@@ -203,18 +207,19 @@ impl RaftNode {
 
     /// Whether this manager is the leader, and has applied all committed entries.
     pub fn leads(&self) -> bool {
-        leads_with_full_state(&self.raft.metrics().borrow())
+        leads_with_full_state(&self.raft.metrics().borrow_watched())
     }
 
     pub fn has_quorum(&self) -> bool {
-        self.heartbeats.has_quorum(&self.raft.metrics().borrow())
+        self.heartbeats
+            .has_quorum(&self.raft.metrics().borrow_watched())
     }
 
     /// Returns the latest time at which this manager was certainly the leader. The result is valid
     /// only on the leader.
     pub fn quorum_at(&self) -> Timestamp {
         self.heartbeats
-            .quorum_at(&self.raft.metrics().borrow(), self.clock.now().at)
+            .quorum_at(&self.raft.metrics().borrow_watched(), self.clock.now().at)
     }
 
     /// Returns the time since [`RaftNode::quorum_at`].
@@ -232,11 +237,12 @@ impl RaftNode {
     /// committed. Returns `None` if Raft has stopped.
     pub async fn wait_for_leadership(&self) -> Option<u64> {
         let mut metrics = self.raft.metrics();
-        let leading = metrics.wait_for(leads_with_full_state).await;
+        let leading = metrics.wait_until(leads_with_full_state).await;
         let term = leading.map(|it| it.current_term).ok()?;
 
         // If Raft has panicked, the channel still contains its last metrics.
-        metrics.has_changed().is_ok().then_some(term)
+        self.raft.is_initialized().await.ok()?;
+        Some(term)
     }
 
     /// Resolves once this manager is no longer the leader of `term`.
@@ -244,7 +250,7 @@ impl RaftNode {
         let mut metrics = self.raft.metrics();
         let gone = |it: &Metrics| it.state != ServerState::Leader || it.current_term != term;
         // An error means that Raft has stopped, and so has its leadership.
-        drop(metrics.wait_for(gone).await);
+        drop(metrics.wait_until(gone).await);
     }
 
     /// Returns the leader before this one. Call it once at the start of each leadership.
@@ -261,48 +267,25 @@ impl RaftNode {
     }
 
     pub fn term(&self) -> u64 {
-        self.raft.metrics().borrow().current_term
+        self.raft.metrics().borrow_watched().current_term
     }
 
     /// Whether the node is the leader of this manager's current term.
     pub fn follows(&self, node: NodeId) -> bool {
-        let vote = self.raft.metrics().borrow().vote;
-        vote.is_committed()
-            && vote
-                .leader_id()
-                .voted_for()
-                .is_some_and(|it| it.node == node)
-    }
-
-    pub async fn on_append(&self, payload: &[u8]) -> Result<Vec<u8>, CodecError> {
-        let request = codec::decode(payload)?;
-        let response = self.raft.append_entries(request).await;
-        codec::encode(&response)
-    }
-
-    pub async fn on_vote(&self, payload: &[u8]) -> Result<Vec<u8>, CodecError> {
-        let request = codec::decode(payload)?;
-        let response = self.raft.vote(request).await;
-        codec::encode(&response)
-    }
-
-    pub async fn on_snapshot(&self, payload: &[u8]) -> Result<Vec<u8>, CodecError> {
-        let request = codec::decode(payload)?;
-        let response = self.raft.install_snapshot(request).await;
-        codec::encode(&response)
+        let vote = self.raft.metrics().borrow_watched().vote;
+        vote.committed && vote.leader_id.node_id.node == node
     }
 
     pub fn on_heartbeat(&self, heartbeat: &v1::RaftHeartbeatRequest) -> v1::RaftHeartbeatResponse {
         self.heartbeats.on_heartbeat(heartbeat, self.term())
     }
 
-    pub fn on_pre_vote(&self, request: &v1::PreVoteRequest) -> v1::PreVoteResponse {
-        self.pre_vote.answer(&self.raft.metrics().borrow(), request)
-    }
-
-    pub async fn on_transfer_leadership(&self) -> RaftResult {
-        let elected = self.raft.trigger().elect().await;
-        elected.map_err(|error| RaftNodeError::Stopped(error.to_string()))
+    /// Resolves at the next change of the leader, the voters or the log. The result is false if
+    /// Raft has stopped.
+    pub(crate) fn next_change(&self) -> impl Future<Output = bool> + use<> {
+        let mut metrics = self.raft.metrics();
+        drop(metrics.borrow_and_update());
+        async move { metrics.changed().await.is_ok() }
     }
 }
 
@@ -312,8 +295,8 @@ fn stop_scope_with_raft(scope: &Scope, raft: Raft) {
     scope.spawn("raft", OnFailure::StopScope, async move {
         let mut metrics = raft.metrics();
         tokio::select! {
-            ended = metrics.wait_for(|it| it.running_state.is_err()) => {
-                let cause = match ended.as_deref() {
+            ended = metrics.wait_until(|it| it.running_state.is_err()) => {
+                let cause = match ended {
                     Ok(Metrics { running_state: Err(fatal), .. }) => fatal.to_string(),
                     Ok(_) | Err(_) => "it panicked; please report this bug in skep".to_owned(),
                 };
@@ -331,23 +314,25 @@ fn leads_with_full_state(metrics: &Metrics) -> bool {
     metrics.state == ServerState::Leader && applied_term == Some(metrics.current_term)
 }
 
-/// openraft's timers are off, because skep has its own elections and heartbeats. The election
-/// timeout is also the lease during which voters refuse every candidate, so it is as short as
-/// openraft allows. The pre-vote decides which manager may become a candidate.
-fn config() -> Config {
+/// openraft's timers are off, because skep has its own heartbeats and election timer. So its
+/// election timeout is only the length of the leader lease.
+fn config(SnapshotThreshold(entries): SnapshotThreshold) -> Config {
+    let lease_ms = common::time::millis(LEADER_LEASE);
+
     Config {
         cluster_name: "skep".to_owned(),
-        heartbeat_interval: 50,
-        election_timeout_min: 51,
-        election_timeout_max: 52,
+        heartbeat_interval: lease_ms / 2,
+        election_timeout_min: lease_ms - 1,
+        election_timeout_max: lease_ms,
         enable_tick: false,
         enable_heartbeat: false,
         enable_elect: false,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_PER_SNAPSHOT),
-        max_in_snapshot_log_to_keep: ENTRIES_KEPT,
-        snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
+        // A leader that restarts may be an old image, so it takes the same way as any candidate.
+        enable_leader_restore: Some(false),
+        allow_log_reversion: Some(false),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(entries),
+        max_in_snapshot_log_to_keep: entries / 4,
         max_payload_entries: 64,
-        replication_lag_threshold: ENTRIES_PER_SNAPSHOT * 2,
         ..Config::default()
     }
 }

@@ -4,20 +4,19 @@ use super::RaftId;
 use super::log_store::LogStore;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
-use super::types::{Peer, StorageResult, unreadable};
+use super::types::{LeaderId, LogId, Peer, SnapshotMeta, StoredMembership, Vote};
 use common::node::Role;
 use common::{NodeId, Version};
 use futures_util::future::join_all;
 use manager_core::state::State;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-use openraft::{
-    LeaderId, LogId, Membership, RaftLogReader as _, SnapshotMeta, StoredMembership, Vote,
-};
+use openraft::{Membership, RaftLogReader as _};
 use proto::v1::{self, raft_client::RaftClient};
 use runtime::net::{connect, discovery};
 use runtime::store::Store;
 use runtime::tls::{Credentials, Expect};
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -66,19 +65,26 @@ async fn get_quorum(address: &str, credentials: &Credentials) -> Option<v1::Quor
 
 /// Returns the state after the whole log, because lost managers may have committed even its last
 /// entry. With `before_entry`, it is the state before that entry, unless the snapshot contains it.
-pub async fn read_state(store: Store, before_entry: Option<Version>) -> StorageResult<State> {
-    let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
-    let snapshots = SnapshotStore::open(store).map_err(unreadable)?;
+pub async fn read_state(store: Store, before_entry: Option<Version>) -> io::Result<State> {
+    let mut log = LogStore::open(store.clone()).map_err(io::Error::other)?;
+    let snapshots = SnapshotStore::open(store).map_err(io::Error::other)?;
     let mut machine = StateMachine::open(snapshots)?;
 
     let (applied, _) = machine.applied_state().await?;
     let first = applied.map_or(0, |it| it.index + 1);
-    let mut entries = log.try_get_log_entries(first..).await?;
+    let mut entries = log
+        .get_log_reader()
+        .await
+        .try_get_log_entries(first..)
+        .await?;
     if let Some(end) = before_entry {
         entries.retain(|it| it.log_id.index < end.0);
     }
 
-    machine.apply(entries).await?;
+    let without_responders = entries.into_iter().map(|it| Ok((it, None)));
+    machine
+        .apply(futures_util::stream::iter(without_responders))
+        .await?;
     Ok(State::clone(&machine.feed.state()))
 }
 
@@ -89,14 +95,19 @@ pub async fn write_state(
     state: &State,
     node: NodeId,
     address: SocketAddr,
-) -> StorageResult<()> {
-    let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
-    let id = RaftId::draw(&store, node).await.map_err(unreadable)?;
+) -> io::Result<()> {
+    let mut log = LogStore::open(store.clone()).map_err(io::Error::other)?;
+    let id = RaftId::draw(&store, node).await.map_err(io::Error::other)?;
 
     // Nodes refuse a membership that is older than one they have seen, and a backup does not show
     // how far the cluster has got. The seconds since 1970 are more than it has had elections.
     let seconds = runtime::clock::wall().max(state.clock().wall).0 / 1_000;
-    let last_term = log.read_vote().await?.map_or(0, |it| it.leader_id.term);
+    let last_term = log
+        .get_log_reader()
+        .await
+        .read_vote()
+        .await?
+        .map_or(0, |it| it.leader_id.term);
     let term = seconds.max(last_term + 1);
     log.save_vote(&Vote::new(term, id)).await?;
 
@@ -107,15 +118,14 @@ pub async fn write_state(
     let mut state = state.clone();
     state.skip_to(Version(index));
 
-    let last_log_id = Some(LogId::new(LeaderId::new(term, id), index));
+    let last_log_id = Some(LogId::new(LeaderId { term, node_id: id }, index));
     let voters = Membership::from(BTreeMap::from([(id, Peer { address })]));
     let meta = SnapshotMeta {
         last_log_id,
         last_membership: StoredMembership::new(last_log_id, voters),
-        snapshot_id: format!("{term}-{index}"),
     };
 
-    let data = runtime::codec::encode(state.tables()).map_err(unreadable)?;
-    let snapshots = SnapshotStore::open(store).map_err(unreadable)?;
-    snapshots.save(meta, &data).await.map_err(unreadable)
+    let data = runtime::codec::encode(state.tables()).map_err(io::Error::other)?;
+    let snapshots = SnapshotStore::open(store).map_err(io::Error::other)?;
+    snapshots.save(meta, &data).await.map_err(io::Error::other)
 }

@@ -4,9 +4,7 @@
 //! and the old one is deleted. So there is always one complete snapshot, even after a crash.
 
 use super::scan::scan;
-use super::types::Peer;
-use crate::raft::RaftId;
-use openraft::{LogId, SnapshotMeta};
+use super::types::{LogId, SnapshotMeta};
 use runtime::codec::{self, CodecError, SealContext};
 use runtime::store::REMEDY;
 use runtime::store::{
@@ -33,14 +31,13 @@ pub enum SnapshotError {
 }
 
 /// openraft's metadata of a snapshot, and the encoded state.
-pub type StoredSnapshot = (Meta, Vec<u8>);
-type Meta = SnapshotMeta<RaftId, Peer>;
+pub type StoredSnapshot = (SnapshotMeta, Vec<u8>);
 
 /// Points to the current snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 struct Pointer {
     generation: u64,
-    last_log_id: Option<LogId<RaftId>>,
+    last_log_id: Option<LogId>,
     /// The first pieces contain the metadata, the others the state.
     meta_pieces: u32,
     data_pieces: u32,
@@ -92,7 +89,7 @@ impl SnapshotStore {
     }
 
     /// Returns once the snapshot is durable. Ignores a snapshot that is older than the stored one.
-    pub async fn save(&self, meta: Meta, data: &[u8]) -> Result<(), SnapshotError> {
+    pub async fn save(&self, meta: SnapshotMeta, data: &[u8]) -> Result<(), SnapshotError> {
         let mut newest = self.newest.lock().await;
         if let Some(stored) = newest.as_ref()
             && meta.last_log_id < stored.last_log_id

@@ -1,25 +1,19 @@
 //! The Raft state machine: applies log entries to the cluster's state and publishes the changes.
 
-#![expect(
-    clippy::result_large_err,
-    reason = "openraft's own error has this size"
-)]
-
 use super::snapshot_store::SnapshotStore;
-use super::types::{ApplyResult, Command, Peer, StorageResult, TypeConfig, unreadable};
-use crate::raft::RaftId;
+use super::types::{
+    ApplyResult, Command, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+};
 use common::Version;
+use futures_util::{Stream, TryStreamExt as _};
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Event;
 use manager_core::state::{State, Tables};
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageIOError,
-    StoredMembership,
-};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use runtime::supervisor::panic_text;
 use runtime::threads::run_blocking;
-use std::io::Cursor;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use tokio::sync::{broadcast, watch};
@@ -73,20 +67,20 @@ impl Feed {
 #[derive(Debug, Clone)]
 pub struct StateMachine {
     state: State,
-    applied: Option<LogId<RaftId>>,
-    membership: StoredMembership<RaftId, Peer>,
+    applied: Option<LogId>,
+    membership: StoredMembership,
     snapshots: SnapshotStore,
     pub(super) feed: Feed,
 }
 
 impl StateMachine {
     /// Starts from the newest snapshot. openraft then applies the later log entries again.
-    pub fn open(snapshots: SnapshotStore) -> StorageResult<StateMachine> {
+    pub fn open(snapshots: SnapshotStore) -> io::Result<StateMachine> {
         let mut state = State::default();
         let mut applied = None;
         let mut membership = StoredMembership::default();
-        if let Some((meta, data)) = snapshots.load().map_err(unreadable)? {
-            let tables: Tables = runtime::codec::decode(&data).map_err(unreadable)?;
+        if let Some((meta, data)) = snapshots.load().map_err(io::Error::other)? {
+            let tables: Tables = runtime::codec::decode(&data).map_err(io::Error::other)?;
             state = State::from(tables);
             applied = meta.last_log_id;
             membership = meta.last_membership;
@@ -106,11 +100,7 @@ impl StateMachine {
         })
     }
 
-    fn apply_entry(
-        &mut self,
-        entry: Entry<TypeConfig>,
-        events: &mut Vec<Event>,
-    ) -> StorageResult<ApplyResult> {
+    fn apply_entry(&mut self, entry: Entry, events: &mut Vec<Event>) -> io::Result<ApplyResult> {
         let version = Version(entry.log_id.index);
         self.applied = Some(entry.log_id);
 
@@ -130,18 +120,18 @@ impl StateMachine {
 
     fn apply_command(
         &mut self,
-        log_id: LogId<RaftId>,
+        log_id: LogId,
         command: &Command,
         events: &mut Vec<Event>,
-    ) -> StorageResult<ApplyResult> {
+    ) -> io::Result<ApplyResult> {
         let version = Version(log_id.index);
-        let batches: Vec<Batch> = runtime::codec::decode(command.bytes())
-            .map_err(|error| StorageIOError::apply(log_id, &error))?;
+        let batches: Vec<Batch> =
+            runtime::codec::decode(command.bytes()).map_err(io::Error::other)?;
 
         let mut refused = Vec::with_capacity(batches.len());
         for batch in &batches {
             let applied = catch_panic(version, || self.state.apply(version, batch))
-                .map_err(|error| StorageIOError::apply(log_id, &error))?;
+                .map_err(io::Error::other)?;
             events.extend(applied.events);
             refused.push(applied.refused);
         }
@@ -149,7 +139,7 @@ impl StateMachine {
     }
 }
 
-fn is_large(entry: &Entry<TypeConfig>) -> bool {
+fn is_large(entry: &Entry) -> bool {
     matches!(&entry.payload, EntryPayload::Normal(it) if it.bytes().len() > LARGE_ENTRY_BYTES)
 }
 
@@ -163,51 +153,47 @@ fn catch_panic<T>(version: Version, apply: impl FnOnce() -> T) -> Result<T, Entr
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = StateMachine;
 
-    async fn applied_state(
-        &mut self,
-    ) -> StorageResult<(Option<LogId<RaftId>>, StoredMembership<RaftId, Peer>)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> StorageResult<Vec<ApplyResult>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + Send,
-        I::IntoIter: Send,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let mut answers = Vec::new();
         let mut events = Vec::new();
-        for entry in entries {
+        while let Some((entry, responder)) = entries.try_next().await? {
             let answer = if is_large(&entry) {
                 run_blocking(|| self.apply_entry(entry, &mut events))?
             } else {
                 self.apply_entry(entry, &mut events)?
             };
-            answers.push(answer);
+            if let Some(responder) = responder {
+                answers.push((responder, answer));
+            }
         }
 
+        // The state comes first, so that a caller can read what it has written.
         self.feed.publish(&self.state, events);
-        Ok(answers)
+        for (responder, answer) in answers {
+            responder.send(answer);
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> StateMachine {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> StorageResult<Box<Cursor<Vec<u8>>>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<RaftId, Peer>,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> StorageResult<()> {
-        let data = snapshot.into_inner();
-        let tables: Tables = run_blocking(|| runtime::codec::decode(&data)).map_err(unreadable)?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
+        let tables: Tables =
+            run_blocking(|| runtime::codec::decode(&data)).map_err(io::Error::other)?;
         let saved = self.snapshots.save(meta.clone(), &data).await;
-        saved.map_err(unreadable)?;
+        saved.map_err(io::Error::other)?;
 
         self.state = run_blocking(|| State::from(tables));
         self.applied = meta.last_log_id;
@@ -216,33 +202,32 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<TypeConfig>>> {
-        let stored = run_blocking(|| self.snapshots.load()).map_err(unreadable)?;
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let stored = run_blocking(|| self.snapshots.load()).map_err(io::Error::other)?;
         Ok(stored.map(|(meta, data)| Snapshot {
             meta,
-            snapshot: Box::new(Cursor::new(data)),
+            snapshot: data,
         }))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
-    async fn build_snapshot(&mut self) -> StorageResult<Snapshot<TypeConfig>> {
-        let data =
-            run_blocking(|| runtime::codec::encode(self.state.tables())).map_err(unreadable)?;
+    type SnapshotData = Vec<u8>;
 
-        let index = self.applied.map_or(0, |it| it.index);
-        let term = self.applied.map_or(0, |it| it.leader_id.term);
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let data = run_blocking(|| runtime::codec::encode(self.state.tables()))
+            .map_err(io::Error::other)?;
+
         let meta = SnapshotMeta {
             last_log_id: self.applied,
             last_membership: self.membership.clone(),
-            snapshot_id: format!("{term}-{index}"),
         };
 
         let saved = self.snapshots.save(meta.clone(), &data).await;
-        saved.map_err(unreadable)?;
+        saved.map_err(io::Error::other)?;
         Ok(Snapshot {
             meta,
-            snapshot: Box::new(Cursor::new(data)),
+            snapshot: data,
         })
     }
 }
@@ -255,7 +240,7 @@ mod tests {
     fn a_panic_names_its_entry_and_the_command_that_discards_it() {
         let error = catch_panic::<()>(Version(17), || panic!("a planted bug")).unwrap_err();
 
-        let text = StorageIOError::<RaftId>::apply(LogId::default(), &error).to_string();
+        let text = io::Error::other(error).to_string();
         assert!(text.contains("a planted bug"), "{text}");
         assert!(
             text.contains("`skep init --force-new-cluster --before-entry 17`"),

@@ -1,12 +1,11 @@
 //! The types that openraft is configured with.
 
-use super::async_runtime::Runtime;
+use super::state_machine::StateMachine;
 use crate::raft::RaftId;
 use manager_core::state::outcome::Conflict;
-use openraft::{StorageError, StorageIOError};
+use openraft::type_config::alias;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
-use std::io::Cursor;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -16,18 +15,17 @@ openraft::declare_raft_types!(
         R = ApplyResult,
         NodeId = RaftId,
         Node = Peer,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Cursor<Vec<u8>>,
-        AsyncRuntime = Runtime,
 );
 
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(super) type Metrics = openraft::RaftMetrics<RaftId, Peer>;
-pub(super) type StorageResult<T> = Result<T, StorageError<RaftId>>;
-
-pub(super) fn unreadable(error: impl std::error::Error + 'static) -> StorageError<RaftId> {
-    StorageIOError::read_state_machine(&error).into()
-}
+pub type Entry = alias::EntryOf<TypeConfig>;
+pub type LeaderId = alias::LeaderIdOf<TypeConfig>;
+pub type LogId = alias::LogIdOf<TypeConfig>;
+pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub type Vote = alias::VoteOf<TypeConfig>;
+pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(super) type Raft = openraft::Raft<TypeConfig, StateMachine>;
+pub(super) type Snapshot = alias::SnapshotOf<TypeConfig, Vec<u8>>;
+pub(super) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 
 /// A manager in the Raft membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +62,12 @@ impl fmt::Debug for Command {
     /// Prints only the size: openraft logs commands in errors, and they contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Command({} bytes)", self.0.len())
+    }
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
     }
 }
 

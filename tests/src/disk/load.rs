@@ -8,11 +8,9 @@ use common::IdGen;
 use manager::raft::RaftId;
 use manager::raft::log_store::{LogError, LogStore};
 use manager::raft::snapshot_store::{SnapshotError, SnapshotStore};
-use manager::raft::types::{Command, TypeConfig};
+use manager::raft::types::{Command, Entry, LeaderId, LogId, SnapshotMeta, Vote};
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
-use openraft::{
-    CommittedLeaderId, Entry, EntryPayload, LogId, RaftLogReader as _, SnapshotMeta, Vote,
-};
+use openraft::{EntryPayload, RaftLogReader as _};
 use runtime::autolock::KeyFiles;
 use runtime::store::{Store, StoreError, Tree};
 use std::path::{Path, PathBuf};
@@ -124,6 +122,8 @@ impl Node {
         let log = &mut self.log;
         let state = log.get_log_state().await.map_err(|it| not_opened(&it))?;
         let entries = log
+            .get_log_reader()
+            .await
             .try_get_log_entries(..)
             .await
             .map_err(|it| not_opened(&it))?;
@@ -135,7 +135,12 @@ impl Node {
                 )));
             }
         }
-        let vote = log.read_vote().await.map_err(|it| not_opened(&it))?;
+        let vote = log
+            .get_log_reader()
+            .await
+            .read_vote()
+            .await
+            .map_err(|it| not_opened(&it))?;
         let committed = log.read_committed().await.map_err(|it| not_opened(&it))?;
         let mut counters = [0; COUNTERS];
         for (counter, value) in counters.iter_mut().enumerate() {
@@ -295,7 +300,8 @@ impl LogWriter<'_> {
         };
         self.entries.truncate(left);
         self.notes.write(&Note::TruncateTried(since.index))?;
-        Ok(self.log.truncate(log_id(since)).await?)
+        let last_kept = self.entries.iter().last().copied().map(log_id);
+        Ok(self.log.truncate_after(last_kept).await?)
     }
 
     async fn purge(&mut self) -> anyhow::Result<()> {
@@ -335,7 +341,6 @@ async fn save_snapshots(
         };
         let meta = SnapshotMeta {
             last_log_id: Some(log_id(of)),
-            snapshot_id: next.to_string(),
             ..SnapshotMeta::default()
         };
         notes.write(&Note::SnapshotTried(of))?;
@@ -371,14 +376,17 @@ fn counter_key(counter: usize) -> &'static [u8] {
     [b"first".as_slice(), b"second"][counter]
 }
 
-fn log_id(position: LogPosition) -> LogId<RaftId> {
+fn log_id(position: LogPosition) -> LogId {
     LogId::new(
-        CommittedLeaderId::new(position.term, RaftId::default()),
+        LeaderId {
+            term: position.term,
+            node_id: RaftId::default(),
+        },
         position.index,
     )
 }
 
-fn position(log_id: LogId<RaftId>) -> LogPosition {
+fn position(log_id: LogId) -> LogPosition {
     LogPosition {
         term: log_id.leader_id.term,
         index: log_id.index,
@@ -386,7 +394,7 @@ fn position(log_id: LogId<RaftId>) -> LogPosition {
 }
 
 /// The position determines content and size, so that notes are short.
-fn entry(position: LogPosition) -> Entry<TypeConfig> {
+fn entry(position: LogPosition) -> Entry {
     let mut rng = rng_at(position);
     let bytes = [10, 500, 3_900, 4_200, 9_000][rng.below(5) as usize];
     let command = Command::from(random_bytes(&mut rng, bytes));

@@ -1,5 +1,6 @@
 //! One daemon with its own thread and tokio runtime, so that a test can kill it like a process.
 
+use manager::raft::SnapshotThreshold;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -34,6 +35,8 @@ pub struct Node {
     data_dir: PathBuf,
     run_dir: PathBuf,
     engine: FakeEngine,
+    /// It counts from the next start.
+    pub snapshot_threshold: SnapshotThreshold,
     daemon: Option<RunningDaemon>,
 }
 
@@ -66,6 +69,7 @@ impl Node {
             data_dir,
             run_dir,
             engine,
+            snapshot_threshold: SnapshotThreshold::default(),
             daemon: None,
         }
     }
@@ -158,6 +162,7 @@ impl Node {
         let daemon = Daemon {
             options,
             engine: self.engine.clone(),
+            snapshot_threshold: self.snapshot_threshold,
             local_role,
             shutdown,
             commands,
@@ -258,6 +263,7 @@ impl Drop for Node {
 struct Daemon {
     options: DaemonOptions,
     engine: FakeEngine,
+    snapshot_threshold: SnapshotThreshold,
     local_role: watch::Sender<LocalRole>,
     shutdown: oneshot::Receiver<ShutdownReason>,
     commands: mpsc::Receiver<DaemonCommand>,
@@ -279,6 +285,7 @@ impl Daemon {
             local_role,
             shutdown,
             commands,
+            snapshot_threshold,
         } = self;
         let result = runtime.block_on(async move {
             let engine = move || engine.clone();
@@ -290,10 +297,9 @@ impl Daemon {
                 }
             };
             let environment = NodeEnvironment { engine, shutdown };
+            let daemon = skep::daemon::serve(options, environment, local_role, snapshot_threshold);
             tokio::select! {
-                result = Box::pin(skep::daemon::serve(options, environment, local_role)) => {
-                    result
-                }
+                result = Box::pin(daemon) => result,
                 () = run_commands(commands) => Ok(()),
             }
         });

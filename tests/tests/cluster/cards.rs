@@ -97,7 +97,7 @@ impl Home {
             let all_vote = ids
                 .iter()
                 .all(|it| leader.is_voter(it.node) && leader.member_on(it.node) == Some(*it));
-            all_vote && !leader.voters().is_joint
+            all_vote && leader.committed_membership_version().is_some()
         };
 
         self.cluster

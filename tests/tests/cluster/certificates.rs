@@ -107,18 +107,18 @@ async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
         ),
         (
             "snapshot",
-            raft.install_snapshot(v1::RaftMessage::default())
+            raft.install_snapshot(tokio_stream::once(v1::RaftMessage::default()))
                 .await
                 .map(drop),
         ),
         (
             "pre-vote",
-            raft.pre_vote(v1::PreVoteRequest::default()).await.map(drop),
+            raft.pre_vote(v1::RaftMessage::default()).await.map(drop),
         ),
         ("add a learner", raft.add_learner(learner).await.map(drop)),
         (
             "transfer the leadership",
-            raft.transfer_leadership(v1::TransferLeadershipRequest::default())
+            raft.transfer_leadership(v1::RaftMessage::default())
                 .await
                 .map(drop),
         ),

@@ -7,7 +7,7 @@ use agent::engine::fake::Call;
 use agent::node::ShutdownReason;
 use proto::v1;
 use proto::v1::node_status::State;
-use tests::inprocess::{Client, Cluster, Node};
+use tests::inprocess::{Client, Cluster, Node, WAIT_LIMIT};
 
 /// How a daemon fails.
 #[derive(Debug, Clone, Copy)]
@@ -79,12 +79,41 @@ async fn a_manager_that_hangs_for_a_second_reconnects() {
         cluster.node(paused).resume();
         cluster.wait_healthy().await;
         let name = cluster.nodes()[paused].name().to_owned();
-        let written = cluster
-            .client(paused)
-            .put_label(&name, "paused", "once")
+
+        // An election that the pause has caused may still be running.
+        let can_write = async |it: &Cluster| {
+            it.client(paused)
+                .put_label(&name, "paused", "once")
+                .await
+                .is_ok()
+        };
+        cluster
+            .wait_for("the resumed manager forwards a write", can_write)
             .await;
-        written.expect("the resumed manager forwards a write");
     }
+}
+
+/// openraft accepts no write while it waits for the successor.
+#[tokio::test]
+async fn a_transfer_to_a_manager_that_has_just_died_is_given_up() {
+    let mut cluster = Cluster::formed(2, 0).await;
+    let leader = cluster.wait_leader().await;
+    let handle = cluster.nodes()[leader]
+        .manager(Clone::clone)
+        .expect("it is a manager");
+
+    cluster.node(1 - leader).kill();
+    let transfer = tokio::time::timeout(WAIT_LIMIT, handle.transfer_leadership());
+    transfer.await.expect("the transfer ends");
+    cluster.start(1 - leader).await;
+
+    let can_write = async |it: &Cluster| {
+        it.client(leader)
+            .put_label("n1", "zone", "north")
+            .await
+            .is_ok()
+    };
+    cluster.wait_for("a write is confirmed", can_write).await;
 }
 
 /// The connection to the leader stays open, but the leader does not respond.

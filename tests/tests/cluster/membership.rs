@@ -11,8 +11,8 @@ use tonic::Code;
 /// The positions of the Raft voters, according to the leader. It is `None` while they change.
 fn voters(cluster: &Cluster) -> Option<BTreeSet<usize>> {
     let leader = &cluster.nodes()[cluster.leader()?];
-    let members = leader.manager(|it| it.raft_node().voters())?;
-    let voters = (!members.is_joint).then_some(members.voters)?;
+    let voters = leader.manager(|it| it.raft_node().voters().voters)?;
+    leader.manager(|it| it.raft_node().committed_membership_version())??;
     let position = |node: &NodeId| {
         let is_it = |it: &&tests::inprocess::Node| it.id() == Some(*node);
         cluster

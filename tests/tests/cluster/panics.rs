@@ -3,9 +3,9 @@
 use manager::cluster::ClusterHandle;
 use manager::cluster::leader::LeaderHandle;
 use manager::raft::log_store::LogStore;
-use manager::raft::types::Command;
+use manager::raft::types::{Command, Entry, LogId};
+use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
-use openraft::{Entry, EntryPayload, LogId};
 use proto::v1;
 use runtime::autolock::KeyFiles;
 use runtime::store::Store;

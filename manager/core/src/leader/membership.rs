@@ -21,8 +21,6 @@ pub struct Voters {
     pub answering: BTreeSet<NodeId>,
     /// Voters and learners that have lost entries which they had acknowledged.
     pub reverted: BTreeSet<NodeId>,
-    /// Joint consensus: a quorum needs a majority of the old voters and one of the new voters.
-    pub is_joint: bool,
 }
 
 impl Voters {
@@ -39,8 +37,6 @@ impl Voters {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Completes the change that an earlier leader has begun.
-    LeaveJointConsensus,
     /// The voter to remove is the leader itself, so another voter has to lead first.
     TransferLeadership,
     RemoveVoter(NodeId),
@@ -67,10 +63,6 @@ fn is_manager(state: &State, id: NodeId) -> bool {
 /// Returns the next membership change. It never adds a learner: managers request that when they
 /// join.
 pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
-    if raft.is_joint {
-        return Some(MembershipChange::LeaveJointConsensus);
-    }
-
     let leaving = raft
         .voters
         .iter()
@@ -165,7 +157,6 @@ mod tests {
             lags: learners.iter().map(|it| (NodeId(*it), lag(it))).collect(),
             answering: set(answering),
             reverted: BTreeSet::new(),
-            is_joint: false,
         };
         next_step(&state, &raft)
     }
@@ -191,18 +182,6 @@ mod tests {
             Some(MembershipChange::RemoveLearner(NodeId(4)))
         );
         assert_eq!(step(&[], &[1], &[], &[]), None);
-    }
-
-    #[test]
-    fn an_interrupted_change_is_completed_first() {
-        let raft = Voters {
-            is_joint: true,
-            ..Voters::default()
-        };
-        assert_eq!(
-            next_step(&State::default(), &raft),
-            Some(MembershipChange::LeaveJointConsensus)
-        );
     }
 
     #[test]

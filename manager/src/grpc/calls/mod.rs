@@ -244,18 +244,18 @@ table::calls! {
             = raft::append, Managers, Local, Privileged;
         vote(RaftMessage) -> RaftMessage
             = raft::vote, Managers, Local, Privileged;
-        install_snapshot(RaftMessage) -> RaftMessage
+        install_snapshot(Streaming<RaftMessage>) -> RaftMessage
             = raft::install_snapshot, Managers, Local, Privileged;
         heartbeats(Streaming<RaftHeartbeatRequest>) -> Replies<RaftHeartbeatResponse>
             as HeartbeatsStream
             = raft::heartbeats, Managers, Local, Privileged;
-        pre_vote(PreVoteRequest) -> PreVoteResponse
+        pre_vote(RaftMessage) -> RaftMessage
             = raft::pre_vote, Managers, Local, Privileged;
         add_learner(AddLearnerRequest) -> AddLearnerResponse
             = raft::add_learner, Managers, Local, Privileged;
         get_quorum(QuorumRequest) -> QuorumResponse
             = raft::get_quorum, Unauthenticated, Local, OnlyReads;
-        transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipResponse
+        transfer_leadership(RaftMessage) -> RaftMessage
             = raft::transfer_leadership, Managers, Local, Privileged;
     }
 

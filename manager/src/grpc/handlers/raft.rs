@@ -6,7 +6,7 @@ use crate::cluster::voters::{self, Admission, Learner};
 use crate::grpc::access;
 use crate::grpc::context::{Context, Services};
 use crate::grpc::errors::{Replies, Reply, invalid};
-use crate::raft::{Leadership, RaftId, RaftNode};
+use crate::raft::{Leadership, RaftId, RaftNode, RequestKind};
 use common::id::StoreId;
 use futures_util::StreamExt as _;
 use proto::v1::{self, RaftHeartbeatRequest, RaftHeartbeatResponse, RaftMessage};
@@ -14,27 +14,44 @@ use runtime::tls::Caller;
 use tonic::{Status, Streaming};
 
 pub(crate) async fn append(call: &Context, request: RaftMessage) -> Reply<RaftMessage> {
-    let raft_node = recipient(call.cluster(), request.to_store)?;
-    let payload = raft_node
-        .on_append(&request.payload)
-        .await
-        .map_err(invalid)?;
-    Ok(response(payload))
+    answer(call, RequestKind::Append, request).await
+}
+
+pub(crate) async fn pre_vote(call: &Context, request: RaftMessage) -> Reply<RaftMessage> {
+    answer(call, RequestKind::PreVote, request).await
 }
 
 pub(crate) async fn vote(call: &Context, request: RaftMessage) -> Reply<RaftMessage> {
-    let raft_node = recipient(call.cluster(), request.to_store)?;
-    let payload = raft_node.on_vote(&request.payload).await.map_err(invalid)?;
-    Ok(response(payload))
+    answer(call, RequestKind::Vote, request).await
 }
 
-pub(crate) async fn install_snapshot(call: &Context, request: RaftMessage) -> Reply<RaftMessage> {
+pub(crate) async fn transfer_leadership(
+    call: &Context,
+    request: RaftMessage,
+) -> Reply<RaftMessage> {
+    answer(call, RequestKind::TransferLeadership, request).await
+}
+
+async fn answer(call: &Context, kind: RequestKind, request: RaftMessage) -> Reply<RaftMessage> {
     let raft_node = recipient(call.cluster(), request.to_store)?;
-    let payload = raft_node
-        .on_snapshot(&request.payload)
-        .await
-        .map_err(invalid)?;
-    Ok(response(payload))
+    let payload = raft_node.on_request(kind, &request.payload).await;
+    payload.map(response).map_err(invalid)
+}
+
+pub(crate) async fn install_snapshot(
+    call: &Context,
+    mut messages: Streaming<RaftMessage>,
+) -> Reply<RaftMessage> {
+    let header = messages.message().await?.unwrap_or_default();
+    let raft_node = recipient(call.cluster(), header.to_store)?;
+
+    let mut data = Vec::new();
+    while let Some(chunk) = messages.message().await? {
+        data.extend(chunk.payload);
+    }
+
+    let payload = raft_node.on_snapshot(&header.payload, data).await;
+    payload.map(response).map_err(invalid)
 }
 
 pub(crate) async fn heartbeats(
@@ -66,13 +83,6 @@ fn answer_heartbeat(
         ));
     }
     Ok(recipient(&cluster, heartbeat.to_store)?.on_heartbeat(&heartbeat))
-}
-
-pub(crate) async fn pre_vote(
-    call: &Context,
-    request: v1::PreVoteRequest,
-) -> Reply<v1::PreVoteResponse> {
-    Ok(recipient(call.cluster(), request.to_store)?.on_pre_vote(&request))
 }
 
 pub(crate) async fn add_learner(
@@ -115,15 +125,6 @@ pub(crate) async fn get_quorum(call: &Context, _: v1::QuorumRequest) -> Reply<v1
         has_quorum,
         membership_version: raft_node.membership_version().map(Into::into),
     })
-}
-
-pub(crate) async fn transfer_leadership(
-    call: &Context,
-    _: v1::TransferLeadershipRequest,
-) -> Reply<v1::TransferLeadershipResponse> {
-    let started = call.cluster().raft_node().on_transfer_leadership().await;
-    started.map_err(|error| Status::unavailable(error.to_string()))?;
-    Ok(v1::TransferLeadershipResponse {})
 }
 
 /// Returns this manager's Raft node, if it has the store for which a request is meant.

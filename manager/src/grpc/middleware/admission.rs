@@ -54,6 +54,10 @@ pub(super) async fn admit(
     }
 
     let cluster = local_manager(local_role)?;
+    if rule.target != CallTarget::Local && !request.headers().contains_key(FORWARDED) {
+        cluster.raft_node().wait_for_end_of_transfer().await;
+    }
+
     let state = cluster.state();
     let author = author(&state, cluster.node(), &client, rule)?;
     let mut author = author.map(|it| with_caller(it, request.headers()));

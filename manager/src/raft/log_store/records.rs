@@ -1,10 +1,9 @@
 //! The format of log entries on disk. An entry is encrypted as a whole, bound to its index, and
 //! split into pieces of the store's maximum value size.
 
-use crate::raft::RaftId;
 use crate::raft::scan::scan;
-use crate::raft::types::TypeConfig;
-use openraft::{Entry, EntryPayload, LogId};
+use crate::raft::types::{Entry, LogId};
+use openraft::EntryPayload;
 use runtime::codec::{CodecError, SealContext};
 use runtime::store::{KeyRange, Record, Store, StoreError, Tree, VALUE_BYTES_MAX, Write};
 use serde::{Deserialize, Serialize};
@@ -22,9 +21,9 @@ const PAGE_RECORDS: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Bounds {
-    pub(super) purged: Option<LogId<RaftId>>,
+    pub(super) purged: Option<LogId>,
     /// It may be older than the last committed entry, never newer.
-    pub(super) committed: Option<LogId<RaftId>>,
+    pub(super) committed: Option<LogId>,
     /// Entries before this index were synced before these bounds were written.
     pub(super) durable_end: u64,
 }
@@ -32,7 +31,7 @@ pub(super) struct Bounds {
 /// Adds the entry's pieces to a batch of writes, and returns its size in memory.
 pub(super) fn encode(
     store: &Store,
-    entry: &Entry<TypeConfig>,
+    entry: &Entry,
     writes: &mut Vec<Write>,
 ) -> Result<usize, StoreError> {
     let index = entry.log_id.index;
@@ -56,7 +55,7 @@ pub(super) fn encode(
 }
 
 /// Returns the size of an entry in memory. On the disk, large entries are compressed.
-fn bytes_in_memory(entry: &Entry<TypeConfig>, sealed: &[u8]) -> usize {
+fn bytes_in_memory(entry: &Entry, sealed: &[u8]) -> usize {
     let EntryPayload::Normal(command) = &entry.payload else {
         return sealed.len();
     };
@@ -111,7 +110,7 @@ fn parse_key(key: &[u8]) -> Key {
 
 #[derive(Debug)]
 pub(super) struct StoredEntry {
-    pub(super) entry: Entry<TypeConfig>,
+    pub(super) entry: Entry,
     pub(super) bytes: usize,
 }
 

@@ -1,10 +1,9 @@
 //! Recovers the log at start, after a crash or a clean stop.
 
 use super::records::{self, BOUNDS_KEY, Bounds, Defect, ScannedEntry, StoredEntry, VOTE_KEY};
-use super::{LogError, LogReader, LogStore};
-use crate::raft::RaftId;
+use super::{LogError, LogReader, LogStore, VoteWrite};
 use crate::raft::log_cache::LogCache;
-use openraft::{LogId, Vote};
+use crate::raft::types::LogId;
 use runtime::codec::CodecError;
 use runtime::store::{Store, Tree};
 use std::ops::Range;
@@ -16,7 +15,7 @@ impl LogStore {
     /// Reads the whole log once. A torn end is truncated; damage before it is an error. Everything
     /// that can be read after opening the disk is durable.
     pub fn open(store: Store) -> Result<LogStore, LogError> {
-        let vote = store.read(Tree::RaftState, VOTE_KEY)?.map(reset_committed);
+        let vote = store.read(Tree::RaftState, VOTE_KEY)?;
         let bounds: Bounds = store.read(Tree::RaftState, BOUNDS_KEY)?.unwrap_or_default();
         let begin = bounds.purged.map_or(0, |it| it.index + 1);
 
@@ -59,14 +58,15 @@ impl LogStore {
         }
 
         Ok(LogStore {
-            vote,
+            vote_write: watch::Sender::new(VoteWrite::None),
             purged: bounds.purged,
             committed: bounds.committed.min(last),
-            last: watch::Sender::new(last),
+            last,
             durable_end: Arc::new(AtomicU64::new(end)),
             reader: LogReader {
                 store,
                 cache: Arc::new(RwLock::new(cache)),
+                vote: watch::Sender::new(vote),
             },
         })
     }
@@ -78,22 +78,9 @@ fn delete_durably(store: &Store, indexes: Range<u64>) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Resets the flag that this manager won the election. With it, openraft would continue as the
-/// leader right after a restart, with an old state, and maybe beside a new leader.
-fn reset_committed(vote: Vote<RaftId>) -> Vote<RaftId> {
-    Vote {
-        committed: false,
-        ..vote
-    }
-}
-
 /// Accepts only the entry that follows the last one, and only if its term is not older. An entry of
 /// an older term is left over from an interrupted truncation.
-fn check(
-    found: ScannedEntry,
-    expected: u64,
-    last: Option<LogId<RaftId>>,
-) -> Result<StoredEntry, Defect> {
+fn check(found: ScannedEntry, expected: u64, last: Option<LogId>) -> Result<StoredEntry, Defect> {
     if found.index != expected {
         return Err(Defect::Missing);
     }

@@ -1,7 +1,8 @@
 //! Tests of the snapshot store. `log_store/tests/crash.rs` tests it with random crashes.
 
 use super::*;
-use openraft::CommittedLeaderId;
+use crate::raft::RaftId;
+use crate::raft::types::{LeaderId, Peer};
 use runtime::codec::SealKey;
 use runtime::store::{Disk as _, FakeDisk, Fault, Loss, WriterThread};
 
@@ -11,13 +12,15 @@ fn open(disk: &FakeDisk) -> (SnapshotStore, WriterThread) {
     (SnapshotStore::open(store).unwrap(), thread)
 }
 
-fn meta(index: u64) -> SnapshotMeta<RaftId, Peer> {
+fn meta(index: u64) -> SnapshotMeta {
     SnapshotMeta {
         last_log_id: Some(LogId::new(
-            CommittedLeaderId::new(1, RaftId::from(1)),
+            LeaderId {
+                term: 1,
+                node_id: RaftId::from(1),
+            },
             index,
         )),
-        snapshot_id: index.to_string(),
         ..SnapshotMeta::default()
     }
 }
@@ -159,7 +162,7 @@ fn the_snapshot_format_is_stable() {
         address: "10.0.0.1:7373".parse().unwrap(),
     };
     let peers = std::collections::BTreeMap::from([(RaftId::from(1), peer)]);
-    let membership = openraft::Membership::new(vec![[RaftId::from(1)].into()], peers);
+    let membership = openraft::Membership::new(vec![[RaftId::from(1)].into()], peers).unwrap();
     let last_membership = openraft::StoredMembership::new(meta(3).last_log_id, membership);
     let pointer = Pointer {
         generation: 2,
@@ -185,6 +188,6 @@ fn the_snapshot_format_is_stable() {
         encoded, golden,
         "the written format of snapshots has changed"
     );
-    let read: (Pointer, SnapshotMeta<RaftId, Peer>) = codec::decode(&golden).unwrap();
+    let read: (Pointer, SnapshotMeta) = codec::decode(&golden).unwrap();
     assert_eq!(read, stored, "old snapshots are read differently");
 }

@@ -3,9 +3,8 @@
 
 use super::*;
 use crate::raft::snapshot_store::SnapshotStore;
-use crate::raft::types::Peer;
+use crate::raft::types::SnapshotMeta;
 use common::IdGen;
-use openraft::SnapshotMeta;
 use std::collections::BTreeMap;
 use tokio::task::JoinSet;
 
@@ -14,20 +13,20 @@ const SEEDS: u64 = 300;
 const SEEDS_VARIABLE: &str = "SKEP_CRASH_SEEDS";
 const RESTARTS: usize = 5;
 
-type Snapshot = (SnapshotMeta<RaftId, Peer>, Vec<u8>);
+type Snapshot = (SnapshotMeta, Vec<u8>);
 
 /// The acknowledged writes, and the writes that were tried since.
 #[derive(Default)]
 struct ExpectedState {
     term: u64,
-    vote: Option<Vote<RaftId>>,
-    vote_tried: Option<Vote<RaftId>>,
+    vote: Option<Vote>,
+    vote_tried: Option<Vote>,
     /// Entries that must be found.
-    entries: BTreeMap<u64, Entry<TypeConfig>>,
+    entries: BTreeMap<u64, Entry>,
     /// Entries that may be found, by term and index.
-    tried: BTreeMap<(u64, u64), Entry<TypeConfig>>,
-    purged: Option<LogId<RaftId>>,
-    purged_tried: Option<LogId<RaftId>>,
+    tried: BTreeMap<(u64, u64), Entry>,
+    purged: Option<LogId>,
+    purged_tried: Option<LogId>,
     snapshot: Option<Snapshot>,
     snapshot_tried: Option<Snapshot>,
 }
@@ -61,7 +60,7 @@ impl SimulatedNode {
             }
             Err(error) => panic!("{error}"),
         };
-        let vote = log.read_vote().await.unwrap();
+        let vote = log.reader.read_vote().await.unwrap();
         assert!(
             vote == expected.vote || vote == expected.vote_tried,
             "{vote:?}"
@@ -104,7 +103,7 @@ impl SimulatedNode {
         let first = self.expected.next_index();
         let count = 1 + self.random.below(4);
         let sizes = [10, 500, 3_900, 4_200, 9_000];
-        let entries: Vec<Entry<TypeConfig>> = (first..first + count)
+        let entries: Vec<Entry> = (first..first + count)
             .map(|index| {
                 let size = sizes[usize::try_from(self.random.below(5)).unwrap()];
                 entry(self.expected.term, index, size)
@@ -141,10 +140,11 @@ impl SimulatedNode {
             return Ok(());
         };
         let since = last - self.random.below(self.expected.entries.len() as u64).min(3);
-        let cut = self.expected.entries.split_off(&since);
+        self.expected.entries.retain(|index, _| *index < since);
+        let last_kept = self.expected.entries.values().last().map(|it| it.log_id);
         self.expected.term += 1;
         self.log
-            .truncate(cut[&since].log_id)
+            .truncate_after(last_kept)
             .await
             .map_err(|_| PowerCut)?;
         assert!(indexes(&mut self.log, since..u64::MAX).await.is_empty());
@@ -171,7 +171,6 @@ impl SimulatedNode {
         let index = last.map_or(0, |it| it.index + 1);
         let meta = SnapshotMeta {
             last_log_id: Some(log_id(self.expected.term, index)),
-            snapshot_id: index.to_string(),
             ..SnapshotMeta::default()
         };
         let bytes = usize::try_from(self.random.below(20_000)).unwrap();
@@ -214,7 +213,7 @@ impl ExpectedState {
             self.purged <= purged && purged <= self.purged_tried,
             "{purged:?}"
         );
-        let found = log.try_get_log_entries(..).await.unwrap();
+        let found = log.reader.try_get_log_entries(..).await.unwrap();
         let begin = purged.map_or(0, |it| it.index + 1);
         for (index, entry) in (begin..).zip(&found) {
             assert_eq!(entry.log_id.index, index, "a gap in the log");
@@ -226,7 +225,7 @@ impl ExpectedState {
             state.last_log_id,
             found.last().map(|it| it.log_id).max(purged)
         );
-        let found: BTreeMap<u64, Entry<TypeConfig>> =
+        let found: BTreeMap<u64, Entry> =
             found.into_iter().map(|it| (it.log_id.index, it)).collect();
         for (index, entry) in &self.entries {
             assert_eq!(

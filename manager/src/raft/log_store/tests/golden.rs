@@ -40,8 +40,8 @@ fn the_log_format_is_stable() {
             )
         })
         .into();
-    let membership = Membership::new(vec![[RaftId::from(1)].into()], peers);
-    let entries: [Entry<TypeConfig>; 3] = [
+    let membership = Membership::new(vec![[RaftId::from(1)].into()], peers).unwrap();
+    let entries: [Entry; 3] = [
         Entry {
             log_id: log_id(1, 0),
             payload: EntryPayload::Membership(membership),

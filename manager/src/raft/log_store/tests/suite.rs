@@ -2,88 +2,78 @@
 
 use super::*;
 use crate::raft::snapshot_store::SnapshotStore;
-use crate::raft::types::{ApplyResult, Peer};
-use openraft::storage::RaftStateMachine;
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{RaftSnapshotBuilder, Snapshot, SnapshotMeta, StoredMembership};
+use crate::raft::types::{ApplyResult, Snapshot, SnapshotMeta, StoredMembership};
+use futures_util::{Stream, TryStreamExt as _};
+use openraft::RaftSnapshotBuilder;
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::testing::log::{StoreBuilder, Suite};
 use runtime::store::{Disk, SledDisk};
-use std::io::Cursor;
-
-type Failure = StorageError<RaftId>;
 
 /// A state machine whose only state is the ID of the last applied entry.
 #[derive(Clone)]
 struct Machine {
-    applied: Option<LogId<RaftId>>,
-    membership: StoredMembership<RaftId, Peer>,
+    applied: Option<LogId>,
+    membership: StoredMembership,
     snapshots: SnapshotStore,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Machine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, Failure> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let data = runtime::codec::encode(&self.applied).unwrap();
         let meta = SnapshotMeta {
             last_log_id: self.applied,
             last_membership: self.membership.clone(),
-            snapshot_id: "built".to_owned(),
         };
         self.snapshots.save(meta.clone(), &data).await.unwrap();
         Ok(Snapshot {
             meta,
-            snapshot: Box::new(Cursor::new(data)),
+            snapshot: data,
         })
     }
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = Machine;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<RaftId>>, StoredMembership<RaftId, Peer>), Failure> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<ApplyResult>, Failure>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let apply = |entry: Entry<TypeConfig>| {
+        while let Some((entry, responder)) = entries.try_next().await? {
             self.applied = Some(entry.log_id);
             if let EntryPayload::Membership(membership) = entry.payload {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
             }
-            ApplyResult::default()
-        };
-        Ok(entries.into_iter().map(apply).collect())
+            if let Some(responder) = responder {
+                responder.send(ApplyResult::default());
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Machine {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, Failure> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<RaftId, Peer>,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), Failure> {
-        let data = snapshot.into_inner();
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
         self.applied = runtime::codec::decode(&data).unwrap();
         self.membership = meta.last_membership.clone();
         self.snapshots.save(meta.clone(), &data).await.unwrap();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, Failure> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let stored = self.snapshots.load().unwrap();
         Ok(stored.map(|(meta, data)| Snapshot {
             meta,
-            snapshot: Box::new(Cursor::new(data)),
+            snapshot: data,
         }))
     }
 }
@@ -98,7 +88,10 @@ struct Builder(Kind);
 impl StoreBuilder<TypeConfig, LogStore, Machine, (WriterThread, tempfile::TempDir)> for Builder {
     async fn build(
         &self,
-    ) -> Result<((WriterThread, tempfile::TempDir), LogStore, Machine), Failure> {
+    ) -> Result<
+        ((WriterThread, tempfile::TempDir), LogStore, Machine),
+        openraft::StorageError<TypeConfig>,
+    > {
         let folder = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = match self.0 {
             Kind::Fake => Arc::new(FakeDisk::new()),
@@ -117,12 +110,12 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, (WriterThread, tempfile::TempDi
     }
 }
 
-#[test]
-fn openrafts_suite_passes_in_memory() {
-    Suite::test_all(Builder(Kind::Fake)).unwrap();
+#[tokio::test]
+async fn openrafts_suite_passes_in_memory() {
+    Suite::test_all(Builder(Kind::Fake)).await.unwrap();
 }
 
-#[test]
-fn openrafts_suite_passes_on_sled() {
-    Suite::test_all(Builder(Kind::Sled)).unwrap();
+#[tokio::test]
+async fn openrafts_suite_passes_on_sled() {
+    Suite::test_all(Builder(Kind::Sled)).await.unwrap();
 }
