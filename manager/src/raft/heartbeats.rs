@@ -223,6 +223,28 @@ struct HeartbeatStream {
 }
 
 impl RaftNode {
+    /// Whether a read on this manager has all writes that any leader has confirmed so far.
+    ///
+    /// No other leader can exist yet if the last confirmed heartbeat is younger than the shortest
+    /// election timeout. Otherwise this waits for the next one.
+    pub(crate) async fn confirm_read(&self) -> bool {
+        let asked_at = self.clock.now().at;
+        let mut confirmations = self.heartbeats.confirmed.subscribe();
+
+        while self.leads() && self.is_confirmed_leader() {
+            // A successor does not wait for a timeout.
+            let is_stepping_down = *self.heartbeats.is_stepping_down.borrow();
+            let confirmed_at = self.quorum_at();
+            let is_recent = asked_at < confirmed_at + UNRESPONSIVE_LEADER_TIMEOUT;
+            if confirmed_at > asked_at || is_recent && !is_stepping_down {
+                return true;
+            }
+
+            drop(tokio::time::timeout(HEARTBEAT_PERIOD, confirmations.changed()).await);
+        }
+        false
+    }
+
     pub(super) async fn send_heartbeats_while_leading(self, tasks: Scope) {
         let mut metrics = self.raft.metrics();
         let leads = |it: &Metrics| it.state == ServerState::Leader;

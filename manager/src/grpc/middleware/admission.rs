@@ -105,7 +105,7 @@ pub(super) async fn admit(
         return forward_to_leader(raft_node, request, target).await;
     }
 
-    let is_stale = target == CallTarget::LeaderOrStale && !raft_node.is_confirmed_leader();
+    let is_stale = target == CallTarget::LeaderOrStale && !raft_node.confirm_read().await;
     let stale = is_stale.then_some(LEADER_WITHOUT_QUORUM);
     Ok(Routed::Local { request, stale })
 }
