@@ -549,6 +549,11 @@ impl<C: ContainerEngine> Agent<C> {
             }
             Some(Request::Examine(request)) => return self.examine(requested.id, *request),
             Some(Request::ListWriters(_)) => return self.list_writers(requested.id),
+            Some(Request::Ping(_)) => {
+                let answers = self.session.answers.clone();
+                let pong = std::future::ready(v1::frame::Of::Complete(v1::Empty {}));
+                return self.streams.answer_in_session(requested.id, answers, pong);
+            }
             Some(Request::AccessTask(request)) => {
                 let request = Box::new(task_io::TaskIoRequest {
                     request: request.clone(),

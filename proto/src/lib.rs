@@ -11,7 +11,7 @@ pub mod limits;
 pub use call_failure::CallFailure;
 
 pub mod metadata {
-    /// The leader's address, in the response of a follower to an agent.
+    /// The leader's address, in the response of a follower to an agent, and with its heartbeats.
     pub const LEADER: &str = "skep-leader";
     /// Why the data in a response may be out of date.
     pub const STALE: &str = "skep-stale";

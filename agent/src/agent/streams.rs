@@ -216,6 +216,7 @@ async fn with_images(
         Request::Logs(_)
         | Request::Examine(_)
         | Request::ListWriters(_)
+        | Request::Ping(_)
         | Request::AccessTask(_)
         | Request::Usage(_)
         | Request::LoadHistory(_)

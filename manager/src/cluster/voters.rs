@@ -16,6 +16,7 @@ use runtime::tls::Member;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long to wait before a blocked or failed change of the voters is tried again.
 const VOTERS_RETRY: Duration = Duration::from_millis(500);
@@ -54,6 +55,8 @@ pub(crate) struct Learner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Admission {
     Member,
+    /// A store with this identity has confirmed a heartbeat since the request has arrived.
+    RespondingMember,
     /// Raft has removed this log, or has never had it. It may be from another history.
     LogOutdated,
     /// Only the leader, at this address, can answer. An empty store may know no other manager.
@@ -151,9 +154,15 @@ async fn request_add_learner(
         store: raft_node.id().store.0,
         membership_version: raft_node.membership_version().map(Into::into),
     };
+    let asked_at = Instant::now();
+    let term = raft_node.term();
     let response = client.add_learner(request).await.map_err(CallError::of)?;
 
-    if response.get_ref().is_log_outdated {
+    // Another machine has answered the heartbeat that was meant for this store.
+    let is_clone = response.get_ref().has_confirmed_heartbeat
+        && !raft_node.has_heartbeat_since(asked_at)
+        && raft_node.term() == term;
+    if response.get_ref().is_log_outdated || is_clone {
         raft_node.give_up_log(manager.to_owned());
     }
     Ok(response.into_inner().leader)
@@ -172,13 +181,13 @@ pub(crate) async fn add_learner(
         return Ok(Admission::AskLeader(address));
     }
     if raft_node.member_on(node) == Some(learner.id) {
-        return Ok(Admission::Member);
+        return Ok(check_member(cluster, &learner).await);
     }
 
     let leads = raft_node.leads() && raft_node.is_confirmed_leader();
     let version = raft_node.committed_membership_version();
     if version < learner.membership_version {
-        raft_node.suspect_newer_membership();
+        raft_node.suspect_newer_membership(Some(learner.address));
         return Err(VoterError::NotAuthoritative);
     }
     if !leads || version.is_none() {
@@ -207,6 +216,23 @@ pub(crate) async fn add_learner(
     remove(cluster, node).await?;
     raft_node.add_learner(learner.id, learner.address).await?;
     Ok(Admission::Member)
+}
+
+/// Answers a manager that has the identity of a member. So has a clone of that member's card.
+async fn check_member(cluster: &ClusterHandle, learner: &Learner) -> Admission {
+    let raft_node = cluster.raft_node();
+    if !raft_node.leads() || !raft_node.is_confirmed_leader() {
+        return Admission::Member;
+    }
+
+    let is_own_clone = learner.id == raft_node.id() && learner.address != cluster.start_address;
+    if is_own_clone {
+        Admission::LogOutdated
+    } else if raft_node.confirms_next_heartbeat(learner.id.node).await {
+        Admission::RespondingMember
+    } else {
+        Admission::Member
+    }
 }
 
 /// Removes the member of a node that no longer has its store.

@@ -19,6 +19,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -232,7 +233,7 @@ impl RaftNode {
         let mut confirmations = self.heartbeats.confirmed.subscribe();
 
         while self.leads() && self.is_confirmed_leader() {
-            // A successor does not wait for a timeout.
+            // After a transfer, the next leader has not waited for a timeout.
             let is_stepping_down = *self.heartbeats.is_stepping_down.borrow();
             let confirmed_at = self.quorum_at();
             let is_recent = asked_at < confirmed_at + UNRESPONSIVE_LEADER_TIMEOUT;
@@ -243,6 +244,24 @@ impl RaftNode {
             drop(tokio::time::timeout(HEARTBEAT_PERIOD, confirmations.changed()).await);
         }
         false
+    }
+
+    /// Whether the node confirms a heartbeat that this manager sends from now on.
+    pub(crate) async fn confirms_next_heartbeat(&self, node: NodeId) -> bool {
+        let now = self.clock.now().at;
+        let mut confirmations = self.heartbeats.confirmed.subscribe();
+
+        let next = confirmations.wait_for(|all| all.get(&node).is_some_and(|it| it.sent_at > now));
+        matches!(
+            tokio::time::timeout(HEARTBEAT_TIMEOUT, next).await,
+            Ok(Ok(_))
+        )
+    }
+
+    pub(crate) fn has_heartbeat_since(&self, time: Instant) -> bool {
+        self.heartbeats
+            .last_heartbeat()
+            .is_some_and(|it| it.at >= time)
     }
 
     pub(super) async fn send_heartbeats_while_leading(self, tasks: Scope) {
@@ -296,6 +315,21 @@ impl RaftNode {
         }
     }
 
+    fn own_address(&self) -> Option<SocketAddr> {
+        let id = self.id();
+        let membership = self
+            .raft
+            .metrics()
+            .borrow_watched()
+            .membership_config
+            .clone();
+        Some(
+            self.channels
+                .addresses
+                .of(id.node, membership.get_node(&id)?.address),
+        )
+    }
+
     /// Sends heartbeats to one peer, until a response is late or the heartbeats end.
     fn open_stream(&self, tasks: &Scope, node: NodeId, peer: Peer, term: u64) -> HeartbeatStream {
         let ended = CancellationToken::new();
@@ -333,7 +367,15 @@ async fn exchange(
 ) -> Option<()> {
     let call = async {
         let mut client = raft_node.channels.raft(node, peer.address).await.ok()?;
-        let response = client.heartbeats(ReceiverStream::new(heartbeats)).await;
+
+        // An old image of the peer's card may not have this manager in its state.
+        let mut request = tonic::Request::new(ReceiverStream::new(heartbeats));
+        let address = raft_node.own_address()?.to_string().parse().ok()?;
+        request
+            .metadata_mut()
+            .insert(proto::metadata::LEADER, address);
+
+        let response = client.heartbeats(request).await;
         Some(response.ok()?.into_inner())
     };
     let mut responses = tokio::time::timeout(HEARTBEAT_TIMEOUT, call).await.ok()??;

@@ -8,6 +8,7 @@
 //! - Each request names the store for which it is meant, and no other store answers it.
 //! - The leader removes a member that has lost entries ([`super::acknowledgements`]), and admits
 //!   only empty logs.
+//! - A clone learns from the leader that another machine answers the heartbeats to its store.
 //! - The only voter has no leader that would notice its age, so it asks the other nodes itself.
 //!
 //! A manager whose log turns out to be outdated stops. Its node sets the store aside, and starts
@@ -23,7 +24,9 @@ use common::{IdGen, NodeId};
 use openraft::async_runtime::WatchReceiver as _;
 use runtime::store::{Store, StoreError, Tree};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 const STORE_ID_KEY: &[u8] = b"store-id";
@@ -110,15 +113,20 @@ impl RaftNode {
 
         // The sender is from another history, and would overwrite entries that are committed here.
         if self.is_only_voter() {
-            self.suspect_newer_membership();
+            self.suspect_newer_membership(None);
             return Err(NotTheRecipient);
         }
         Ok(())
     }
 
-    /// Makes the only voter ask the other nodes again.
-    pub fn suspect_newer_membership(&self) {
-        self.suspicion.notify_one();
+    /// Makes the only voter ask the other nodes again, and the node at this address. That one may
+    /// have joined after the time of this manager's state.
+    pub fn suspect_newer_membership(&self, witness: Option<SocketAddr>) {
+        self.witnesses.send_modify(|witnesses| {
+            if witnesses.len() < ASKED_NODES_MAX {
+                witnesses.extend(witness);
+            }
+        });
     }
 
     /// Stops this manager, because the one at this address continues the cluster without its log.
@@ -134,24 +142,29 @@ impl RaftNode {
     /// Gives up the log of the only voter if another manager has a newer membership.
     pub(super) async fn search_newer_membership(&self) {
         let state = self.feed.state();
-        let own = self.id().node;
 
         let mut nodes: Vec<_> = state
             .nodes()
             .filter(|it| it.kind == NodeKind::Full)
             .collect();
         nodes.sort_by_key(|it| it.status.state.is_down());
+        let mut witnesses = BTreeSet::new();
+        self.witnesses.send_if_modified(|it| {
+            witnesses = std::mem::take(it);
+            false
+        });
         let addresses = nodes
             .iter()
             .take(ASKED_NODES_MAX)
-            .map(|it| it.address.to_string());
+            .map(|it| it.address)
+            .chain(witnesses)
+            .map(|it| it.to_string());
 
         let credentials = &self.channels.credentials;
         for (address, answer) in recovery::ask_managers(addresses.collect(), credentials).await {
             let theirs = answer.membership_version.map(MembershipVersion::from);
             let node = NodeId(answer.node);
-            let is_newer =
-                node != own && !state.was_removed(node) && theirs > self.membership_version();
+            let is_newer = !state.was_removed(node) && theirs > self.membership_version();
 
             if is_newer && self.is_only_voter() {
                 return self.give_up_log(address);
@@ -162,6 +175,7 @@ impl RaftNode {
     /// Resolves with the error that stops the manager, once its log is known to be outdated.
     pub(super) async fn wait_until_outdated(self) -> RaftNodeError {
         let mut changes = self.outdated_by.subscribe();
+        let mut suspicions = self.witnesses.subscribe();
         let mut next_search = tokio::time::Instant::now();
 
         loop {
@@ -171,7 +185,7 @@ impl RaftNode {
 
             tokio::select! {
                 _ = changes.changed() => continue,
-                () = self.suspicion.notified() => {}
+                _ = suspicions.changed() => {}
             }
             if self.is_only_voter() {
                 tokio::time::sleep_until(next_search).await;

@@ -24,7 +24,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 /// Calls are not forwarded to a leader whose heartbeats have stopped for this long.
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(2);
@@ -81,8 +81,8 @@ pub struct RaftNode {
     pub(crate) proposer: Proposer,
     pub(crate) clock: ClusterClock,
     pub(super) acknowledgements: Acknowledgements,
-    /// Another node seems to have a newer membership.
-    pub(super) suspicion: Arc<Notify>,
+    /// The nodes that seem to have a newer membership, and have not been asked yet.
+    pub(super) witnesses: watch::Sender<BTreeSet<SocketAddr>>,
     /// The address of a manager that continues the cluster without this log.
     pub(super) outdated_by: watch::Sender<Option<String>>,
 }
@@ -146,7 +146,7 @@ impl RaftNode {
             proposer,
             clock,
             acknowledgements,
-            suspicion: Arc::default(),
+            witnesses: watch::Sender::default(),
             outdated_by: watch::Sender::default(),
         };
 

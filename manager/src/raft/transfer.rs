@@ -25,10 +25,10 @@ impl RaftNode {
         let _announcement = self.heartbeats.announce_transfer();
         sleep(ANNOUNCEMENT_TIME).await;
 
-        let successor = self
-            .successor(&metrics)
+        let next_leader = self
+            .next_leader(&metrics)
             .ok_or(MembershipError::NoOtherVoter)?;
-        let started = self.raft.trigger().transfer_leader(successor).await;
+        let started = self.raft.trigger().transfer_leader(next_leader).await;
         started.map_err(|_| MembershipError::NotElected)?;
 
         if timeout(TRANSFER_LIMIT, self.wait_for_leadership_loss(term))
@@ -56,7 +56,7 @@ impl RaftNode {
     }
 
     /// Returns the voter with the longest log, of those that respond.
-    fn successor(&self, metrics: &Metrics) -> Option<RaftId> {
+    fn next_leader(&self, metrics: &Metrics) -> Option<RaftId> {
         let replicated = |id: &RaftId| metrics.replication.as_ref()?.get(id).copied();
 
         let others = metrics

@@ -18,14 +18,20 @@ use manager_core::requests::joining::check_address;
 use messages::Message;
 use proto::metadata::{LEADER, STREAM};
 use proto::v1;
+use proto::v1::open_stream::Request;
 use runtime::supervisor::OnFailure;
 use runtime::tls::Caller;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
+
+/// A node with a new address waits this long if its previous session has not ended yet.
+const PING_LIMIT: Duration = Duration::from_secs(1);
 
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1);
 
@@ -59,6 +65,7 @@ pub(crate) async fn session(
         let checked = check_address(&cluster.state(), node, hello.address.ip(), source);
         checked.map_err(|error| Status::permission_denied(error.to_string()))?;
     }
+    check_not_clone(cluster, node, hello.address).await?;
 
     let opened = Input::SessionOpened {
         session: id,
@@ -111,11 +118,37 @@ pub(super) fn check_not_older(
         return Ok(());
     }
 
-    raft_node.suspect_newer_membership();
+    raft_node.suspect_newer_membership(None);
     Err(Status::permission_denied(
         "this manager's state is older than what the node has seen, as on an old image of a card: \
          start the other managers, or else run `skep init --force-new-cluster` on this one",
     ))
+}
+
+/// Refuses a node with a new address while its session from the previous one still answers. Two
+/// machines would take the session from each other, and both would run the node's tasks.
+async fn check_not_clone(cluster: &ClusterHandle, node: NodeId, address: SocketAddr) -> Reply<()> {
+    let state = cluster.state();
+    let Some(original) = state.node(node).filter(|it| it.address != address) else {
+        return Ok(());
+    };
+
+    let ping = Request::Ping(v1::Empty {});
+    if cluster
+        .streams()
+        .ask_in_session(node, ping, PING_LIMIT)
+        .await
+        .is_err()
+    {
+        return Ok(());
+    }
+
+    Err(Status::permission_denied(format!(
+        "the machine at {} is connected as {}, so this card is a clone: stop skep, delete \
+         /var/lib/skep, and join with another name",
+        original.address.ip(),
+        original.name
+    )))
 }
 
 /// Merges the leader's commands and the requests for streams. The result ends with the commands,

@@ -105,9 +105,10 @@ pub(crate) async fn add_learner(
     let admission = voters::add_learner(call.cluster(), learner).await?;
     Ok(v1::AddLearnerResponse {
         is_log_outdated: admission == Admission::LogOutdated,
+        has_confirmed_heartbeat: admission == Admission::RespondingMember,
         leader: match admission {
             Admission::AskLeader(address) => Some(address.to_string()),
-            Admission::Member | Admission::LogOutdated => None,
+            Admission::Member | Admission::RespondingMember | Admission::LogOutdated => None,
         },
     })
 }

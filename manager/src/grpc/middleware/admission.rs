@@ -13,7 +13,7 @@ use common::NodeId;
 use common::node::Role;
 use http::{HeaderMap, HeaderValue, Request};
 use manager_core::state::{State, lookup};
-use proto::metadata::CALLER;
+use proto::metadata::{CALLER, LEADER};
 use runtime::autolock;
 use runtime::net::{Client, user_name};
 use runtime::tls::{Caller, Member};
@@ -99,6 +99,14 @@ pub(super) async fn admit(
     let raft_node = cluster.raft_node();
     let leads = raft_node.leads();
     if leads && rule.access != Access::Unauthenticated && is_unknown_node(&state, caller) {
+        // This manager may be an old image, from before the caller has joined.
+        if has_manager_certificate(caller) {
+            let address = request
+                .headers()
+                .get(LEADER)
+                .and_then(|it| it.to_str().ok()?.parse().ok());
+            raft_node.suspect_newer_membership(address);
+        }
         return Err(Status::permission_denied(UNKNOWN_NODE));
     }
     if target != CallTarget::Local && !leads {
