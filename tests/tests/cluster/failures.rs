@@ -93,7 +93,7 @@ async fn a_manager_that_hangs_for_a_second_reconnects() {
     }
 }
 
-/// openraft accepts no write while it waits for the successor.
+/// openraft accepts no write while it waits for the next leader.
 #[tokio::test]
 async fn a_transfer_to_a_manager_that_has_just_died_is_given_up() {
     let mut cluster = Cluster::formed(2, 0).await;

@@ -2,12 +2,12 @@
 //! are fake.
 
 mod alerts;
-mod cards;
 mod certificates;
 mod configs;
 mod failures;
 mod forming;
 mod joining;
+mod lives;
 mod membership;
 mod panics;
 mod quorum;
