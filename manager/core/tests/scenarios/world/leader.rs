@@ -1,8 +1,12 @@
 //! Network outages, pauses and returning nodes, with the real leader. The agents obey at once.
 
+#[path = "../failover/jobs.rs"]
 mod jobs;
+#[path = "../failover/outages.rs"]
 mod outages;
+#[path = "../failover/overload.rs"]
 mod overload;
+#[path = "../failover/rebalancing.rs"]
 mod rebalancing;
 
 use crate::invariants;

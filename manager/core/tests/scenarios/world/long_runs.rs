@@ -1,9 +1,13 @@
 //! Simulates autoscaling, schedules and alerts over hours or a year. The planner and the state are
 //! real, and the agents obey at once.
 
+#[path = "../over_time/alerts.rs"]
 mod alerts;
+#[path = "../over_time/autoscaling.rs"]
 mod autoscaling;
+#[path = "../over_time/schedules.rs"]
 mod schedules;
+#[path = "../over_time/traffic.rs"]
 mod traffic;
 
 use common::container::ContainerSpec;
