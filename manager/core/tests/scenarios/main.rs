@@ -12,7 +12,6 @@ mod dependencies;
 mod disconnect;
 mod domains;
 mod failed_updates;
-#[path = "world/leader.rs"]
 mod failover;
 mod feature_levels;
 mod homes;
@@ -29,7 +28,6 @@ mod liveness;
 mod log_reader;
 mod networks;
 mod new_cluster;
-#[path = "world/long_runs.rs"]
 mod over_time;
 mod plan;
 mod replications;

@@ -1,6 +1,6 @@
 //! Jobs and migrations on a node that stops responding.
 
-use super::{Cluster, spec};
+use crate::world::{World, spec};
 use common::service::schedule::{RunState, Schedule};
 use common::service::{Mode, RestartCondition, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::status::Progress;
@@ -17,11 +17,11 @@ const ONCE: Mode = Mode::ReplicatedJob {
     concurrent_max: 0,
 };
 
-fn on_rasp3(mut spec: ServiceSpec) -> Cluster {
+fn on_rasp3(mut spec: ServiceSpec) -> World {
     let is_scheduled = spec.schedule.is_some();
     Arc::make_mut(&mut spec.task).constraints = vec!["node.role==worker".parse().expect("valid")];
 
-    let mut cluster = Cluster::new(2, 1);
+    let mut cluster = World::with_leader(2, 1);
     cluster.deploy(spec);
     if is_scheduled {
         let run = requests::schedule::run_now(&cluster.state, "job");
@@ -51,7 +51,7 @@ fn migration() -> ServiceSpec {
     spec
 }
 
-fn task_on(cluster: &Cluster, node: u64) -> Option<TaskId> {
+fn task_on(cluster: &World, node: u64) -> Option<TaskId> {
     cluster
         .running("job")
         .find(|it| it.placement.node() == Some(NodeId(node)))
@@ -72,7 +72,7 @@ fn a_short_pause_neither_stops_a_job_nor_starts_it_twice() {
 
             cluster.cut(&[3]);
             if let Some(other) = task_on(&cluster, 4) {
-                cluster.report(other, Observation::of(TaskState::Complete));
+                cluster.report_to_leader(other, Observation::of(TaskState::Complete));
             }
             cluster.run(pause);
             assert!(!cluster.state.is_up(NodeId(3)), "it must get no traffic");
@@ -82,7 +82,7 @@ fn a_short_pause_neither_stops_a_job_nor_starts_it_twice() {
             assert_eq!(task_on(&cluster, 3), Some(task), "{spec:?}");
             assert_eq!(cluster.created, [], "{spec:?}");
 
-            cluster.report(task, Observation::of(TaskState::Complete));
+            cluster.report_to_leader(task, Observation::of(TaskState::Complete));
             cluster.run(1_000);
             let runs = &cluster.service("job").schedule.runs;
             assert!(

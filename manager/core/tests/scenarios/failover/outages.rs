@@ -1,19 +1,16 @@
 //! One failed node loses its tasks at once. A failed network moves nothing for a while.
 
-use super::{Cluster, TICK_MS, web};
-use common::NodeId;
+use crate::world::{TICK_MS, World, web};
 use common::container::{Access, Mount, MountSource, VolumeMount};
+use common::node::Availability;
 use common::node::load::NodeLoad;
-use common::node::{Availability, NodeSpec};
 use common::volume::VolumePolicy;
 use expect_test::expect;
 use manager_core::leader::Uplink;
-use manager_core::requests;
-use manager_core::state::change::Change;
 use std::sync::Arc;
 
-fn with_web(managers: u64, workers: u64) -> Cluster {
-    let mut cluster = Cluster::new(managers, workers);
+fn with_web(managers: u64, workers: u64) -> World {
+    let mut cluster = World::with_leader(managers, workers);
     cluster.deploy(web(3 * (managers + workers) as u32));
     cluster
 }
@@ -76,7 +73,7 @@ fn a_leader_without_a_quorum_proposes_no_node_as_down() {
     cluster.cut(&[1, 2, 3]);
     cluster.run(30_000);
 
-    assert_eq!(cluster.uncommitted, None);
+    assert_eq!(cluster.raft.uncommitted, None);
 }
 
 #[test]
@@ -85,7 +82,7 @@ fn a_new_leader_continues_to_wait() {
     cluster.cut(&[4, 5]);
     cluster.run(20_000);
 
-    cluster.quorum_at = cluster.now;
+    cluster.raft.quorum_at = cluster.now.0;
     cluster.elect(2);
     cluster.run(35_000);
     cluster.heal(&[4, 5]);
@@ -97,7 +94,7 @@ fn a_new_leader_continues_to_wait() {
 #[test]
 fn two_failed_nodes_lose_their_tasks_after_a_minute_and_slowly() {
     let mut cluster = with_web(3, 2);
-    let start = cluster.now;
+    let start = cluster.now.0;
 
     cluster.cut(&[4, 5]);
     cluster.run(20_000);
@@ -144,6 +141,7 @@ fn a_small_board_gets_only_the_tasks_that_fit_into_its_memory() {
     // The system needs 150 MiB, and each task 50 MiB.
     for _ in 0..30 {
         cluster
+            .agents
             .loads
             .insert(1, board(150 + 50 * cluster.spread("web")[0] as u64));
         cluster.run(10_000);
@@ -167,16 +165,8 @@ fn a_drain_ends_the_wait() {
     cluster.cut(&[2, 3]);
     cluster.run(5_000);
 
-    let node = cluster.state.node(NodeId(2)).expect("it exists");
-    let spec = NodeSpec {
-        availability: Availability::Drain,
-        ..node.spec.clone()
-    };
-    cluster.request(vec![Change::SetNodeSpec {
-        node: node.id,
-        base: node.version,
-        spec,
-    }]);
+    let drain = cluster.edit_node("rasp2", |it| it.availability = Availability::Drain);
+    cluster.request(drain);
     cluster.run(500);
 
     assert_eq!(cluster.spread("web"), [6, 0, 3]);
@@ -224,14 +214,13 @@ fn a_gateway_that_boots_after_the_nodes_becomes_a_witness() {
 
 #[test]
 fn scaling_down_keeps_the_task_that_is_reachable() {
-    let mut cluster = Cluster::new(1, 2);
+    let mut cluster = World::with_leader(1, 2);
     cluster.deploy(web(3));
     cluster.cut(&[2, 3]);
     cluster.run(5_000);
 
-    let service = cluster.service("web");
-    let scaled = requests::update_service(&cluster.state, service.id, service.version, web(1));
-    cluster.request(scaled.expect("the spec is valid").0);
+    let scaled = cluster.edit("web", |it| *it = web(1));
+    cluster.request(scaled);
     cluster.run(1_000);
 
     assert_eq!(cluster.spread("web"), [1, 0, 0]);
@@ -254,7 +243,7 @@ fn a_task_that_prefers_its_lost_node_also_goes_where_there_is_memory() {
         .insert("cache".to_owned(), VolumePolicy::Preferred);
     task.constraints = vec!["node.role==worker".parse().expect("valid")];
 
-    let mut cluster = Cluster::new(1, 4);
+    let mut cluster = World::with_leader(1, 4);
     cluster.deploy(spec);
     assert_eq!(cluster.spread("web"), [0, 1, 0, 0, 0]);
 
@@ -263,7 +252,7 @@ fn a_task_that_prefers_its_lost_node_also_goes_where_there_is_memory() {
         memory_total_bytes: 512 << 20,
         ..NodeLoad::default()
     };
-    cluster.loads.insert(4, full);
+    cluster.agents.loads.insert(4, full);
     cluster.cut(&[2, 3]);
     cluster.run(80_000);
 

@@ -1,45 +1,33 @@
 //! Slow is not dead: nodes that are overloaded or have just booted.
 
-use super::{Cluster, description, spec, web};
+use crate::world::{Starts, World, description, spec, web};
 use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::node::{Engine, NodeDescription};
 use common::service::{Mode, ServiceSpec};
 use common::task::TaskState;
 use common::{NodeId, TaskId};
 use manager_core::leader::Input;
-use manager_core::requests;
 use std::sync::Arc;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// What the engine of an overloaded node does with a start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Starts {
-    Finish,
-    Hang,
-}
-
-impl Cluster {
+impl World {
     fn overload(&mut self, node: u64, starts: Starts) {
-        self.overloaded.insert(node, starts);
+        self.agents.overloaded.insert(node, starts);
         self.run(1_000);
     }
 
     /// Deploys the service so that the start of its task on this node hangs.
     fn deploy_with_hanging_start(&mut self, spec: ServiceSpec, node: u64) {
-        self.unnoticed_hang = Some(node);
+        self.agents.unnoticed_hang = Some(node);
         self.deploy(spec);
-        self.unnoticed_hang = None;
+        self.agents.unnoticed_hang = None;
         self.overload(node, Starts::Hang);
     }
 
     fn force_update(&mut self, name: &str) {
-        let service = self.service(name);
-        let mut spec = service.spec.clone();
-        Arc::make_mut(&mut spec.task).force += 1;
-
-        let update = requests::update_service(&self.state, service.id, service.version, spec);
-        self.request(update.expect("the spec is valid").0);
+        let changes = self.edit(name, |it| Arc::make_mut(&mut it.task).force += 1);
+        self.request(changes);
     }
 
     fn starting_task(&self, node: u64) -> TaskId {
@@ -67,7 +55,7 @@ fn with_volume(mut spec: ServiceSpec, name: Option<&str>) -> ServiceSpec {
 
 #[test]
 fn an_overloaded_node_keeps_its_tasks_and_gets_only_global_ones() {
-    let mut cluster = Cluster::new(1, 2);
+    let mut cluster = World::with_leader(1, 2);
     cluster.deploy(web(3));
     cluster.overload(2, Starts::Finish);
 
@@ -85,7 +73,7 @@ fn an_overloaded_node_keeps_its_tasks_and_gets_only_global_ones() {
         ["node rasp2 is overloaded, so new tasks prefer other nodes: it is slow"]
     );
 
-    cluster.overloaded.clear();
+    cluster.agents.overloaded.clear();
     cluster.run_until(|it| it.spread("api") == [2, 2, 2]);
     assert_eq!(cluster.problems("overloaded"), Vec::<String>::new());
 }
@@ -93,7 +81,7 @@ fn an_overloaded_node_keeps_its_tasks_and_gets_only_global_ones() {
 #[test]
 fn tasks_start_although_all_nodes_are_overloaded() {
     for workers in [0, 2] {
-        let mut cluster = Cluster::new(1, workers);
+        let mut cluster = World::with_leader(1, workers);
         for node in 1..=1 + workers {
             cluster.overload(node, Starts::Hang);
         }
@@ -101,7 +89,7 @@ fn tasks_start_although_all_nodes_are_overloaded() {
         // No task is replaced, however long it waits for its turn.
         cluster.deploy(web(6));
         cluster.run(8 * MINUTE_MS);
-        for starts in cluster.overloaded.values_mut() {
+        for starts in cluster.agents.overloaded.values_mut() {
             *starts = Starts::Finish;
         }
 
@@ -112,7 +100,7 @@ fn tasks_start_although_all_nodes_are_overloaded() {
 
 #[test]
 fn a_task_whose_start_hangs_moves_after_five_minutes() {
-    let mut cluster = Cluster::new(1, 1);
+    let mut cluster = World::with_leader(1, 1);
     cluster.deploy(replicated("api", 2));
     cluster.deploy_with_hanging_start(web(2), 2);
 
@@ -130,7 +118,7 @@ fn a_task_whose_start_hangs_moves_after_five_minutes() {
 
 #[test]
 fn a_task_waits_for_the_overloaded_home_of_its_volume() {
-    let mut cluster = Cluster::new(1, 1);
+    let mut cluster = World::with_leader(1, 1);
     cluster.deploy_with_hanging_start(with_volume(web(1), Some("data")), 1);
     let task = cluster.starting_task(1);
 
@@ -144,10 +132,10 @@ fn a_task_waits_for_the_overloaded_home_of_its_volume() {
 
 #[test]
 fn a_task_that_waits_for_its_networks_stays_with_its_anonymous_volume() {
-    let mut cluster = Cluster::new(1, 1);
+    let mut cluster = World::with_leader(1, 1);
     cluster.deploy(with_volume(web(1), None));
     assert_eq!(cluster.spread("web"), [1, 0]);
-    cluster.creating_networks = Some(1);
+    cluster.agents.creating_networks = Some(1);
 
     // The second update replaces a task that is stuck.
     for _ in 0..2 {
@@ -157,14 +145,14 @@ fn a_task_that_waits_for_its_networks_stays_with_its_anonymous_volume() {
     assert_eq!(cluster.created.len(), 2);
     let task = cluster.starting_task(1);
 
-    cluster.creating_networks = None;
+    cluster.agents.creating_networks = None;
     cluster.run_until(|it| it.running("web").any(|it| it.id == task));
 }
 
 #[test]
 fn a_volume_gets_no_home_until_a_slow_engine_has_listed_its_volumes() {
-    let mut cluster = Cluster::new(1, 1);
-    cluster.listing_volumes = Some(2);
+    let mut cluster = World::with_leader(1, 1);
+    cluster.agents.listing_volumes = Some(2);
     cluster.elect(1);
 
     cluster.deploy(with_volume(web(1), Some("data")));
@@ -172,7 +160,7 @@ fn a_volume_gets_no_home_until_a_slow_engine_has_listed_its_volumes() {
     assert_eq!(cluster.spread("web"), [0, 0]);
 
     cluster.input(Input::Volumes {
-        session: cluster.sessions[&2],
+        session: cluster.agents.sessions[&2],
         names: ["data".to_owned()].into(),
     });
     cluster.run(1_000);
@@ -181,7 +169,7 @@ fn a_volume_gets_no_home_until_a_slow_engine_has_listed_its_volumes() {
 
 #[test]
 fn an_at_most_one_task_is_not_replaced_while_its_start_may_finish() {
-    let mut cluster = Cluster::new(1, 1);
+    let mut cluster = World::with_leader(1, 1);
     let mut spec = web(1);
     Arc::make_mut(&mut spec.task).at_most_one = true;
     cluster.deploy_with_hanging_start(spec, 1);
@@ -199,12 +187,12 @@ fn an_at_most_one_task_is_not_replaced_while_its_start_may_finish() {
 
 #[test]
 fn an_update_waits_half_an_hour_for_an_overloaded_node() {
-    let mut cluster = Cluster::new(1, 0);
+    let mut cluster = World::with_leader(1, 0);
     cluster.deploy(web(1));
     cluster.overload(1, Starts::Hang);
     cluster.force_update("web");
 
-    let is_paused = |cluster: &Cluster| {
+    let is_paused = |cluster: &World| {
         let update = cluster.service("web").update.as_ref();
         update.is_some_and(|it| it.state.is_paused())
     };
@@ -215,12 +203,12 @@ fn an_update_waits_half_an_hour_for_an_overloaded_node() {
 
 #[test]
 fn a_node_that_boots_or_is_overloaded_may_be_silent_for_some_seconds() {
-    let strains: [fn(&mut Cluster); 2] = [
-        |cluster| cluster.booting = Some(4),
+    let strains: [fn(&mut World); 2] = [
+        |cluster| cluster.agents.booting = Some(4),
         |cluster| cluster.overload(4, Starts::Finish),
     ];
     for strain in strains {
-        let mut cluster = Cluster::new(1, 3);
+        let mut cluster = World::with_leader(1, 3);
         cluster.deploy(web(4));
         strain(&mut cluster);
         cluster.run(1_000);
@@ -236,7 +224,7 @@ fn a_node_that_boots_or_is_overloaded_may_be_silent_for_some_seconds() {
 
 #[test]
 fn a_node_keeps_the_description_of_its_engine_until_that_answers_again() {
-    let mut cluster = Cluster::new(1, 1);
+    let mut cluster = World::with_leader(1, 1);
     let with_engine = NodeDescription {
         engine: Engine {
             version: "26.1.5".to_owned(),
@@ -247,7 +235,7 @@ fn a_node_keeps_the_description_of_its_engine_until_that_answers_again() {
 
     for reported in [with_engine.clone(), NodeDescription::default()] {
         cluster.input(Input::Described {
-            session: cluster.sessions[&2],
+            session: cluster.agents.sessions[&2],
             description: Box::new(reported),
         });
         cluster.run(1_000);
@@ -259,8 +247,8 @@ fn a_node_keeps_the_description_of_its_engine_until_that_answers_again() {
 
 #[test]
 fn a_description_that_lasts_a_moment_does_not_stay_in_the_state() {
-    let mut cluster = Cluster::new(1, 1);
-    let stored = |cluster: &Cluster| {
+    let mut cluster = World::with_leader(1, 1);
+    let stored = |cluster: &World| {
         cluster
             .state
             .node(NodeId(2))
@@ -276,7 +264,7 @@ fn a_description_that_lasts_a_moment_does_not_stay_in_the_state() {
 
     for reported in [holding, usual.clone()] {
         cluster.input(Input::Described {
-            session: cluster.sessions[&2],
+            session: cluster.agents.sessions[&2],
             description: Box::new(reported),
         });
     }
@@ -286,7 +274,7 @@ fn a_description_that_lasts_a_moment_does_not_stay_in_the_state() {
 
 #[test]
 fn a_node_that_has_just_joined_gets_time_to_start_its_agent() {
-    let mut cluster = Cluster::new(1, 1);
+    let mut cluster = World::with_leader(1, 1);
     cluster.cut(&[3]);
     cluster.join();
 

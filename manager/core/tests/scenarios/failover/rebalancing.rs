@@ -1,24 +1,21 @@
 //! Stateless services spread to nodes that return or join.
 
-use super::{Cluster, web};
-use common::NodeId;
+use crate::world::{World, web};
 use common::container::{Access, BindMount, ContainerNetwork, Mount, MountSource};
 use common::network::ListeningPorts;
-use common::node::NodeSpec;
 use common::node::load::NodeLoad;
 use common::service::{ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
 use common::volume::VolumePolicy;
 use expect_test::expect;
 use manager_core::requests;
-use manager_core::state::change::Change;
 use manager_core::status;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// `rasp1` has all tasks, and two more nodes have just joined.
-fn lopsided(spec: ServiceSpec) -> Cluster {
-    let mut cluster = Cluster::new(1, 0);
+fn lopsided(spec: ServiceSpec) -> World {
+    let mut cluster = World::with_leader(1, 0);
     cluster.deploy(spec);
     cluster.join();
     cluster.join();
@@ -26,7 +23,7 @@ fn lopsided(spec: ServiceSpec) -> Cluster {
     cluster
 }
 
-fn request(cluster: &mut Cluster) {
+fn request(cluster: &mut World) {
     let change = requests::rebalancing::request(&cluster.state, "web");
     cluster.request(vec![change.expect("the service exists")]);
 }
@@ -55,7 +52,7 @@ fn read_with_policy(task: &mut TaskSpec, policy: VolumePolicy) {
 
 #[test]
 fn a_returned_node_gets_tasks_one_at_a_time_and_start_first() {
-    let mut cluster = Cluster::new(1, 2);
+    let mut cluster = World::with_leader(1, 2);
     cluster.deploy(ServiceSpec {
         name: "api".parse().expect("a name"),
         ..web(6)
@@ -81,7 +78,7 @@ fn a_returned_node_gets_tasks_one_at_a_time_and_start_first() {
 
 #[test]
 fn a_node_that_comes_and_goes_gets_no_tasks() {
-    let mut cluster = Cluster::new(1, 2);
+    let mut cluster = World::with_leader(1, 2);
     cluster.deploy(web(6));
 
     for _ in 0..5 {
@@ -147,7 +144,7 @@ fn a_node_without_free_memory_gets_no_tasks() {
         ..NodeLoad::default()
     };
 
-    cluster.loads.insert(2, full);
+    cluster.agents.loads.insert(2, full);
     cluster.run(100_000);
 
     assert_eq!(cluster.spread("web"), [2, 0, 2]);
@@ -159,16 +156,9 @@ fn zones_count_more_than_nodes() {
     Arc::make_mut(&mut spec.task).spread = vec!["node.labels.zone".to_owned()];
     let mut cluster = lopsided(spec);
 
-    let node = cluster.state.node(NodeId(3)).expect("it exists");
-    let spec = NodeSpec {
-        labels: [("zone".to_owned(), "b".to_owned())].into(),
-        ..node.spec.clone()
-    };
-    cluster.request(vec![Change::SetNodeSpec {
-        node: node.id,
-        base: node.version,
-        spec,
-    }]);
+    let labels = [("zone".to_owned(), "b".to_owned())].into();
+    let changes = cluster.edit_node("rasp3", |it| it.labels = labels);
+    cluster.request(changes);
     cluster.run(150_000);
 
     assert_eq!(cluster.spread("web"), [2, 2, 4]);
@@ -217,7 +207,7 @@ fn a_failed_move_keeps_the_old_task_and_is_not_repeated() {
     let mut cluster = lopsided(web(3));
     let before = Vec::from_iter(cluster.running("web").map(|it| it.id));
 
-    cluster.failing = [2, 3].into();
+    cluster.agents.failing = [2, 3].into();
     cluster.run(250_000);
 
     assert_eq!(
@@ -233,7 +223,7 @@ fn a_failed_move_keeps_the_old_task_and_is_not_repeated() {
     "#]]
     .assert_debug_eq(&cluster.problems("unbalanced"));
 
-    cluster.failing.clear();
+    cluster.agents.failing.clear();
     request(&mut cluster);
     cluster.run_until(|it| it.spread("web") == [1, 1, 1]);
 }
@@ -243,12 +233,11 @@ fn an_update_cancels_a_move_and_no_other_one_begins() {
     let mut cluster = lopsided(web(6));
     cluster.run_until(|it| it.service("web").rebalancing.task_move.is_some());
 
-    let service = cluster.service("web");
-    let mut spec = service.spec.clone();
-    Arc::make_mut(&mut spec.task).force = 1;
-    spec.update.delay = Duration::from_secs(30);
-    let update = requests::update_service(&cluster.state, service.id, service.version, spec);
-    cluster.request(update.expect("the spec is valid").0);
+    let update = cluster.edit("web", |spec| {
+        Arc::make_mut(&mut spec.task).force = 1;
+        spec.update.delay = Duration::from_secs(30);
+    });
+    cluster.request(update);
 
     cluster.run(100);
     cluster.run_until(|it| {
@@ -264,7 +253,7 @@ fn an_update_cancels_a_move_and_no_other_one_begins() {
 #[test]
 fn single_replicas_move_only_on_request() {
     let names = ["a", "b", "c", "d", "e", "f"];
-    let mut cluster = Cluster::new(1, 0);
+    let mut cluster = World::with_leader(1, 0);
     for name in names {
         cluster.deploy(ServiceSpec {
             name: name.parse().expect("a name"),
@@ -304,7 +293,7 @@ fn a_service_that_listens_late_is_not_moved() {
         listening_ports: Some(ListeningPorts::new([80].into())),
         ..Observation::of(TaskState::Running)
     };
-    cluster.report(task, observed);
+    cluster.report_to_leader(task, observed);
     cluster.run(100_000);
 
     assert_eq!(cluster.spread("web"), [3, 0, 0]);

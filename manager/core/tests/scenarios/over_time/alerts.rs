@@ -1,17 +1,15 @@
 //! Each cause has one alert and one end, although leaders change.
 
-use super::{Cluster, spec};
+use crate::world::{World, web};
 use common::cluster::alert::{Notification, Problem, ProblemKind, Receiver, ReceiverKind};
 use common::doctor::{Check, Fix, Outcome, Topic};
 use common::node::load::NodeLoad;
-use common::service::Mode;
 use common::{IdGen, NodeId, Stamp};
 use expect_test::expect;
 use manager_core::features::alert_monitor::AlertMonitor;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::change::Change;
-use manager_core::status::{ClusterView, Quorum, problems};
-use std::collections::BTreeMap;
+use manager_core::status::{Quorum, problems};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,9 +37,9 @@ fn blocked_port(commands: &[&str]) -> Check {
 
 /// Returns the notifications, sorted by their cause.
 fn play(seed: u64) -> Vec<Notification> {
-    let mut web = spec(Mode::Replicated { replicas: 3 });
-    Arc::make_mut(&mut web.task).replicas_max_per_node = Some(1);
-    let mut cluster = Cluster::new(web, Stamp::default());
+    let mut spec = web(3);
+    Arc::make_mut(&mut spec.task).replicas_max_per_node = Some(1);
+    let mut cluster = World::with_service(spec, Stamp::default());
     let mut random = IdGen::from_seed(seed);
     let receiver = Receiver {
         kind: ReceiverKind::Ntfy,
@@ -50,7 +48,7 @@ fn play(seed: u64) -> Vec<Notification> {
     };
     let name = "phone".parse().expect("a name");
     let receiver = Some(receiver);
-    cluster.commit(vec![Change::Alert(AlertChange::SetReceiver {
+    cluster.propose(vec![Change::Alert(AlertChange::SetReceiver {
         name,
         receiver,
     })]);
@@ -61,7 +59,7 @@ fn play(seed: u64) -> Vec<Notification> {
         if second >= election_at {
             monitor = AlertMonitor::default();
             election_at = second + 130 + random.below(400);
-            cluster.elect();
+            cluster.restart_planner();
         }
         let is_down = (100..700).contains(&second) && second != 400 || second == 900;
         if cluster.state.is_up(NodeId(3)) == is_down {
@@ -78,26 +76,15 @@ fn play(seed: u64) -> Vec<Notification> {
                 .reported
                 .set_firewall_problems(NodeId(1), Vec::from_iter(blocks));
         }
-        cluster.settle();
-        let Cluster {
-            state,
-            reported,
-            now,
-            ..
-        } = &cluster;
-        let view = ClusterView {
-            state,
-            reported,
-            waiting: &BTreeMap::new(),
-            now: *now,
-        };
+        cluster.converge();
+        let view = cluster.view();
         let quorum = Quorum {
             reachable: 3 - usize::from(is_down),
             voters: 3,
             has_leader: true,
         };
         let changes = monitor.check(view, &problems(view, quorum));
-        cluster.commit(changes.into_iter().map(Change::Alert).collect());
+        cluster.propose(changes.into_iter().map(Change::Alert).collect());
     }
     let mut sent = Vec::from_iter(&cluster.state.alerts().outbox);
     sent.sort_by_key(|it| &it.cause);
@@ -182,13 +169,8 @@ fn kinds_of_problems_are_classified_by_their_origin() {
 
 #[test]
 fn an_alert_has_the_whole_summary_and_never_the_reason() {
-    let cluster = Cluster::new(spec(Mode::Replicated { replicas: 1 }), Stamp::default());
-    let view = ClusterView {
-        state: &cluster.state,
-        reported: &cluster.reported,
-        waiting: &BTreeMap::new(),
-        now: cluster.now,
-    };
+    let cluster = World::with_service(web(1), Stamp::default());
+    let view = cluster.view();
 
     for kind in [ProblemKind::CrashLoop, ProblemKind::UnderVoltage] {
         let problem = Problem {
@@ -221,15 +203,10 @@ fn the_command_for_a_firewall_never_runs_anything_on_the_user_s_machine() {
         (&["sudo true\nrm file"], general),
         (&["-oProxyCommand=reboot"], general),
     ] {
-        let mut cluster = Cluster::new(spec(Mode::Replicated { replicas: 1 }), Stamp::default());
+        let mut cluster = World::with_service(web(1), Stamp::default());
         let blocks = vec![blocked_port(commands)];
         cluster.reported.set_firewall_problems(NodeId(1), blocks);
-        let view = ClusterView {
-            state: &cluster.state,
-            reported: &cluster.reported,
-            waiting: &BTreeMap::new(),
-            now: cluster.now,
-        };
+        let view = cluster.view();
 
         let found = problems(view, Quorum::default());
         let problem = found.iter().find(|it| it.kind == ProblemKind::Firewall);

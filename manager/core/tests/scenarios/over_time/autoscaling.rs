@@ -1,9 +1,10 @@
 //! Load curves. The target is 60 % of a core, so 600 millicores need one replica.
 
-use super::{Cluster, NAME, spec};
+use super::NAME;
+use crate::world::{World, web};
 use common::node::load::Load;
+use common::service::ServiceSpec;
 use common::service::autoscaling::Autoscale;
-use common::service::{Mode, ServiceSpec};
 use common::{IdGen, Stamp};
 use manager_core::requests;
 use manager_core::state::autoscaling::AutoscalingChange;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 fn scaled(reserved_mib: u64) -> ServiceSpec {
-    let mut spec = spec(Mode::Replicated { replicas: 1 });
+    let mut spec = web(1);
     spec.autoscale = Some(Autoscale {
         max: 6,
         cpu_percent: Some(60),
@@ -23,17 +24,15 @@ fn scaled(reserved_mib: u64) -> ServiceSpec {
     spec
 }
 
-impl Cluster {
+impl World {
     /// The tasks share the load, but cannot use more than a core. While starting, they use it all.
     fn serve(&mut self, seconds: u64, mut millicores: impl FnMut(u64) -> f64) {
         for _ in 0..seconds {
             self.advance(Duration::from_secs(1));
-            let tasks = self.running();
-            let total = millicores(self.now.wall.0 / 1000);
+            let tasks = self.all_running();
+            let total = millicores(self.wall.0 / 1000);
             for task in &tasks {
-                let is_starting = task
-                    .ran
-                    .is_some_and(|it| self.now.at.since(it).as_secs() < 3);
+                let is_starting = task.ran.is_some_and(|it| self.now.since(it).as_secs() < 3);
                 let share = if is_starting {
                     1e3
                 } else {
@@ -43,10 +42,10 @@ impl Cluster {
                     millicores: share as u32,
                     ..Load::default()
                 };
-                self.reported.add_task_load(task.id, load, self.now.at);
+                self.reported.add_task_load(task.id, load, self.now);
                 self.planner.on_load_reported(task.service);
             }
-            self.settle();
+            self.converge();
         }
     }
 
@@ -69,7 +68,7 @@ impl Cluster {
 
 #[test]
 fn a_step_scales_up_at_once_and_down_after_five_quiet_minutes() {
-    let mut cluster = Cluster::new(scaled(0), Stamp::default());
+    let mut cluster = World::with_service(scaled(0), Stamp::default());
     cluster.serve(1_200, |second| {
         if (100..400).contains(&second) {
             2_900.0
@@ -85,7 +84,7 @@ fn a_step_scales_up_at_once_and_down_after_five_quiet_minutes() {
 #[test]
 fn noise_and_single_peaks_cause_no_flapping() {
     for (seed, base) in (100..3_600).step_by(125).enumerate() {
-        let mut cluster = Cluster::new(scaled(0), Stamp::default());
+        let mut cluster = World::with_service(scaled(0), Stamp::default());
         let mut random = IdGen::from_seed(seed as u64);
         cluster.serve(3_600, |second| {
             let factor = if second % 97 == 0 {
@@ -97,7 +96,7 @@ fn noise_and_single_peaks_cause_no_flapping() {
         });
         let steps = cluster.steps();
         assert!(steps.is_sorted_by_key(|it| it.1), "{base}: {steps:?}");
-        let replicas = cluster.running().len() as i32;
+        let replicas = cluster.all_running().len() as i32;
         assert!(
             (base / 660..=base / 500 + 1).contains(&replicas),
             "{base}: {steps:?}"
@@ -108,7 +107,7 @@ fn noise_and_single_peaks_cause_no_flapping() {
 #[test]
 fn waves_are_followed_only_if_they_are_slow() {
     for (period, turns) in [(120.0, 0), (3_600.0, 3)] {
-        let mut cluster = Cluster::new(scaled(0), Stamp::default());
+        let mut cluster = World::with_service(scaled(0), Stamp::default());
         cluster.serve(7_200, |second| {
             1_500.0 - 1_400.0 * (TAU * second as f64 / period).cos()
         });
@@ -127,13 +126,16 @@ fn waves_are_followed_only_if_they_are_slow() {
 
 #[test]
 fn a_node_and_the_leader_are_lost_at_the_peak() {
-    let mut cluster = Cluster::new(scaled(1_024), Stamp::default());
+    let mut cluster = World::with_service(scaled(1_024), Stamp::default());
     cluster.set_up(3, false);
     cluster.serve(60, |_| 3_500.0);
-    let described = cluster.service().describe_autoscaling();
+    let described = cluster.service(NAME).describe_autoscaling();
     assert_eq!(described.as_deref(), Some("1–6, wants 6, room for 4"));
     assert_eq!(
-        (cluster.running().len(), cluster.state.unplaced().count()),
+        (
+            cluster.all_running().len(),
+            cluster.state.unplaced().count()
+        ),
         (4, 0)
     );
     let changes = cluster.log.len();
@@ -143,11 +145,11 @@ fn a_node_and_the_leader_are_lost_at_the_peak() {
     cluster.set_up(3, true);
     cluster.serve(10, |_| 3_500.0);
     assert_eq!(
-        cluster.service().describe_autoscaling().as_deref(),
+        cluster.service(NAME).describe_autoscaling().as_deref(),
         Some("1–6")
     );
     cluster.set_up(2, false);
-    cluster.elect();
+    cluster.restart_planner();
     cluster.serve(600, |_| 3_500.0);
     cluster.set_up(2, true);
     cluster.serve(60, |_| 3_500.0);
@@ -155,29 +157,28 @@ fn a_node_and_the_leader_are_lost_at_the_peak() {
         cluster.steps().iter().map(|it| it.1).collect::<Vec<_>>(),
         [2, 4, 6]
     );
-    assert_eq!(cluster.running().len(), 6);
+    assert_eq!(cluster.all_running().len(), 6);
 }
 
 #[test]
 fn an_update_and_a_user_keep_the_replicas() {
-    let mut cluster = Cluster::new(scaled(0), Stamp::default());
+    let mut cluster = World::with_service(scaled(0), Stamp::default());
     cluster.serve(30, |_| 1_700.0);
-    let service = cluster.service();
-    let mut slow = cluster.service().spec.clone();
-    Arc::make_mut(&mut slow.task).force = 1;
-    slow.update.delay = Duration::from_secs(300);
-    let update = requests::update_service(&cluster.state, service.id, service.version, slow);
-    cluster.commit(update.unwrap().0);
+    let update = cluster.edit(NAME, |spec| {
+        Arc::make_mut(&mut spec.task).force = 1;
+        spec.update.delay = Duration::from_secs(300);
+    });
+    cluster.propose(update);
     cluster.serve(800, |_| 0.0);
     assert_eq!(cluster.steps().last().unwrap().1, 3);
 
-    cluster.commit(requests::scale(&cluster.state, &[(NAME.to_owned(), 7)]).unwrap());
+    cluster.propose(requests::scale(&cluster.state, &[(NAME.to_owned(), 7)]).unwrap());
     cluster.serve(2_000, |_| 0.0);
-    assert_eq!(cluster.running().len(), 7);
+    assert_eq!(cluster.all_running().len(), 7);
     let resume = requests::autoscaling::resume(&cluster.state, NAME);
-    cluster.commit(vec![resume.unwrap()]);
+    cluster.propose(vec![resume.unwrap()]);
     cluster.serve(600, |_| 0.0);
-    assert_eq!(cluster.running().len(), 1);
+    assert_eq!(cluster.all_running().len(), 1);
 }
 
 #[test]
@@ -186,7 +187,7 @@ fn a_huge_load_doubles_step_by_step_and_pending_tasks_do_not_block_the_way_down(
     spec.autoscale
         .iter_mut()
         .for_each(|it| it.cpu_percent = Some(5));
-    let mut cluster = Cluster::new(spec, Stamp::default());
+    let mut cluster = World::with_service(spec, Stamp::default());
     cluster.serve(30, |_| 3_500.0);
     assert_eq!(cluster.steps(), [(5, 2), (10, 4), (15, 6)]);
     cluster.set_up(3, false);

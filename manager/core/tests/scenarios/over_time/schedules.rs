@@ -1,6 +1,7 @@
 //! Schedules under daylight saving, elections, outages and wrong clocks.
 
-use super::{Cluster, NAME, spec};
+use super::NAME;
+use crate::world::{World, spec};
 use common::service::schedule::{MissedRuns, Overlap, Schedule};
 use common::service::{Mode, RestartCondition};
 use common::time::cron::TimeZone;
@@ -38,17 +39,20 @@ const SCHEDULES: [(&str, Matches); 3] = [
     }),
 ];
 
-fn cluster(cron: &str, configure: impl FnOnce(&mut Schedule)) -> Cluster {
-    let mut spec = spec(Mode::ReplicatedJob {
-        completions: 1,
-        concurrent_max: 0,
-    });
+fn cluster(cron: &str, configure: impl FnOnce(&mut Schedule)) -> World {
+    let mut spec = spec(
+        NAME,
+        Mode::ReplicatedJob {
+            completions: 1,
+            concurrent_max: 0,
+        },
+    );
     Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::Never;
     configure(
         spec.schedule
             .insert(Schedule::new(cron.parse().expect("a schedule"))),
     );
-    Cluster::new(
+    World::with_service(
         spec,
         Stamp {
             wall: WallTime(START),
@@ -76,7 +80,7 @@ fn expected_times(rule: &str, matches: Matches) -> BTreeSet<u64> {
 }
 
 /// Leaders change, some with a wrong clock, and some only after days.
-fn live_a_year(cluster: &mut Cluster, times: &BTreeSet<u64>, random: &mut IdGen) {
+fn live_a_year(cluster: &mut World, times: &BTreeSet<u64>, random: &mut IdGen) {
     let mut real = START;
     let mut offset = 0_i64;
     while real < END {
@@ -100,16 +104,16 @@ fn live_a_year(cluster: &mut Cluster, times: &BTreeSet<u64>, random: &mut IdGen)
             } else {
                 0
             };
-            cluster.elect();
+            cluster.restart_planner();
         }
         real += step;
         cluster.advance(Duration::from_millis(step));
-        cluster.now.wall = WallTime(real.saturating_add_signed(offset));
-        cluster.settle();
+        cluster.wall = WallTime(real.saturating_add_signed(offset));
+        cluster.converge();
         cluster.exit(0);
     }
-    cluster.now.wall = WallTime(real);
-    cluster.settle();
+    cluster.wall = WallTime(real);
+    cluster.converge();
 }
 
 #[test]
@@ -176,17 +180,17 @@ fn each_time_of_a_year_runs_once_or_is_listed_as_missed() {
     }
 }
 
-impl Cluster {
+impl World {
     fn wait_minutes(&mut self, minutes: u64) {
         for _ in 0..minutes {
             self.advance(Duration::from_secs(60));
-            self.settle();
-            assert!(self.running().len() <= 1);
+            self.converge();
+            assert!(self.all_running().len() <= 1);
         }
     }
 
     fn runs(&self) -> String {
-        let runs = &self.service().schedule.runs;
+        let runs = &self.service(NAME).schedule.runs;
         runs.iter()
             .map(|it| it.state.as_str())
             .collect::<Vec<_>>()
@@ -227,7 +231,7 @@ fn overlapping_runs_are_skipped_queued_or_stopped() {
 fn a_pause_misses_nothing_and_old_runs_are_removed() {
     let mut cluster = cluster("* * * * *", |it| it.keep = 2);
     for (request, minutes) in [pause, run_now, resume].into_iter().zip([10, 0, 4]) {
-        cluster.commit(vec![request(&cluster.state, NAME).unwrap()]);
+        cluster.propose(vec![request(&cluster.state, NAME).unwrap()]);
         for _ in 0..=minutes {
             cluster.wait_minutes(1);
             cluster.exit(0);
@@ -237,24 +241,24 @@ fn a_pause_misses_nothing_and_old_runs_are_removed() {
         (cluster.runs(), cluster.state.task_count()),
         ("succeeded succeeded".to_owned(), 2)
     );
-    assert_eq!(cluster.service().schedule.runs[1].number, 5);
+    assert_eq!(cluster.service(NAME).schedule.runs[1].number, 5);
 }
 
 #[test]
 fn neither_an_update_nor_a_lost_node_repeats_a_run() {
     let mut cluster = cluster("* * * * *", |_| {});
     cluster.wait_minutes(1);
-    let task = cluster.running().remove(0);
-    let service = cluster.service();
+    let task = cluster.all_running().remove(0);
+    let service = cluster.service(NAME);
     let mut spec = Box::new(service.spec.clone());
     Arc::make_mut(&mut spec.task).force += 1;
-    cluster.commit(vec![Change::SetServiceSpec {
+    cluster.propose(vec![Change::SetServiceSpec {
         service: service.id,
         base: service.version,
         spec,
     }]);
-    cluster.settle();
-    assert_eq!(cluster.running(), [Arc::clone(&task)]);
+    cluster.converge();
+    assert_eq!(cluster.all_running(), [Arc::clone(&task)]);
     cluster.set_up(task.placement.node().unwrap().0, false);
     assert_eq!(
         (cluster.runs(), cluster.state.task_count()),
@@ -265,12 +269,12 @@ fn neither_an_update_nor_a_lost_node_repeats_a_run() {
 #[test]
 fn a_schedule_that_was_planned_with_a_wrong_clock_recovers() {
     let mut cluster = cluster("* * * * *", |_| {});
-    cluster.now.wall = WallTime(END);
+    cluster.wall = WallTime(END);
     for request in [pause, resume] {
-        cluster.commit(vec![request(&cluster.state, NAME).unwrap()]);
-        cluster.settle();
+        cluster.propose(vec![request(&cluster.state, NAME).unwrap()]);
+        cluster.converge();
     }
-    cluster.now.wall = WallTime(START);
+    cluster.wall = WallTime(START);
     cluster.wait_minutes(2);
     assert_eq!(cluster.runs(), "running");
 }
@@ -283,8 +287,8 @@ fn a_new_image_stays_only_if_its_first_run_succeeds() {
             number: 1,
             image: "web:2".parse().unwrap(),
         };
-        cluster.commit(vec![Change::ImageUpdate {
-            service: cluster.service().id,
+        cluster.propose(vec![Change::ImageUpdate {
+            service: cluster.service(NAME).id,
             change,
         }]);
         for code in codes {
@@ -292,7 +296,7 @@ fn a_new_image_stays_only_if_its_first_run_succeeds() {
             cluster.exit(code);
         }
         assert_eq!(
-            cluster.service().spec.task.container.image.as_given(),
+            cluster.service(NAME).spec.task.container.image.as_given(),
             expected
         );
     }

@@ -1,28 +1,28 @@
 //! What the leader makes of the reports of the proxies.
 
-use super::{Cluster, spec};
+use super::NAME;
+use crate::world::{World, web};
 use common::container::{Access, Mount, MountSource};
 use common::domains::traffic::{Answers, ServiceTraffic, TrafficReport};
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
 use common::service::update::{FailureAction, UpdateOrder, UpdateState};
-use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec};
+use common::service::{Dependency, DependencyCondition, ServiceSpec};
 use common::task::Task;
 use common::{NodeId, Stamp};
-use manager_core::requests;
 use std::sync::Arc;
 use std::time::Duration;
 
-fn site(replicas: u32, autoscale: Option<Autoscale>) -> Cluster {
+fn site(replicas: u32, autoscale: Option<Autoscale>) -> World {
     let spec = ServiceSpec {
         domains: vec!["web.example".parse().expect("a route")],
         autoscale,
-        ..spec(Mode::Replicated { replicas })
+        ..web(replicas)
     };
-    Cluster::new(spec, Stamp::default())
+    World::with_service(spec, Stamp::default())
 }
 
-fn sleeping_site() -> Cluster {
+fn sleeping_site() -> World {
     let autoscale = Autoscale {
         min: 0,
         max: 1,
@@ -31,15 +31,15 @@ fn sleeping_site() -> Cluster {
     site(1, Some(autoscale))
 }
 
-impl Cluster {
+impl World {
     /// The tasks take turns. `status` gets the task, and the number of the request in its second.
     fn visit(&mut self, seconds: u64, rate: usize, status: impl Fn(&Task, usize) -> u16) {
         for _ in 0..seconds {
             self.advance(Duration::from_secs(1));
-            let tasks = self.running();
+            let tasks = self.all_running();
             for task in &tasks {
                 self.reported
-                    .add_task_load(task.id, Load::default(), self.now.at);
+                    .add_task_load(task.id, Load::default(), self.now);
                 self.planner.on_load_reported(task.service);
             }
 
@@ -52,30 +52,27 @@ impl Cluster {
 
             if rate > 0 {
                 let report = TrafficReport {
-                    services: [(self.service().id, traffic)].into(),
+                    services: [(self.service(NAME).id, traffic)].into(),
                 };
                 self.reported
-                    .add_traffic(&self.state, NodeId(1), &report, self.now.at);
-                self.planner.on_traffic_reported(&self.service());
+                    .add_traffic(&self.state, NodeId(1), &report, self.now);
+                let service = Arc::clone(self.service(NAME));
+                self.planner.on_traffic_reported(&service);
             }
-            self.planner.mark_dirty(self.service().id);
-            self.settle();
+            self.planner.mark_dirty(self.service(NAME).id);
+            self.converge();
         }
     }
 
     fn replicas_after(&mut self, seconds: u64, rate: usize) -> usize {
         self.visit(seconds, rate, |_, _| 200);
-        self.running().len()
+        self.all_running().len()
     }
 
     fn edit_site(&mut self, edit: impl FnOnce(&mut ServiceSpec)) {
-        let service = self.service();
-        let mut spec = service.spec.clone();
-        edit(&mut spec);
-
-        let changes = requests::update_service(&self.state, service.id, service.version, spec);
-        self.commit(changes.expect("the spec is valid").0);
-        self.settle();
+        let changes = self.edit(NAME, edit);
+        self.propose(changes);
+        self.converge();
     }
 }
 
@@ -104,9 +101,9 @@ fn a_service_sleeps_only_without_any_request() {
         assert_eq!(cluster.replicas_after(1, 1), 1);
     }
     assert_eq!(cluster.replicas_after(301, 0), 0);
-    assert!(cluster.service().is_asleep());
+    assert!(cluster.service(NAME).is_asleep());
 
-    cluster.elect();
+    cluster.restart_planner();
     assert_eq!(cluster.replicas_after(600, 0), 0);
     assert_eq!(cluster.replicas_after(1, 1), 1);
 }
@@ -145,14 +142,14 @@ fn a_service_wakes_for_one_that_depends_on_it() {
     let dependent = ServiceSpec {
         name: "worker".parse().expect("a name"),
         depends_on: vec![Dependency {
-            service: cluster.service().spec.name.clone(),
+            service: cluster.service(NAME).spec.name.clone(),
             condition: DependencyCondition::Started,
             required: true,
         }],
-        ..spec(Mode::Replicated { replicas: 1 })
+        ..web(1)
     };
-    let created = requests::create_service(&cluster.state, dependent, &mut cluster.ids);
-    cluster.commit(created.expect("the spec is valid").changes);
+    let changes = cluster.creation(dependent);
+    cluster.propose(changes);
     assert_eq!(cluster.replicas_after(900, 0), 2);
 }
 
@@ -182,19 +179,23 @@ fn an_update_fails_only_if_its_tasks_answer_clearly_more_errors() {
         let status = |percent: usize, number: usize| if number < percent { 500 } else { 200 };
         cluster.visit(30, rate, |_, number| status(before, number));
 
-        let old = cluster.service().template;
+        let old = cluster.service(NAME).template;
         cluster.edit_site(|it| {
             Arc::make_mut(&mut it.task).force += 1;
             it.update.delay = Duration::from_secs(3);
             it.update.on_failure = FailureAction::Rollback;
         });
-        let new = cluster.service().template;
+        let new = cluster.service(NAME).template;
         assert_ne!(old, new);
 
         cluster.visit(30, rate, |task, number| {
             status(if task.template == new { of_new } else { of_old }, number)
         });
-        let update = cluster.service().update.clone().expect("it was updated");
+        let update = cluster
+            .service(NAME)
+            .update
+            .clone()
+            .expect("it was updated");
         assert_eq!(
             update.state, expected,
             "{rate}, {before}, {of_old}, {of_new}"
@@ -208,6 +209,10 @@ fn an_update_with_nothing_but_errors_fails_without_earlier_requests() {
     cluster.edit_site(|it| Arc::make_mut(&mut it.task).force += 1);
     cluster.visit(10, 5, |_, _| 500);
 
-    let update = cluster.service().update.clone().expect("it was updated");
+    let update = cluster
+        .service(NAME)
+        .update
+        .clone()
+        .expect("it was updated");
     assert_eq!(update.state, UpdateState::Paused);
 }

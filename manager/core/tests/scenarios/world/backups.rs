@@ -127,6 +127,5 @@ impl World {
 
         self.state = recovered.state;
         self.planner.on_event(&self.state, Event::Resync);
-        self.version = self.state.version().0;
     }
 }

@@ -29,7 +29,7 @@ impl World {
                 let paths = paths.iter().map(|it| (*it).to_owned()).collect();
                 self.files.insert(self.node(node).id, paths);
             }
-            ["deploy", node, services @ ..] => self.deploy(node, services),
+            ["deploy", node, services @ ..] => self.deploy_stack(node, services),
             ["set-home", volume, node] => {
                 self.commit(volumes::set_home(&self.state, volume, node).expect("both exist"));
             }
@@ -100,7 +100,7 @@ impl World {
         format!("{:?}", self.reported) != before
     }
 
-    fn deploy(&mut self, node: &str, words: &[&str]) {
+    fn deploy_stack(&mut self, node: &str, words: &[&str]) {
         let service = |words: &[&str]| {
             let settings = [&words[1..], &["stack=app"]].concat();
             super::service_spec(words[0], &settings)

@@ -1,4 +1,8 @@
-//! Runs planner scenarios: a text with one command per line in, the planner's decisions out.
+//! The driver of the scenarios. A test runs a [`World`] in one of three ways:
+//!
+//! - [`World::with_leader`] runs the real leader, with heartbeats and elections.
+//! - [`World::with_service`] runs only the planner, which is fast enough to simulate a year.
+//! - [`check`] takes a text with one command per line, and compares the planner's decisions:
 //!
 //! ```text
 //! node a machine=aarch64 memory=1g cpus=2 generic=gpu:2 label=zone=west role=manager
@@ -29,50 +33,68 @@
 //! ```
 
 mod backups;
+mod cluster;
 mod data;
 mod describe;
+mod leader;
+mod long_runs;
 mod replications;
 mod settings;
 
 use crate::invariants;
+use cluster::{exited, target_state};
 use common::config::Blob;
-use common::container::ContainerSpec;
 use common::formats::units::{parse_bytes, parse_cpus, parse_duration};
 use common::image::platform::Platform;
 use common::image::registry::RegistryLogin;
 use common::image::{ImageRef, NodeImage};
 use common::node::resources::Resources;
-use common::node::{Availability, DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
-use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::node::{Availability, DownReason, Node, NodeState, Role};
+use common::service::{Mode, ServiceSpec};
 use common::status::{Progress, ServiceStatus};
 use common::task::{DesiredState, Failure, Observation, Slot, Task, TaskState};
 use common::volume::VolumeKind;
-use common::{IdGen, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTime};
+use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, WallTime};
 use expect_test::Expect;
+use leader::{Agents, Raft};
+use manager_core::leader::Uplink;
 use manager_core::planner::Planner;
 use manager_core::planner::draft::Draft;
 use manager_core::planner::pending_reason::PendingReason;
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests;
 use manager_core::requests::volumes::VolumeRemoval;
-use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::state::change::Change;
 use manager_core::state::outcome::Event;
 use manager_core::state::{State, homes};
-use manager_core::status::{self, ClusterView, Goal};
+use manager_core::status::{self, Goal};
 use settings::{configure, generic, pairs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-struct World {
-    state: State,
-    reported: ReportedState,
-    planner: Planner,
+pub(crate) use cluster::{spec, web};
+pub(crate) use leader::{Starts, TICK_MS, description};
+
+const START: Timestamp = Timestamp(1_000_000);
+
+/// A simulated cluster. A leader has its own `reported`, `planner` and `waiting`.
+pub(crate) struct World {
+    pub(crate) state: State,
+    pub(crate) reported: ReportedState,
+    pub(crate) planner: Planner,
     waiting: BTreeMap<TaskId, PendingReason>,
     ids: IdGen,
-    now: Timestamp,
-    version: u64,
+    pub(crate) now: Timestamp,
+    pub(crate) wall: WallTime,
+    pub(crate) raft: Raft,
+    pub(crate) agents: Agents,
+    pub(crate) uplink: Uplink,
+    /// The time and the node of every task that a leader has created.
+    pub(crate) created: Vec<(u64, Option<NodeId>)>,
+    /// The accepted changes of a long run: autoscaling, schedules, updates and rebalancing.
+    pub(crate) log: Vec<(Stamp, Change)>,
     nodes: u64,
     /// The paths at which each node has content.
     files: BTreeMap<NodeId, BTreeSet<String>>,
@@ -86,19 +108,7 @@ pub(super) fn check(scenario: &str, expected: Expect) {
 }
 
 pub(super) fn play(scenario: &str) -> String {
-    let mut world = World {
-        state: State::default(),
-        reported: ReportedState::default(),
-        planner: Planner::new(1_000),
-        waiting: BTreeMap::new(),
-        ids: IdGen::from_seed(1),
-        now: Timestamp(1_000_000),
-        version: 0,
-        nodes: 0,
-        files: BTreeMap::new(),
-        shows_risks: false,
-        out: String::new(),
-    };
+    let mut world = World::new(START, WallTime(START.0));
     for line in scenario.lines().map(str::trim).filter(|it| !it.is_empty()) {
         world.step(line);
         assert_eq!(
@@ -117,14 +127,34 @@ fn service_spec(name: &str, settings: &[&str]) -> ServiceSpec {
         },
         None => Mode::Global,
     };
-    let image = "web:1".parse().expect("an image");
-    let task = TaskSpec::of_container(ContainerSpec::of_image(image));
-    let mut spec = ServiceSpec::new(name.parse().expect("a name"), mode, task);
+    let mut spec = spec(name, mode);
     configure(&mut spec, settings);
     spec
 }
 
 impl World {
+    /// A cluster without nodes.
+    fn new(now: Timestamp, wall: WallTime) -> World {
+        World {
+            state: State::default(),
+            reported: ReportedState::default(),
+            planner: Planner::new(1_000),
+            waiting: BTreeMap::new(),
+            ids: IdGen::from_seed(1),
+            now,
+            wall,
+            raft: Raft::default(),
+            agents: Agents::default(),
+            uplink: Uplink::GatewayAnswers,
+            created: Vec::new(),
+            log: Vec::new(),
+            nodes: 0,
+            files: BTreeMap::new(),
+            shows_risks: false,
+            out: String::new(),
+        }
+    }
+
     fn step(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
         if self.data_step(&words) || self.replication_step(&words) || self.backup_step(&words) {
@@ -132,12 +162,12 @@ impl World {
         }
         match words.as_slice() {
             ["node", name, settings @ ..] => self.add_node(name, settings),
-            ["service", name, settings @ ..] => self.add_service(name, settings),
+            ["service", name, settings @ ..] => self.add_service(service_spec(name, settings)),
             ["job", name, settings @ ..] => self.add_job(name, settings),
             ["update", name, settings @ ..] => self.update(name, settings),
             ["rollback", name, to] => {
-                let service = self.service(name);
-                let from = self.state.service(service).expect("a service").number;
+                let service = self.service(name).id;
+                let from = self.service(name).number;
                 let to = to.parse().expect("a number");
                 let change = Change::RollBackService {
                     service,
@@ -154,8 +184,8 @@ impl World {
             ["settle"] => self.settle(),
             ["scale", name, number] => self.scale(name, number.parse().expect("a number")),
             ["remove", name] => {
-                let service = self.service(name);
-                let base = self.state.service(service).expect("a service").version;
+                let service = self.service(name).id;
+                let base = self.service(name).version;
                 self.commit(vec![Change::RemoveService { service, base }]);
             }
             ["down", name] => {
@@ -167,8 +197,8 @@ impl World {
                 self.set_state(name, NodeState::Down(reason));
             }
             ["up", name] => self.set_state(name, NodeState::Ready),
-            ["drain", name] => self.set_spec(name, |it| it.availability = Availability::Drain),
-            ["active", name] => self.set_spec(name, |it| it.availability = Availability::Active),
+            ["drain", name] => self.set_availability(name, Availability::Drain),
+            ["active", name] => self.set_availability(name, Availability::Active),
             ["remove-node", name] => {
                 let node = self.node(name).id;
                 let base = self.node(name).version;
@@ -192,12 +222,12 @@ impl World {
                 self.remove_volume(&removal);
             }
             ["advance", duration] => {
-                self.now = self.now + parse_duration(duration).expect("a duration");
+                self.advance(parse_duration(duration).expect("a duration"));
             }
             ["login", registry] => self.log_in(registry),
             ["plan"] => self.plan(),
             ["why", name] => {
-                let service = self.state.service_named(name).expect("a service");
+                let service = self.service(name);
                 let reason = status::stall_reason(self.view(), service);
                 self.show(&[reason.unwrap_or_else(|| "no stall".to_owned())]);
             }
@@ -208,27 +238,6 @@ impl World {
             }
             [slot, state] => self.observe(slot, state),
             other => panic!("no such command: {other:?}"),
-        }
-    }
-
-    fn stamp(&self) -> Stamp {
-        Stamp {
-            at: self.now,
-            wall: WallTime(self.now.0),
-        }
-    }
-
-    fn commit(&mut self, changes: Vec<Change>) {
-        if self.shows_risks {
-            self.show_risks(&changes);
-        }
-        self.version += 1;
-        self.now = self.now + Duration::from_millis(1);
-        let batch = Batch::new(self.stamp(), Atomicity::BestEffort, changes);
-        let applied = self.state.apply(Version(self.version), &batch);
-        assert_eq!(applied.refused, vec![], "the state accepts all changes");
-        for event in applied.events {
-            self.planner.on_event(&self.state, event);
         }
     }
 
@@ -279,21 +288,6 @@ impl World {
         assert_eq!(plan.changes, vec![], "a new planner has no changes either");
     }
 
-    fn view(&self) -> ClusterView<'_> {
-        let World {
-            state,
-            reported,
-            waiting,
-            ..
-        } = self;
-        ClusterView {
-            state,
-            reported,
-            waiting,
-            now: self.stamp(),
-        }
-    }
-
     fn status(&mut self, name: &str, goal: &[&str]) {
         let goal = match goal {
             [] => Goal::Spec,
@@ -307,7 +301,7 @@ impl World {
             }
             _ => panic!("no such goal: {goal:?}"),
         };
-        let service = self.state.service_named(name).expect("a service");
+        let service = self.service(name);
         let found = status::service(self.view(), service, goal);
         let ServiceStatus {
             converged,
@@ -359,17 +353,8 @@ impl World {
             .unwrap_or_else(|| panic!("no node {name}"))
     }
 
-    fn service(&self, name: &str) -> ServiceId {
-        self.state
-            .service_named(name)
-            .unwrap_or_else(|| panic!("no service {name}"))
-            .id
-    }
-
     fn add_node(&mut self, name: &str, settings: &[&str]) {
-        self.nodes += 1;
         let given = pairs(settings);
-        let id = NodeId(self.nodes);
         let get = |key: &str, default: &'static str| given.get(key).map_or(default, |it| it);
         let labels = given.get("label").and_then(|it| it.split_once('='));
         let role = if given.contains_key("role") {
@@ -377,19 +362,12 @@ impl World {
         } else {
             Role::Worker
         };
-        let mut spec = NodeSpec::of_role(role);
-        spec.labels = labels
+        let mut node = self.new_node(name, role);
+        let id = node.id;
+        node.spec.labels = labels
             .map(|(k, v)| (k.to_owned(), v.to_owned()))
             .into_iter()
             .collect();
-        let address = ([10, 0, 0, 1], 7373).into();
-        let mut node = Node::joining(
-            id,
-            name.parse().expect("a name"),
-            spec,
-            address,
-            NodeKind::Full,
-        );
         node.description.resources = Resources {
             cpu_nanos: parse_cpus(get("cpus", "4")).expect("cpus"),
             memory_bytes: parse_bytes(get("memory", "1g")).expect("memory"),
@@ -418,16 +396,12 @@ impl World {
         }]);
     }
 
-    fn set_spec(&mut self, name: &str, change: impl FnOnce(&mut NodeSpec)) {
-        let node = self.node(name).id;
-        let base = self.node(name).version;
-        let mut spec = self.node(name).spec.clone();
-        change(&mut spec);
-        self.commit(vec![Change::SetNodeSpec { node, base, spec }]);
+    fn set_availability(&mut self, name: &str, availability: Availability) {
+        let changes = self.edit_node(name, |it| it.availability = availability);
+        self.commit(changes);
     }
 
-    fn add_service(&mut self, name: &str, settings: &[&str]) {
-        let spec = service_spec(name, settings);
+    fn add_service(&mut self, spec: ServiceSpec) {
         let id = self.ids.service();
         self.commit(vec![Change::CreateService {
             id,
@@ -445,20 +419,14 @@ impl World {
                 concurrent_max: number("at-a-time"),
             },
         };
-        let image = "web:1".parse().expect("an image");
-        let task = TaskSpec::of_container(ContainerSpec::of_image(image));
-        let mut spec = ServiceSpec::new(name.parse().expect("a name"), mode, task);
+        let mut spec = spec(name, mode);
         configure(&mut spec, settings);
-        let id = self.ids.service();
-        self.commit(vec![Change::CreateService {
-            id,
-            spec: Box::new(spec),
-        }]);
+        self.add_service(spec);
     }
 
     fn update(&mut self, name: &str, settings: &[&str]) {
-        let service = self.service(name);
-        let known = self.state.service(service).expect("a service");
+        let service = self.service(name).id;
+        let known = self.service(name);
         let base = known.version;
         let mut spec = known.spec.clone();
         configure(&mut spec, settings);
@@ -485,12 +453,11 @@ impl World {
         task.placement.node()?;
         let known = self.reported.newer_than(task.id, task.status.state);
         let state = known.map_or(task.status.state, |(it, _)| it.state);
-        let next = match task.desired {
-            _ if state.is_terminal() => return None,
-            DesiredState::Ready => TaskState::Ready,
-            DesiredState::Running => TaskState::Running,
-            DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,
-        };
+        if state.is_terminal() {
+            return None;
+        }
+
+        let next = target_state(task);
         (state < next).then_some((task.id, next))
     }
 
@@ -535,15 +502,9 @@ impl World {
         let observed = match state {
             "ready" => Observation::of(TaskState::Ready),
             "running" => Observation::of(TaskState::Running),
-            "complete" => Observation::of(TaskState::Complete),
+            "complete" => exited(0),
             "shutdown" => Observation::of(TaskState::Shutdown),
-            "failed" => Observation::failed(
-                TaskState::Failed,
-                Failure::Exited {
-                    code: 1,
-                    out_of_memory: false,
-                },
-            ),
+            "failed" => exited(1),
             "rebooted" => Observation::failed(TaskState::Failed, Failure::MachineRestarted),
             "no-image" => {
                 Observation::failed(TaskState::Rejected, Failure::NoSuchImage { image, detail })
