@@ -58,7 +58,7 @@ pub enum ReplicationChange {
         base: Version,
         step: ReplicationStep,
     },
-    /// Applies a new policy to an existing standby.
+    /// Applies a new policy to an existing standby. One without copies orders its last sync.
     Configure {
         id: ReplicationId,
         policy: StandbyPolicy,
@@ -275,8 +275,14 @@ impl State {
                 self.enter_step(replication, *step);
             }
             ReplicationChange::Configure { id, policy } => {
+                let version = self.version();
                 let found = self.replications_mut().by_id.get_mut(id);
-                found.ok_or(Conflict::Outdated)?.standby = Some(*policy);
+                let standby = found.ok_or(Conflict::Outdated)?;
+
+                standby.standby = Some(*policy);
+                if policy.copies == 0 {
+                    standby.version = version;
+                }
             }
             ReplicationChange::Keep { id, base, reason } => {
                 let standby = self.replication_at(*id, *base)?;

@@ -124,7 +124,10 @@ impl VolumeGroup {
         }
 
         if self.services.is_empty() {
-            let kept = self.standbys(state).find_map(|it| it.standby)?;
+            let kept = self
+                .standbys(state)
+                .filter_map(|it| it.standby)
+                .max_by_key(|it| it.copies)?;
             return Some((kept, PolicyOrigin::RemovedService));
         }
         if self.writers.is_empty() {

@@ -50,7 +50,11 @@ fn the_last_step_of_a_move_goes_on_without_the_source_until_it_fails() {
 fn a_standby_that_may_have_more_than_its_home_outlives_its_policy() {
     let after = |commands| replications_after("", &format!("{WITH_STANDBY}\n{commands}"));
 
-    assert_eq!(after("standby data off"), "data on b: Removing");
+    assert_eq!(after("standby data off\nplan"), "data on b: Standby");
+    assert_eq!(
+        after("standby data off\nplan\nb synced"),
+        "data on b: Removing"
+    );
     assert_eq!(after("b cut-off\nstandby data off"), "data on b: Standby");
     assert_eq!(
         after("b refused\nstandby data off\nplan\nb synced"),
@@ -68,7 +72,7 @@ fn a_standby_goes_on_until_that_of_a_grown_group_has_taken_over() {
         "data on b: Standby\ndata,logs on b: Standby"
     );
     assert_eq!(
-        after("b synced\nplan"),
+        after("b synced\nplan\nb synced\nplan"),
         "data on b: Removing\ndata,logs on b: Standby"
     );
 }

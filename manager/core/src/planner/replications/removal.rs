@@ -12,6 +12,7 @@ use common::Timestamp;
 use common::task::TaskState;
 use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::volume::replication::{Replication, ReplicationStep};
+use common::volume::standby::StandbyPolicy;
 use common::volume::{PathState, VolumeName};
 use std::cmp::Reverse;
 
@@ -121,9 +122,28 @@ pub(super) fn remove_expired(draft: &mut Draft<'_>) -> Vec<Timestamp> {
 
 /// Removes a standby that no policy asks for, unless it may have more than its home.
 pub(super) fn remove_standby(draft: &mut Draft<'_>, standby: &Replication) {
-    if lives_on(draft, standby) {
+    if has_had_last_sync(draft, standby) {
         draft.push(ReplicationChange::step(standby, ReplicationStep::Removing));
     }
+}
+
+/// Orders the last sync of a standby, and returns whether that has succeeded.
+///
+/// An earlier sync proves nothing, because the home may have lost its data since.
+pub(super) fn has_had_last_sync(draft: &mut Draft<'_>, standby: &Replication) -> bool {
+    if let Some(policy) = standby.standby
+        && policy.copies > 0
+        && !is_empty(draft, standby)
+    {
+        let id = standby.id;
+        let policy = StandbyPolicy {
+            copies: 0,
+            ..policy
+        };
+        super::push(draft, ReplicationChange::Configure { id, policy });
+        return false;
+    }
+    lives_on(draft, standby)
 }
 
 /// Whether the home has all that the standby has.

@@ -29,7 +29,10 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
                 .is_some_and(|first| group.volumes.contains(first))
     };
     for replication in group.replications(state).filter(is_regrouped) {
-        if is_taken_over(draft, group, replication) {
+        if replication.step == ReplicationStep::Standby
+            && is_taken_over(draft, group, replication)
+            && removal::has_had_last_sync(draft, replication)
+        {
             keep_if_in_sync(draft, replication, KeptReason::Regrouped);
         }
     }
@@ -86,11 +89,6 @@ fn keep_standbys(
         .filter(|it| is_usable(draft, group, it))
         .count();
 
-    for standby in standbys.iter().filter(|it| it.standby != Some(policy)) {
-        let id = standby.id;
-        push(draft, ReplicationChange::Configure { id, policy });
-    }
-
     let mut candidates = target::candidates(draft, group);
     candidates.retain(|node| standbys.iter().all(|it| it.target != *node));
     for target in candidates.into_iter().take(wanted.saturating_sub(usable)) {
@@ -104,10 +102,13 @@ fn keep_standbys(
         push(draft, change);
     }
 
-    let (needed, surplus) = standbys.split_at(wanted.min(standbys.len()));
-    if usable >= wanted && needed.iter().all(|it| is_in_sync(draft, it)) {
-        for standby in surplus {
+    let has_enough = usable >= wanted && standbys[..wanted].iter().all(|it| is_in_sync(draft, it));
+    for (position, standby) in standbys.iter().enumerate() {
+        if has_enough && position >= wanted {
             removal::remove_standby(draft, standby);
+        } else if standby.standby != Some(policy) {
+            let id = standby.id;
+            push(draft, ReplicationChange::Configure { id, policy });
         }
     }
 
