@@ -114,10 +114,11 @@ fn the_copy_from_a_move_expires_only_while_its_timeline_goes_on() {
 
 #[test]
 fn an_inbox_that_is_emptied_often_piles_nothing_up() {
-    let often = "\nb refused\nplan\nb synced\nplan".repeat(9);
+    let often = "\nb refused\nplan\nb synced\nplan".repeat(12);
     let kept =
         |commands: &str| output_after("", &format!("{WITH_STANDBY}{often}\n{commands}\nkept"));
 
-    assert_eq!(kept("plan").lines().count(), 4);
+    assert_eq!(kept("plan").lines().count(), 12);
+    assert_eq!(kept("advance 50h\nplan").lines().count(), 9);
     assert_eq!(kept("advance 200h\nplan"), "b: Emptied, stays");
 }

@@ -15,9 +15,9 @@ use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{PathState, VolumeName};
 use std::cmp::Reverse;
+use std::time::Duration;
 
-/// Of the points from before a volume was emptied, so many of the largest stay, and the newest.
-const EMPTIED_POINTS_MAX: usize = 3;
+const HOUR: Duration = Duration::from_secs(3_600);
 /// So many copies from moves stay for their whole time. A move back can have been an attempt to get
 /// away from damaged data, so one is not enough.
 const ANCESTORS_MAX: usize = 2;
@@ -94,7 +94,11 @@ pub(crate) fn fate(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>)
             .count()
             >= ANCESTORS_MAX
     };
-    expiry(copy, is_replaced)
+    if is_replaced {
+        Fate::Expires(copy.kept.since)
+    } else {
+        Fate::Expires(copy.kept.since + KEPT_FOR)
+    }
 }
 
 /// Removes the kept copies whose time has come. Returns when the others expire.
@@ -167,39 +171,31 @@ pub(crate) fn is_replica(copy: &KeptCopy<'_>) -> bool {
 }
 
 /// The largest point stays, and so does the first: a new database can be larger than a used one.
-/// The others expire, so an inbox that is emptied daily fills no disk.
+/// The others expire, so an inbox that is emptied daily fills no disk. A later point never
+/// shortens a time that users have seen in the list.
 fn fate_of_emptied(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> Fate {
-    let mut points = all
+    let points = all
         .iter()
         .filter(|it| it.kept.reason == KeptReason::Emptied && it.volumes == copy.volumes)
         .filter(|it| super::is_up(draft, it.node) && !is_gone(draft, it));
     let rank = |it: &KeptCopy<'_>| (it.kept.size_bytes, Reverse(it.kept.version), it.kept.id);
 
-    let larger = points.clone().filter(|it| rank(it) > rank(copy)).count();
-    let older = points
-        .clone()
-        .filter(|it| it.kept.version < copy.kept.version);
-    let Some(previous_at) = older.map(|it| it.kept.since).max() else {
+    let larger = points.clone().filter(|it| rank(it) > rank(copy));
+    let Some(outranked_at) = larger.map(|it| it.kept.since).min() else {
         return Fate::Stays;
     };
-    if larger == 0 {
-        return Fate::Stays;
-    }
 
-    let has_newer = points.any(|it| it.kept.version > copy.kept.version);
-    let is_first_of_week = previous_at + KEPT_FOR <= copy.kept.since;
-    expiry(
-        copy,
-        larger >= EMPTIED_POINTS_MAX && has_newer && !is_first_of_week,
-    )
-}
-
-fn expiry(copy: &KeptCopy<'_>, is_replaced: bool) -> Fate {
-    if is_replaced {
-        Fate::Expires(copy.kept.since)
-    } else {
-        Fate::Expires(copy.kept.since + KEPT_FOR)
-    }
+    // The more there are, the sooner the further ones go.
+    let kept_for = match points
+        .filter(|it| it.kept.version < copy.kept.version)
+        .count()
+    {
+        0 => return Fate::Stays,
+        1..=8 => KEPT_FOR,
+        9..=32 => 48 * HOUR,
+        _ => HOUR,
+    };
+    Fate::Expires(copy.kept.since.max(outranked_at) + kept_for)
 }
 
 /// Whether the node reports that it lacks the copy, as with a new card, or without its USB disk.

@@ -4,7 +4,6 @@ use super::Life;
 use super::cards::Data;
 use crate::checks::Rule;
 use common::NodeId;
-use common::volume::kept::KeptReason;
 use common::volume::replication::ReplicationStep;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +13,6 @@ pub(super) struct Ledger {
     /// The rows that a database has confirmed, and that must still exist.
     confirmed: BTreeSet<u32>,
     row_count: u32,
-    excused_at: common::Version,
     last_rows: BTreeMap<VolumeName, u32>,
     /// An accident, a question or `failover: auto` explains why tasks have older data.
     pub(super) may_go_back: bool,
@@ -118,36 +116,6 @@ impl Life {
         let listed = self.listed_rows(Copies::Lasting);
         self.ledger.confirmed.retain(|it| listed[*it as usize]);
         self.ledger.may_go_back = true;
-    }
-
-    /// Of the points from before a volume was emptied, only the first and the largest are promised.
-    pub(super) fn excuse_expiring_points(&mut self) {
-        let state = self.world.log.state();
-        if std::mem::replace(&mut self.ledger.excused_at, state.version()) == state.version() {
-            return;
-        }
-
-        // A point may be kept and removed between two calls.
-        let mut points = Vec::from_iter(state.replications().filter_map(|it| Some((it, it.kept?))));
-        points.retain(|(_, kept)| kept.reason == KeptReason::Emptied);
-
-        for (point, kept) in &points {
-            let has_larger = points.iter().any(|(other, other_kept)| {
-                other.id != point.id
-                    && other.step == ReplicationStep::Kept
-                    && other.volumes == point.volumes
-                    && other_kept.size_bytes >= kept.size_bytes
-            });
-            let has_older = points.iter().any(|(_, other)| other.version < kept.version);
-            if has_larger
-                && has_older
-                && let Some(copy) = self.cards[&point.target].copies.get(&point.id)
-            {
-                for row in copy.volumes.values().flat_map(|it| &it.rows) {
-                    self.ledger.confirmed.remove(row);
-                }
-            }
-        }
     }
 
     /// Returns for each row whether it is in one of these copies, or in use.

@@ -169,7 +169,6 @@ impl Life {
 
             self.world.run_for(TICK_MS);
             self.write();
-            self.excuse_expiring_points();
             self.carry_out_orders();
 
             let mut ids = self.ids();
