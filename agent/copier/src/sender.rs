@@ -46,6 +46,14 @@ const SHORT_READ_TIME: Duration = Duration::from_millis(50);
 const FIRST_BUDGET_BYTES: u64 = 32 << 20;
 /// For less than this, the time to open files would distort the measured speed.
 const MEASURED_BYTES_MIN: u64 = 4 << 20;
+/// A deletion has ended if the number of files has not gone down for this long.
+const DELETION_CHECK_PERIOD: Duration = Duration::from_secs(1);
+/// A script or a file manager may pause between its batches.
+const LARGE_DELETION_CHECK_PERIOD: Duration = Duration::from_secs(10);
+/// A large deletion has taken more files than this, and more than 2 % of all.
+const LARGE_DELETION_FILES: u64 = 20;
+/// A queue that shrinks for hours must still get new points.
+const DELETION_LIMIT: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -210,7 +218,7 @@ impl<S: Read + Write> Sender<S> {
         on_progress: &mut dyn FnMut(Progress),
     ) -> Result<Outcome, SendError> {
         // This also loads all inodes into the kernel's cache, which shortens the pause.
-        let checked = self.scan(Pass::Check, &mut |_| {})?;
+        let checked = self.check_after_deletions()?;
         if !checked.is_incomplete
             && let Some(point) = self.unchanged_point(&checked.roots)
         {
@@ -238,6 +246,33 @@ impl<S: Read + Write> Sender<S> {
             self.copy(Pass::Copy, round, paused.dirty_bytes, on_progress)?;
         }
         Ok(Outcome::TooBusy)
+    }
+
+    /// Checks the volumes, and waits while files keep disappearing. Otherwise a slow `rm -r` would
+    /// reach the replica in several points, none of which has lost enough to be noticed.
+    fn check_after_deletions(&mut self) -> Result<Summary, SendError> {
+        let count_files = |roots: &[Root]| roots.iter().map(|it| it.census.files).sum::<u64>();
+        let deadline = Instant::now() + DELETION_LIMIT;
+        let outlives_connection = !self.options.generation_files.is_empty();
+        let mut files_before = count_files(self.protected());
+
+        loop {
+            let checked = self.scan(Pass::Check, &mut |_| {})?;
+            let files = count_files(&checked.roots);
+
+            let is_shrinking = outlives_connection && (1..files_before).contains(&files);
+            if !is_shrinking || Instant::now() >= deadline {
+                return Ok(checked);
+            }
+
+            let is_large = files_before - files > LARGE_DELETION_FILES.max(files_before / 50);
+            std::thread::sleep(if is_large {
+                LARGE_DELETION_CHECK_PERIOD
+            } else {
+                DELETION_CHECK_PERIOD
+            });
+            files_before = files;
+        }
     }
 
     fn run_final_round(

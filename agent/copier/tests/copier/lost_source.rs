@@ -55,6 +55,31 @@ fn a_lost_volume_is_refused() {
     }
 }
 
+#[test]
+fn a_deletion_in_batches_does_not_wear_the_replica_down() {
+    let group = protected_group();
+    for number in 0..100 {
+        group.write(format!("a/{}/{number}", number % 4), "content");
+    }
+    let mut link = group.connect();
+    link.sync(&group);
+    let previous = group.snapshot();
+
+    let [first, rest @ ..] = ["a/0", "a/1", "a/2", "a/3"].map(|it| group.path(it));
+    fs::remove_dir_all(first).unwrap();
+    let deletion = std::thread::spawn(move || {
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        for folder in rest {
+            fs::remove_dir_all(folder).unwrap();
+        }
+    });
+
+    assert!(matches!(link.try_sync(), Err(SendError::Emptied(_))));
+    deletion.join().unwrap();
+    link.close().unwrap();
+    group.stored().assert_equals(&previous);
+}
+
 /// Changes a file, and copies it with a connection of its own.
 fn copy(group: &Group, content: &str) {
     group.write("a/file", content);
