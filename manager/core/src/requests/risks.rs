@@ -9,7 +9,7 @@ use crate::planner::anonymous_volumes;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
 use crate::state::volume_groups::main_volume;
-use crate::state::{State, kept_copies, lookup};
+use crate::state::{State, lookup};
 use common::config::ConfigKind;
 use common::container::MountSource;
 use common::image::ImageRef;
@@ -196,26 +196,18 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
     risks
 }
 
+/// Any copy counts: the home may have lost its data since the last sync.
 fn of_removed_copies(state: &State, node: NodeId) -> Vec<Risk> {
-    let mut risks = Vec::new();
-
-    for replication in state
+    let copies = state
         .replications()
-        .filter(|it| it.target == node && it.step != ReplicationStep::Removing)
-    {
-        let volume = main_volume(&replication.volumes);
-        let is_home_up = state.home(volume).is_some_and(|it| state.is_up(it));
-        let has_more =
-            kept_copies::of_replication(replication).is_some_and(|it| !it.is_ancestor(state));
+        .filter(|it| it.target == node && it.step != ReplicationStep::Removing);
+    let volumes: BTreeSet<&VolumeName> = copies.map(|it| main_volume(&it.volumes)).collect();
 
-        if has_more || !is_home_up {
-            risks.push(Risk::CopyRemoved {
-                volume: volume.clone(),
-                node: lookup::node_name(state, node),
-            });
-        }
-    }
-    risks
+    let risk = |volume: &VolumeName| Risk::CopyRemoved {
+        volume: volume.clone(),
+        node: lookup::node_name(state, node),
+    };
+    volumes.into_iter().map(risk).collect()
 }
 
 fn of_stop(state: &State, id: ServiceId) -> Vec<Risk> {

@@ -432,7 +432,9 @@ impl State {
             || self
                 .tasks_of(service.id)
                 .any(|it| self.has_run_with(it, volume));
-        if is_own || volume.owners.is_empty() {
+        // No constraint keeps a service from a removed home, whose machine may join again.
+        let is_home_removed = volume.home_node().is_some_and(|it| self.node(it).is_none());
+        if is_own || volume.owners.is_empty() || is_home_removed {
             return false;
         }
 
