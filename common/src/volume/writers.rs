@@ -44,6 +44,10 @@ pub enum Relation {
 }
 
 impl WritableMount {
+    pub fn has_source(&self, source: &str) -> bool {
+        is_same_path(&self.source, source)
+    }
+
     /// Leaves out sockets, system paths, and what the user has declared as scratch space.
     pub fn all_of(spec: &TaskSpec) -> Vec<WritableMount> {
         let mut mounts = Vec::new();
@@ -82,10 +86,7 @@ impl RunningWriter {
         image: &ImageRef,
         mount: &WritableMount,
     ) -> Option<Relation> {
-        let own = self
-            .mounts
-            .iter()
-            .find(|it| is_same_path(&it.source, &mount.source))?;
+        let own = self.mounts.iter().find(|it| it.has_source(&mount.source))?;
 
         let has_same_image = self
             .image

@@ -7,7 +7,7 @@ use crate::planner::anonymous_volumes;
 use crate::planner::dependencies::removing_services;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;
-use crate::state::homes::{self, Tie};
+use crate::state::homes::{self, TaskVolume, Tie};
 use common::NodeId;
 use common::service::Service;
 use common::task::{DesiredState, Task};
@@ -62,6 +62,29 @@ pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeS
         .filter(|it| it.id != service.id)
         .flat_map(|it| draft.tasks_of(it.id));
     previous.extend(of_removed.filter(|it| !it.status.state.is_terminal() && writes_too(it)));
+
+    // An update may have taken the volume from another service, but not from its task yet.
+    for volume in &written {
+        let is_it = |it: &TaskVolume<'_>| it.source.is_writable && it.name == volume.name;
+        let is_left_over = |other: &&Task| {
+            other.service != service.id
+                && !other.status.state.is_terminal()
+                && homes::volumes_of_task(state, other).iter().any(is_it)
+                && draft
+                    .service(other.service)
+                    .is_some_and(|it| !homes::volumes_of_service(state, it).iter().any(is_it))
+        };
+
+        let on_home = state
+            .home(&volume.name)
+            .into_iter()
+            .flat_map(|it| state.tasks_on(it));
+        previous.extend(
+            on_home
+                .filter_map(|it| draft.task(it.id))
+                .filter(is_left_over),
+        );
+    }
 
     previous
         .iter()

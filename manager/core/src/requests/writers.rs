@@ -6,9 +6,10 @@
 
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
+use crate::state::deployments::DeploymentStep;
 use crate::state::homes::{self, TaskVolume, Tie};
 use crate::state::lookup::node_name;
-use common::service::Service;
+use common::service::{Service, ServiceSpec};
 use common::volume::writers::{Relation, RunningWriter, WritableMount, is_same_program};
 use common::volume::{VolumeKind, VolumeName, VolumePolicy};
 use common::{Name, NodeId};
@@ -106,7 +107,36 @@ impl Request<'_> {
                 },
             });
         }
+
+        for other in self.awaiting_migration() {
+            let mounts = WritableMount::all_of(&other.task);
+            let writer = OtherWriter::Service(other.name.clone());
+
+            if mounts.iter().any(|it| it.has_source(volume.name.source()))
+                && found.iter().all(|it| it.other != writer)
+            {
+                found.push(SecondWriter {
+                    service: service.spec.name.clone(),
+                    volume: volume.name.clone(),
+                    other: writer,
+                    relation: Relation::Sharing,
+                });
+            }
+        }
         found
+    }
+
+    /// Returns the specs that other deployments roll out later, when no user can be asked.
+    fn awaiting_migration(&self) -> Vec<&ServiceSpec> {
+        let mut specs = Vec::new();
+        for (_, deployment) in self.before.deployments() {
+            if let DeploymentStep::Migration(rollout) = &deployment.step {
+                specs.extend(&rollout.services);
+            }
+        }
+
+        specs.retain(|it| !self.declared.contains(&it.name));
+        specs
     }
 
     fn other_containers(
