@@ -514,19 +514,13 @@ impl<C: ContainerEngine> Agent<C> {
 
     /// Answers with the containers that write to some data, and are not tasks of this node.
     fn list_writers(&self, id: u64) {
-        let docker = self.containers.docker().cloned();
+        let containers = Arc::clone(&self.containers);
         let node = self.node;
 
         let answer = async move {
-            let running = match docker {
-                Some(docker) => Box::pin(docker.running_writers(node)).await,
-                None => Ok(Vec::new()),
-            };
-
-            match running {
-                Ok(running) => {
-                    let others = running.iter().filter(|it| it.task.is_none());
-                    let writers = others.map(Into::into).collect();
+            match engine_watch::other_writers(&*containers, node).await {
+                Ok(others) => {
+                    let writers = others.iter().map(Into::into).collect();
                     v1::frame::Of::Writers(v1::RunningWriters { writers })
                 }
                 Err(error) => v1::frame::Of::Failure(error.to_string()),

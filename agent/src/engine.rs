@@ -103,6 +103,8 @@ pub enum EngineEvent {
     Volumes,
     /// A macvlan or ipvlan network was created or removed.
     Networks,
+    /// A container that is no task of this node has started or ended.
+    OtherContainers,
 }
 
 /// The progress of an image pull, for display: `pulling redis:7 (12 of 30 MiB)`.

@@ -16,6 +16,7 @@ use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{NodeKind, Role};
 use common::volume::replication::ReplicationOrder;
+use common::volume::writers::RunningWriter;
 use common::{
     IdGen, NodeId,
     config::ConfigSet,
@@ -92,6 +93,7 @@ pub(crate) struct Session {
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
     pub(crate) loads: watch::Receiver<v1::Loads>,
     pub(crate) traffic: watch::Receiver<TrafficReport>,
+    other_writers: watch::Receiver<Vec<RunningWriter>>,
     firewall_problems: watch::Receiver<Vec<Check>>,
     replications: watch::Receiver<replication::Reports>,
     answers: mpsc::Receiver<v1::SessionAnswer>,
@@ -170,6 +172,7 @@ pub(crate) fn start(
         unresponsive_peers: config.unresponsive_peers.subscribe(),
         loads: node_reports.loads,
         traffic: node_reports.traffic,
+        other_writers: engine.other_writers.clone(),
         firewall_problems: node_reports.firewall_problems,
         replications: node_reports.replications,
         answers: received_answers,

@@ -14,7 +14,8 @@ use agent_core::engine_health::EngineHealth;
 use common::network::{Protocol, PublicKey};
 use common::node::overload::Overload;
 use common::time::backoff;
-use common::{Timestamp, image::NodeImage, node::NodeDescription};
+use common::volume::writers::RunningWriter;
+use common::{NodeId, Timestamp, image::NodeImage, node::NodeDescription};
 use overlay::{AddressChanges, WireGuardKeys};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
@@ -40,6 +41,8 @@ const LIST_RETRY: Duration = Duration::from_secs(1);
 const REMOVE_RETRY: Duration = Duration::from_secs(5);
 /// One pull causes several events.
 const IMAGES_DEBOUNCE: Duration = Duration::from_millis(50);
+/// Docker still lists a container as running for a moment after the event of its exit.
+const WRITERS_DELAY: Duration = Duration::from_secs(1);
 const CONNECT_RETRY_FIRST: Duration = Duration::from_millis(100);
 const CONNECT_RETRY_MAX: Duration = Duration::from_secs(2);
 const EVENTS_MAX: usize = 256;
@@ -82,6 +85,8 @@ pub(crate) struct EngineWatchHandle {
     /// The overload that the operations or the pings show.
     pub(crate) overload: watch::Receiver<Option<Overload>>,
     pub(crate) node_report: watch::Receiver<Option<NodeReport>>,
+    /// The containers that write to some data, and are not tasks of this node.
+    pub(crate) other_writers: watch::Receiver<Vec<RunningWriter>>,
 }
 
 #[derive(Debug)]
@@ -98,6 +103,7 @@ struct EngineWatch<C> {
     slow_operations: watch::Receiver<Option<Overload>>,
     overload: watch::Sender<Option<Overload>>,
     node_report: watch::Sender<Option<NodeReport>>,
+    other_writers: watch::Sender<Vec<RunningWriter>>,
     foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
     floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
     own_images: OwnImages,
@@ -124,6 +130,7 @@ pub(crate) fn start<C: ContainerEngine>(
     let (slow_operations, received_operations) = watch::channel(None);
     let (overload, received_overload) = watch::channel(None);
     let (node_report, received_report) = watch::channel(None);
+    let (other_writers, received_writers) = watch::channel(Vec::new());
 
     let watch = EngineWatch {
         containers,
@@ -138,6 +145,7 @@ pub(crate) fn start<C: ContainerEngine>(
         slow_operations: received_operations,
         overload,
         node_report,
+        other_writers,
         foreign_ports,
         floating_addresses,
         own_images,
@@ -156,6 +164,7 @@ pub(crate) fn start<C: ContainerEngine>(
         slow_operations,
         overload: received_overload,
         node_report: received_report,
+        other_writers: received_writers,
     }
 }
 
@@ -169,6 +178,7 @@ enum EngineQuery {
     Describe,
     Images,
     Volumes,
+    OtherWriters,
 }
 
 enum Done {
@@ -176,6 +186,7 @@ enum Done {
     Described(Box<NodeDescription>),
     Images(Vec<NodeImage>),
     Volumes(BTreeSet<String>),
+    OtherWriters(Vec<RunningWriter>),
 }
 
 fn first_queries(now: Instant) -> Schedule<EngineQuery> {
@@ -184,6 +195,7 @@ fn first_queries(now: Instant) -> Schedule<EngineQuery> {
     schedule.request(EngineQuery::Describe, now);
     schedule.request(EngineQuery::Images, now);
     schedule.request(EngineQuery::Volumes, now);
+    schedule.request(EngineQuery::OtherWriters, now);
     schedule
 }
 
@@ -323,6 +335,11 @@ impl<C: ContainerEngine> EngineWatch<C> {
             EngineEvent::Images => EngineQuery::Images,
             EngineEvent::Volumes => EngineQuery::Volumes,
             EngineEvent::Networks => EngineQuery::Describe,
+            EngineEvent::OtherContainers => {
+                self.schedule
+                    .request(EngineQuery::OtherWriters, Instant::now() + WRITERS_DELAY);
+                return Ok(());
+            }
         };
         self.schedule
             .request(changed, Instant::now() + IMAGES_DEBOUNCE);
@@ -365,6 +382,12 @@ impl<C: ContainerEngine> EngineWatch<C> {
                     self.schedule.request(query, now + REMOVE_RETRY);
                 }
                 self.update_report(|node_report| node_report.volumes = Some(names));
+            }
+            Ok(Done::OtherWriters(writers)) => {
+                if !writers.is_empty() {
+                    self.schedule.request(query, now + LIST_EVERY);
+                }
+                send_if_new(&self.other_writers, writers);
             }
             Err(error) => {
                 tracing::debug!(?query, %error, "a query to the engine has failed");
@@ -510,7 +533,24 @@ async fn run_query<C: ContainerEngine>(
         EngineQuery::Describe => Done::Described(Box::new(containers.describe().await?)),
         EngineQuery::Images => Done::Images(containers.images().await?),
         EngineQuery::Volumes => Done::Volumes(remaining_volumes(containers, to_remove).await?),
+        EngineQuery::OtherWriters => {
+            Done::OtherWriters(other_writers(containers, owner.node).await?)
+        }
     })
+}
+
+/// Returns the containers that write to some data, and are not tasks of this node.
+pub(crate) async fn other_writers<C: ContainerEngine>(
+    containers: &C,
+    node: NodeId,
+) -> EngineResult<Vec<RunningWriter>> {
+    let Some(docker) = containers.docker() else {
+        return Ok(Vec::new());
+    };
+
+    let mut writers = Box::pin(docker.running_writers(node)).await?;
+    writers.retain(|it| it.task.is_none());
+    Ok(writers)
 }
 
 /// Removes the given volumes as far as possible, and returns the remaining ones.
@@ -545,6 +585,7 @@ mod tests {
             EngineQuery::Describe,
             EngineQuery::Images,
             EngineQuery::Volumes,
+            EngineQuery::OtherWriters,
         ] {
             assert_eq!(schedule.next(), Some(begin));
             assert_eq!(schedule.take_due(begin), Some(query));

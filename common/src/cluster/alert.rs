@@ -40,6 +40,8 @@ string_enum! {
         FailoverPossible = "volume-failover",
         /// The home has lost data, which a kept copy still has.
         DataLost = "volume-data-lost",
+        /// A container outside the cluster writes to the data of a running task.
+        SecondWriter = "volume-second-writer",
         NodeDown = "node-down",
         /// The firewall of a node drops packets that the cluster needs.
         Firewall = "firewall",
@@ -155,6 +157,7 @@ impl ProblemKind {
             Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
             Kind::FailoverPossible
             | Kind::DataLost
+            | Kind::SecondWriter
             | Kind::Standby
             | Kind::Backup
             | Kind::VolumeMoving => ProblemOrigin::Volume,

@@ -42,6 +42,7 @@ use common::task::Observation;
 use common::task::lease::QUORUM_ACK_AGE_MAX;
 use common::volume::PathState;
 use common::volume::replication::ReplicationReport;
+use common::volume::writers::RunningWriter;
 use common::{IdGen, NodeId, ReplicationId, Stamp, TaskId, Timestamp, Version};
 use network_faults::{ELECTION_MAX, NetworkObservations};
 use pending_reports::PendingReports;
@@ -133,6 +134,11 @@ pub enum Input {
     FirewallProblems {
         session: SessionId,
         problems: Vec<Check>,
+    },
+    /// All containers on the node that write to some data, and are not its tasks.
+    OtherWriters {
+        session: SessionId,
+        writers: Vec<RunningWriter>,
     },
     Loads {
         session: SessionId,
@@ -321,6 +327,13 @@ impl Leader {
                     self.reported.set_firewall_problems(node, problems);
                 }
             }
+            Input::OtherWriters { session, writers } => {
+                if let Some(node) = self.sessions.node(session) {
+                    self.reported.set_other_writers(node, writers);
+                    self.planner.on_volumes_reported(node);
+                    self.plan_due = true;
+                }
+            }
             Input::Loads {
                 session,
                 node: load,
@@ -472,6 +485,7 @@ impl Leader {
         self.reported.set_up_to_date(id, false);
         self.reported.forget_paths(id);
         self.reported.set_firewall_problems(id, Vec::new());
+        self.reported.set_other_writers(id, Vec::new());
         match hello.images {
             Some(images) => self.reported.set_images(id, images),
             None => self.reported.forget_node(id),

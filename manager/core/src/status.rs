@@ -17,6 +17,7 @@ mod service;
 mod stall_reason;
 mod task;
 mod volumes;
+mod writers;
 
 pub use diagnosis::diagnose;
 pub use domains::{DomainView, domains};

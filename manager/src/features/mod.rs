@@ -41,4 +41,4 @@ pub(crate) mod task_access;
 mod time_zones;
 pub(crate) mod usage;
 pub(crate) mod volumes;
-mod writers;
+pub(crate) mod writers;

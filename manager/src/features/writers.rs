@@ -112,7 +112,11 @@ async fn containers_on(cluster: &ClusterHandle, node: NodeId) -> (NodeId, Vec<Ru
         tracing::info!(%node, "the node has not said which other containers write to data");
         return (node, Vec::new());
     };
+    (node, read_list(list))
+}
 
+/// Reads what a node has sent, which may be hostile.
+pub(crate) fn read_list(list: v1::RunningWriters) -> Vec<RunningWriter> {
     let mut writers: Vec<RunningWriter> = list
         .writers
         .into_iter()
@@ -122,5 +126,5 @@ async fn containers_on(cluster: &ClusterHandle, node: NodeId) -> (NodeId, Vec<Ru
     for writer in &mut writers {
         writer.container = proto::limits::text(one_line(&writer.container));
     }
-    (node, writers)
+    writers
 }

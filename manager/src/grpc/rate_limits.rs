@@ -121,6 +121,7 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
             | Of::Replications(_)
             | Of::Answer(_)
             | Of::FirewallProblems(_)
+            | Of::OtherWriters(_)
             | Of::Traffic(_)
             | Of::Loads(_),
         )

@@ -67,6 +67,18 @@ fn a_second_writer_is_never_a_surprise() {
     skep(&lab, &format!("{DEPLOY} --yes")).ok();
     wait_running(&lab, host, "app_db", 1);
     skep(&lab, "service update --force app_db").ok();
+
+    // Docker starts a second instance beside the task. The accepted container is no problem.
+    let status = || skep(&lab, "status").stdout;
+    host.shell("docker run -d --name late -v app_rows:/data box:1 sleep")
+        .ok();
+    lab.wait_for("the status names it", WAIT_LIMIT, || {
+        status().contains("docker stop late")
+    });
+    host.shell("docker rm -f late").ok();
+    lab.wait_for("the problem ends", WAIT_LIMIT, || {
+        !status().contains("docker stop")
+    });
     host.shell("docker rm -f backup").ok();
 
     // Another program may be meant to run beside it.

@@ -166,6 +166,10 @@ impl Session {
             self.send_firewall_problems(&stream);
         }
 
+        if !self.other_writers.borrow_and_update().is_empty() {
+            self.send_other_writers(&stream);
+        }
+
         if !self.replications.borrow_and_update().is_empty() {
             self.send_replications(&stream);
         }
@@ -227,6 +231,9 @@ impl Session {
                 Ok(()) = self.firewall_problems.changed(), if stream.has_room() => {
                     self.send_firewall_problems(&stream);
                 }
+                Ok(()) = self.other_writers.changed(), if stream.has_room() => {
+                    self.send_other_writers(&stream);
+                }
                 Ok(()) = self.replications.changed(), if stream.has_room() => {
                     self.send_replications(&stream);
                 }
@@ -278,6 +285,18 @@ impl Session {
         let problems = self.firewall_problems.borrow_and_update();
         let checks = limits::problems(problems.iter().map(v1::Check::from).collect());
         stream.send(agent_message::Of::FirewallProblems(v1::Checks { checks }));
+    }
+
+    fn send_other_writers(&mut self, stream: &Stream) {
+        let writers = limits::list(
+            self.other_writers
+                .borrow_and_update()
+                .iter()
+                .map(Into::into),
+        );
+        stream.send(agent_message::Of::OtherWriters(v1::RunningWriters {
+            writers,
+        }));
     }
 
     fn send_replications(&mut self, stream: &Stream) {

@@ -98,7 +98,16 @@ async fn convert_event(
             Ok(is_for_tasks.then_some(EngineEvent::Networks))
         }
         (Some(Type::CONTAINER), Some(actor)) => {
-            let event = container_event(client, ours, action, actor).await?;
+            if !actor
+                .attributes
+                .as_ref()
+                .is_some_and(|it| has_labels(it, ours))
+            {
+                return Ok(matches!(action, "start" | "die" | "destroy")
+                    .then_some(EngineEvent::OtherContainers));
+            }
+
+            let event = container_event(client, action, actor).await?;
             Ok(event.map(EngineEvent::Container))
         }
         // The subscription has no other types, but its actions apply to all of these.
@@ -108,14 +117,10 @@ async fn convert_event(
 
 async fn container_event(
     client: &Docker,
-    ours: &[(&'static str, String)],
     action: &str,
     actor: EventActor,
 ) -> Result<Option<ContainerEvent>, Error> {
     let attributes = actor.attributes.unwrap_or_default();
-    if !has_labels(&attributes, ours) {
-        return Ok(None);
-    }
     let name = attributes.get("name").map(String::as_str);
     let Some(task) = task_of(&attributes, name.into_iter()) else {
         return Ok(None);

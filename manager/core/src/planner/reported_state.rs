@@ -16,6 +16,7 @@ use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
 use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{Observation, Task, TaskState};
+use common::volume::writers::RunningWriter;
 use common::volume::{PathState, VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
@@ -42,6 +43,8 @@ pub struct ReportedState {
     node_loads: BTreeMap<NodeId, NodeLoad>,
     /// Only nodes whose firewall has problems are listed.
     firewall_problems: BTreeMap<NodeId, Vec<Check>>,
+    /// The containers with data that are not tasks.
+    other_writers: BTreeMap<NodeId, Vec<RunningWriter>>,
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
@@ -382,7 +385,20 @@ impl ReportedState {
         granted.max(self.leader_since) + LEASE_WITH_MARGIN
     }
 
+    pub fn set_other_writers(&mut self, node: NodeId, writers: Vec<RunningWriter>) {
+        if writers.is_empty() {
+            self.other_writers.remove(&node);
+        } else {
+            self.other_writers.insert(node, writers);
+        }
+    }
+
+    pub(crate) fn other_writers(&self, node: NodeId) -> &[RunningWriter] {
+        self.other_writers.get(&node).map_or(&[], Vec::as_slice)
+    }
+
     pub fn forget_node(&mut self, node: NodeId) {
+        self.other_writers.remove(&node);
         self.up_to_date.remove(&node);
         self.forget_images(node);
         self.volumes.remove(&node);

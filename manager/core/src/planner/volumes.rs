@@ -44,6 +44,17 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
             });
         }
     }
+    for mount in draft
+        .reported
+        .other_writers(node)
+        .iter()
+        .flat_map(|it| &it.mounts)
+    {
+        let volume = VolumeName::new(&mount.source);
+        if draft.state.may_expire_on(&volume, node) {
+            changes.push(VolumeChange::UsedOutside { volume, node });
+        }
+    }
     if let Some(previous) = earlier_membership(draft, member) {
         changes.push(VolumeChange::NodeReturned { previous, node });
     }

@@ -10,8 +10,8 @@ use crate::state::deployments::DeploymentStep;
 use crate::state::homes::{self, TaskVolume, Tie};
 use crate::state::lookup::node_name;
 use common::service::{Service, ServiceSpec};
+use common::volume::VolumeName;
 use common::volume::writers::{Relation, RunningWriter, WritableMount, is_same_program};
-use common::volume::{VolumeKind, VolumeName, VolumePolicy};
 use common::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -245,8 +245,7 @@ fn written<'a>(state: &State, service: &'a Service) -> Vec<TaskVolume<'a>> {
     }
 
     let mut volumes = homes::volumes_of_service(state, service);
-    volumes.retain(|it| it.source.is_writable && it.policy != Some(VolumePolicy::None));
-    volumes.retain(|it| it.name.kind() != VolumeKind::Device);
+    volumes.retain(TaskVolume::is_written_data);
     volumes
 }
 

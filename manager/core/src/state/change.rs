@@ -292,6 +292,8 @@ pub enum VolumeChange {
     AcceptWriter { service: Name, container: String },
     /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
+    /// A container outside the cluster writes to the kept copy, so that must not expire.
+    UsedOutside { volume: VolumeName, node: NodeId },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

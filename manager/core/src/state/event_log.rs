@@ -359,6 +359,11 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             entry(ObjectKind::Service, "update", service)
                 .with(format!("shares its data with the container {container}"))
         }
+        VolumeChange::UsedOutside { volume, node } => {
+            let node = lookup::node_name(state, *node);
+            entry(ObjectKind::Volume, "keep", volume)
+                .with(format!("the copy on {node}, which another container uses"))
+        }
         VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
     })
 }

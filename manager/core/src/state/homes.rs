@@ -58,6 +58,13 @@ pub struct Source<'a> {
 }
 
 impl TaskVolume<'_> {
+    /// Whether a second writer would matter. It does not for scratch space and devices.
+    pub(crate) fn is_written_data(&self) -> bool {
+        self.source.is_writable
+            && self.policy != Some(VolumePolicy::None)
+            && self.name.kind() != VolumeKind::Device
+    }
+
     /// Whether the task must not run, because the volume is changing its home.
     pub(crate) fn is_stopped_for_move(&self, state: &State) -> bool {
         self.tie.sets_home() && state.stopping_replication(&self.name).is_some()

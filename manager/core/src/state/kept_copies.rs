@@ -119,6 +119,14 @@ impl State {
         holder.is_some_and(|it| it.kept.is_some())
     }
 
+    /// Whether the node has a kept copy in the volume's place that was an ancestor at first.
+    pub(crate) fn may_expire_on(&self, volume: &VolumeName, node: NodeId) -> bool {
+        let kept = self
+            .volume(volume)
+            .and_then(|it| it.holders.get(&node)?.kept);
+        kept.is_some_and(|it| it.reason.continues_timeline())
+    }
+
     /// Describes data that becomes a kept copy now, and that `writer` has last written to.
     pub(super) fn kept_now(&self, id: ReplicationId, reason: KeptReason, writer: NodeId) -> Kept {
         let down = self.node(writer).filter(|it| it.status.state.is_down());

@@ -226,6 +226,7 @@ impl State {
                     .or_default()
                     .insert(container.clone());
             }
+            VolumeChange::UsedOutside { volume, node } => self.record_use(volume, *node),
             VolumeChange::LeftBehind { .. } => {}
         }
 
@@ -540,13 +541,14 @@ impl State {
                 self.add_holder(&name, &options, node, VolumeHolderPhase::Kept);
             }
 
-            // The task has taken the kept copy for its own data, so that must not expire.
-            let kept = self
-                .volume(&name)
-                .and_then(|it| it.holders.get(&node)?.kept);
-            if kept.is_some_and(|it| it.reason.continues_timeline()) {
-                self.set_kept_in_place(&name, node, None);
-            }
+            self.record_use(&name, node);
+        }
+    }
+
+    /// A kept copy that a container has taken for its own data is no ancestor any more.
+    fn record_use(&mut self, name: &VolumeName, node: NodeId) {
+        if self.may_expire_on(name, node) {
+            self.set_kept_in_place(name, node, None);
         }
     }
 

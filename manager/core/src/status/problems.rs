@@ -157,6 +157,7 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
     if view.state.is_up(node.id) {
         let blocks = view.reported.firewall_problems(node.id).iter();
         problems.extend(blocks.map(|it| of_firewall(node, it)));
+        problems.extend(super::writers::problems(view, node));
     }
     problems
 }

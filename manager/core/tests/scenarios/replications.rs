@@ -107,6 +107,10 @@ fn the_copy_from_a_move_expires_only_while_its_timeline_goes_on() {
     assert_eq!(kept(""), "a: Moved, expires");
     assert_eq!(kept("advance 200h"), "");
     assert_eq!(kept("down b\nadvance 200h"), "a: Moved, expires");
+    assert_eq!(
+        kept("a docker-run data\nplan\nadvance 200h"),
+        "a: Found, stays"
+    );
 
     let emptied = "standby data manual\nplan\na refused\nplan\na synced\nplan\nadvance 200h";
     assert_eq!(kept(emptied), "a: Emptied, stays\na: Moved, stays");

@@ -114,6 +114,7 @@ impl LeaderProcess {
             | Input::Paths { .. }
             | Input::Replications { .. }
             | Input::FirewallProblems { .. }
+            | Input::OtherWriters { .. }
             | Input::Loads { .. }
             | Input::Traffic { .. }
             | Input::Described { .. }

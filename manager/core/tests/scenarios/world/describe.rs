@@ -84,6 +84,7 @@ impl World {
                     self.state.node(*node).expect("a node").name
                 )
             }
+            Change::Volume(VolumeChange::UsedOutside { volume, .. }) => format!("keep {volume}"),
             Change::Volume(VolumeChange::LeftBehind { task, from }) => {
                 let from = &self.state.node(*from).expect("a node").name;
                 format!(

@@ -6,6 +6,7 @@
 //! standby data manual      also: auto, off, and reset, which removes the policy
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
+//! a docker-run data        a container outside the cluster writes to the volume
 //! kept                     prints the kept copies, and whether they expire
 //! replications             prints the volumes, the target and the step of each
 //! ```
@@ -16,6 +17,7 @@ use common::volume::replication::{
     Installation, Loss, PointTime, ReplicationFailure, ReplicationReport, Rescued,
 };
 use common::volume::standby::{FailoverMode, StandbyPolicyUpdate};
+use common::volume::writers::{RunningWriter, WritableMount};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::replications;
 use std::collections::BTreeMap;
@@ -41,6 +43,7 @@ impl World {
                 self.report_copies(node, outcome)
             }
             [node, "installed"] => self.report_installations(node),
+            [node, "docker-run", volume] => self.report_other_writer(node, volume),
             ["kept"] => self.show_kept_copies(),
             ["replications"] => self.show_replications(),
             _ => return false,
@@ -119,6 +122,23 @@ impl World {
         self.reported
             .set_replications(&self.state, node, reports, now);
         self.planner.on_replications_reported();
+    }
+
+    fn report_other_writer(&mut self, node: &str, volume: &str) {
+        let writer = RunningWriter {
+            container: "other".to_owned(),
+            task: None,
+            compose_service: None,
+            image: "other:1".to_owned(),
+            mounts: vec![WritableMount {
+                source: volume.to_owned(),
+                target: "/data".to_owned(),
+            }],
+        };
+
+        let node = self.node(node).id;
+        self.reported.set_other_writers(node, vec![writer]);
+        self.planner.on_volumes_reported(node);
     }
 
     fn show_kept_copies(&mut self) {

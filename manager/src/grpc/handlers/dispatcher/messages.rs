@@ -2,6 +2,7 @@
 //! here, before the leader keeps them.
 
 use crate::cluster::ClusterHandle;
+use crate::features::writers;
 use crate::grpc::errors::{Reply, invalid};
 use common::cluster::MembershipVersion;
 use common::image::NodeImage;
@@ -100,6 +101,10 @@ pub(super) fn read(
             let problems = checks.filter_map(|it| it.try_into().ok()).collect();
             Input::FirewallProblems { session, problems }
         }
+        Of::OtherWriters(list) => Input::OtherWriters {
+            session,
+            writers: writers::read_list(list),
+        },
         Of::Answer(answer) => return Ok(Some(Message::Answer(answer))),
         Of::Loads(v1::Loads { node, tasks }) => {
             let read_task = |(id, load): (u64, v1::Load)| Ok((TaskId(id), load.try_into()?));

@@ -1,0 +1,79 @@
+//! Containers that a user has started on the data of a running task.
+//!
+//! The node checks before each start of a task, but cannot keep Docker from starting others.
+
+use super::ClusterView;
+use crate::state::homes;
+use crate::state::lookup::slot_name;
+use common::cluster::alert::{Problem, ProblemKind};
+use common::node::Node;
+use common::task::{Task, TaskState};
+use common::volume::writers::{Relation, RunningWriter, WritableMount};
+
+pub(super) fn problems(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
+    let of_writer = |writer| {
+        let mut running = view
+            .state
+            .tasks_on(node.id)
+            .filter(|it| it.status.state == TaskState::Running);
+        running.find_map(|task| problem(view, node, writer, task))
+    };
+    view.reported
+        .other_writers(node.id)
+        .iter()
+        .filter_map(of_writer)
+        .collect()
+}
+
+fn problem(
+    view: ClusterView<'_>,
+    node: &Node,
+    writer: &RunningWriter,
+    task: &Task,
+) -> Option<Problem> {
+    let state = view.state;
+    let service = state
+        .service(task.service)
+        .filter(|it| !it.spec.is_one_off())?;
+    let image = &service.task_spec(task.template).container.image;
+    let is_accepted = state
+        .accepted_writers(&service.spec)
+        .contains(&writer.container);
+
+    // A user pastes the command into a shell, and a node may be hostile.
+    let container = writer.container.replace(
+        |it: char| !it.is_ascii_alphanumeric() && !"_.-".contains(it),
+        "",
+    );
+
+    for volume in homes::volumes_of_task(state, task)
+        .iter()
+        .filter(|it| it.is_written_data())
+    {
+        let mount = WritableMount {
+            source: volume.name.source().to_owned(),
+            target: volume.source.target.to_owned(),
+        };
+        let reason = match writer.relation_to(service.spec.name.as_str(), image, &mount) {
+            Some(Relation::SecondInstance) => "it runs the same program, which corrupts a database",
+            Some(Relation::Sharing) if !is_accepted => {
+                "if that is intended, deploy again to confirm it, or else the next task waits"
+            }
+            Some(Relation::Sharing) | None => continue,
+        };
+
+        return Some(Problem {
+            kind: ProblemKind::SecondWriter,
+            subject: volume.name.to_string(),
+            summary: format!(
+                "{} and the container {container} on {} both write to {}",
+                slot_name(state, task),
+                node.name,
+                volume.name.describe()
+            ),
+            reason: Some(reason.to_owned()),
+            command: format!("ssh -t {} sudo docker stop {container}", node.name),
+        });
+    }
+    None
+}
