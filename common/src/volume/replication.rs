@@ -99,6 +99,8 @@ pub enum ReplicationStep {
 pub enum Initiator {
     User,
     Policy,
+    /// The home has rejoined, as with a new card. The failover ends if it still has its data.
+    Rejoin,
 }
 
 /// What the source and the target of a replication need to know.

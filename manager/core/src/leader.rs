@@ -491,8 +491,10 @@ impl Leader {
             None => self.reported.forget_node(id),
         }
 
-        if let Some(names) = hello.volumes {
-            self.volumes_reported(id, names);
+        match hello.volumes {
+            Some(names) => self.volumes_reported(id, names),
+            // The node may have another card now.
+            None => self.reported.forget_volumes(id),
         }
 
         self.liveness.connected(id, now.at);

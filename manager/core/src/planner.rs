@@ -89,7 +89,7 @@ pub struct Plan {
     pub wake_at: Option<Timestamp>,
     /// Tasks without a node, and prepared tasks that must not start yet, each with the reason.
     pub waiting: BTreeMap<TaskId, PendingReason>,
-    /// The volumes about which the leader needs reports, to place tasks.
+    /// The volumes about which the leader needs reports, such as to place tasks.
     pub inspected: BTreeSet<VolumeName>,
     /// The plan reached its limit. The next plan has to continue.
     pub unfinished: bool,
@@ -328,7 +328,6 @@ impl Planner {
 
         let mut waiting = scheduler::place(&mut draft, &replacements);
         self.homes_changed = draft.has_new_homes();
-        let inspected = draft.take_inspected();
 
         // Prepared tasks may wait for a task of another service, so every plan checks them.
         let prepared = draft.take_waiting();
@@ -350,6 +349,7 @@ impl Planner {
         }
 
         let has_backlog = unfinished && draft.created() > 0;
+        let inspected = draft.take_inspected();
         let (changes, wake_at) = draft.finish();
         Plan {
             changes,

@@ -328,3 +328,34 @@ fn a_standby_becomes_plain_files_without_a_cluster() {
         .ok();
     }
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_data_of_a_node_with_a_new_card_comes_back_from_its_standby() {
+    let lab = cluster_with_counter("new-card", "{every: 2s}");
+    let manager = lab.host(1);
+    let home = lab.host(2);
+    let files = home.shell(LIST_FILES).ok();
+    wait_synced(&lab);
+
+    // The owner has prepared an empty directory on the new card.
+    home.kill_daemon(Signal::SIGKILL);
+    home.shell("docker rm -f $(docker ps -aq) && docker volume rm app_rows")
+        .ok();
+    home.shell("rm -r /var/lib/skep/* /var/lib/app && mkdir -p /var/lib/app/files")
+        .ok();
+    home.start_daemon(Daemon::Full);
+    lab.wait_for("the node is down", WAIT_LIMIT, || {
+        status(manager, "rasp2") == "Down"
+    });
+
+    let token = token(manager, "manager");
+    home.skep(&["rejoin", "--manager-token", &token, manager.address()])
+        .ok();
+
+    lab.wait_for("the standby has taken over", WAIT_LIMIT, || {
+        column(&lab, "Home") == "rasp3"
+    });
+    assert!(count_at_start(&lab, 2) > 0);
+    assert_eq!(lab.host(3).shell(LIST_FILES).ok(), files);
+}

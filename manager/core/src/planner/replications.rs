@@ -18,7 +18,7 @@ use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::node::{Availability, NodeSpec};
 use common::volume::kept::KeptReason;
-use common::volume::replication::{Installation, Replication, ReplicationStep, Rescue};
+use common::volume::replication::{Initiator, Installation, Replication, ReplicationStep, Rescue};
 use common::{NodeId, ReplicationId, Timestamp, Version};
 
 /// Makes sure that clusters without these features spend no time on them.
@@ -132,6 +132,12 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     }
 
     for replication in others {
+        if replication.step == ReplicationStep::Fencing(Initiator::Rejoin) {
+            for volume in &replication.volumes {
+                draft.inspect(volume);
+            }
+        }
+
         if let Some(decision) = decide(draft, &groups, replication) {
             times.extend(carry_out(draft, replication, decision));
         } else if replication.step == ReplicationStep::Removing

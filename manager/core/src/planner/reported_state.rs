@@ -397,11 +397,15 @@ impl ReportedState {
         self.other_writers.get(&node).map_or(&[], Vec::as_slice)
     }
 
+    pub(crate) fn forget_volumes(&mut self, node: NodeId) {
+        self.volumes.remove(&node);
+    }
+
     pub fn forget_node(&mut self, node: NodeId) {
         self.other_writers.remove(&node);
         self.up_to_date.remove(&node);
         self.forget_images(node);
-        self.volumes.remove(&node);
+        self.forget_volumes(node);
         self.forget_paths(node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);

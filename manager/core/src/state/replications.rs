@@ -535,11 +535,19 @@ impl State {
         self.record_set_aside(&replication, installation, kept_reason);
         let main_volume = volume_groups::main_volume(&replication.volumes);
 
+        // Its disk may only be unplugged, so even a home without data has a kept copy.
+        let (reason_at_home, size_bytes) =
+            if replication.step == ReplicationStep::Promoting(Initiator::Rejoin) {
+                (KeptReason::Missing, None)
+            } else {
+                (kept_reason, size_bytes)
+            };
+
         for name in &replication.volumes {
             if let Some(former) = self.home(name) {
                 let kept = Kept {
                     size_bytes,
-                    ..self.kept_of_home(main_volume, kept_reason, former)
+                    ..self.kept_of_home(main_volume, reason_at_home, former)
                 };
                 self.set_kept_in_place(name, former, Some(kept));
             }

@@ -126,3 +126,17 @@ fn an_inbox_that_is_emptied_often_piles_nothing_up() {
     assert_eq!(kept("advance 50h\nplan").lines().count(), 9);
     assert_eq!(kept("advance 200h\nplan"), "b: Emptied, stays");
 }
+
+#[test]
+fn a_standby_takes_over_from_a_node_that_rejoins_without_its_data() {
+    let rejoins = format!("{WITH_STANDBY}\ndown a\nplan\nrejoin a\nplan");
+    let after = |commands| replications_after("", &format!("{rejoins}\n{commands}"));
+
+    assert_eq!(after(""), "data on b: Fencing(Rejoin)");
+    assert_eq!(after("advance 3m"), "data on b: Standby");
+    assert_eq!(after("up a\nvolumes a data"), "data on b: Standby");
+    assert_eq!(
+        after("up a\nvolumes a\nsettle"),
+        "data on b: Promoting(Rejoin)"
+    );
+}

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// A node becomes suitable without an event, such as when it has been up for long enough.
 const OBSTACLE_CHECK_EVERY: Duration = Duration::from_secs(2);
+/// A machine that has got its certificate connects within seconds.
+const REJOIN_LIMIT: Duration = Duration::from_secs(120);
 
 /// Why a failover does not start by itself, although the policy asks for it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -132,6 +134,16 @@ pub(crate) fn plan_automatic<'a>(
         }
     }
 
+    Ok((due_at, choose_standby(draft, group, policy, down_since)?))
+}
+
+/// Returns the standby that may take over without a question.
+pub(crate) fn choose_standby<'a>(
+    draft: &Draft<'a>,
+    group: &VolumeGroup,
+    policy: StandbyPolicy,
+    down_since: Timestamp,
+) -> Result<&'a Replication, Obstacle> {
     let mut obstacle = Obstacle::NoStandby;
     let mut candidates = candidates(draft, group);
     candidates.retain(|it| group.is_copied_by(it.replication));
@@ -144,9 +156,9 @@ pub(crate) fn plan_automatic<'a>(
         }
 
         match target::check_can_run(draft, group, replication.target) {
-            Ok(()) => return Ok((due_at, replication)),
+            Ok(()) => return Ok(replication),
             Err(cause) => {
-                let node = node_name(state, replication.target);
+                let node = node_name(draft.state, replication.target);
                 obstacle = Obstacle::Unsuitable { node, cause };
             }
         }
@@ -200,6 +212,11 @@ pub(super) fn decide(draft: &Draft<'_>, replication: &Replication) -> Decision {
         if !is_target_up {
             return Decision::Abort(format!("{target} is down"));
         }
+        if initiator == Initiator::Rejoin
+            && let Some(decision) = check_rejoined_home(draft, replication)
+        {
+            return decision;
+        }
         return while_fencing(draft, replication, initiator);
     }
 
@@ -217,6 +234,32 @@ pub(super) fn decide(draft: &Draft<'_>, replication: &Replication) -> Decision {
         None if replication.restore.is_some() => Decision::wait("restoring the snapshot"),
         None => Decision::wait("putting the volumes in their places"),
     }
+}
+
+/// Returns `None` once the home has reported that it has none of the data.
+fn check_rejoined_home(draft: &Draft<'_>, replication: &Replication) -> Option<Decision> {
+    let home = node_name(draft.state, replication.source);
+    let state_at_home = |it| draft.reported.volume_state(replication.source, it);
+    let found: Option<Vec<PathState>> = replication.volumes.iter().map(state_at_home).collect();
+
+    if is_up(draft, replication.source)
+        && let Some(found) = found
+    {
+        return found
+            .contains(&PathState::Content)
+            .then(|| Decision::Abort(format!("{home} still has data")));
+    }
+
+    let until = replication.since.at + REJOIN_LIMIT;
+    if until <= draft.now.at {
+        return Some(Decision::Abort(format!(
+            "{home} has not reported its volumes"
+        )));
+    }
+    Some(Decision::Wait {
+        reason: format!("waiting until {home} reports whether it has the data"),
+        until: Some(until),
+    })
 }
 
 fn while_fencing(draft: &Draft<'_>, replication: &Replication, initiator: Initiator) -> Decision {

@@ -3,6 +3,7 @@
 //! ```text
 //! mv data b
 //! failover data
+//! rejoin a
 //! standby data manual      also: auto, off, and reset, which removes the policy
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
@@ -37,6 +38,13 @@ impl World {
                 let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut self.ids);
                 let proposal = replications::fail_over(&draft, volume, None);
                 self.commit(proposal.expect("it has a copy").changes);
+            }
+            ["rejoin", node] => {
+                let node = self.node(node).id;
+                let changes = self
+                    .view()
+                    .with_draft(|it| replications::fail_over_for_rejoin(it, node));
+                self.commit(changes);
             }
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
             [node, outcome @ ("synced" | "refused" | "cut-off")] => {
