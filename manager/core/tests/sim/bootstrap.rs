@@ -1,4 +1,4 @@
-//! The initial cluster: three managers, up to four workers, and images on some of them.
+//! The initial cluster: managers, workers, and images on some of them.
 
 use crate::agent;
 use crate::machine::Machine;
@@ -23,11 +23,11 @@ const IMAGES: [&str; 3] = ["web:1", "db:1", "job:1"];
 /// Its containers exit right after the start.
 const BAD_IMAGE: &str = "bad:1";
 
-pub(crate) fn create_cluster(world: &mut World, workers: u64) {
-    let nodes = MANAGERS + workers;
+pub(crate) fn create_cluster(world: &mut World, managers: u64, workers: u64) {
+    let nodes = managers + workers;
     let mut changes = vec![Change::InitCluster(Box::new(cluster()))];
     for id in (1..=nodes).map(NodeId) {
-        let role = if id.0 <= MANAGERS {
+        let role = if id.0 <= managers {
             Role::Manager
         } else {
             Role::Worker
@@ -40,7 +40,7 @@ pub(crate) fn create_cluster(world: &mut World, workers: u64) {
             .machines
             .insert(id, Machine::new(id, images, feature_level));
     }
-    world.managers = (1..=MANAGERS).map(NodeId).collect();
+    world.managers = (1..=managers).map(NodeId).collect();
     let mut images = all_images();
     images.retain(|_| world.one_in(2));
     world.registry = Registry {
@@ -120,7 +120,7 @@ fn cluster() -> Cluster {
     }
 }
 
-fn node(id: NodeId, role: Role) -> Node {
+pub(crate) fn node(id: NodeId, role: Role) -> Node {
     let name = format!("node{}", id.0).parse().expect("a valid name");
     Node::joining(
         id,

@@ -128,6 +128,11 @@ impl Engine {
         known.insert(name.to_owned());
     }
 
+    /// The disk with the paths of bind mounts is no longer mounted.
+    pub(crate) fn take_paths(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.paths)
+    }
+
     pub(crate) fn has_volume(&self, name: &str) -> bool {
         self.volumes.contains(name) || self.paths.contains(name)
     }

@@ -160,7 +160,7 @@ impl World {
     pub(crate) fn new(seed: u64, wall_clocks: WallClocks, trace: bool) -> World {
         let mut world = World::empty(seed, wall_clocks, trace);
         let workers = world.rng.below(5);
-        bootstrap::create_cluster(&mut world, workers);
+        bootstrap::create_cluster(&mut world, bootstrap::MANAGERS, workers);
         world.after(100, SimEvent::Election);
         world.after(500, SimEvent::Fault);
         world.after(1_000, SimEvent::Second);
@@ -170,10 +170,14 @@ impl World {
 
     /// For scripted tests: two workers, all images, and the time after the random faults.
     pub(crate) fn without_faults(seed: u64) -> World {
+        World::with_nodes(seed, bootstrap::MANAGERS, 2)
+    }
+
+    pub(crate) fn with_nodes(seed: u64, managers: u64, workers: u64) -> World {
         let trace = crate::number("SKEP_SIM_SEED") == Some(seed);
         let mut world = World::empty(seed, WallClocks::Wrong, trace);
         world.now = FAULTS_MS;
-        bootstrap::create_cluster(&mut world, 2);
+        bootstrap::create_cluster(&mut world, managers, workers);
         world.registry.images = bootstrap::all_images();
         world.after(100, SimEvent::Election);
         world

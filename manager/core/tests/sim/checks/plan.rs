@@ -53,7 +53,12 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Ve
         report_violation(Rule::InvariantsHold, format!("after a plan: {detail}"));
     }
     if known.events_under_way == 0 {
-        found.extend(after.tasks().filter_map(|it| stranded(it, &after)));
+        // A plan that drains a node, after its volumes have moved, leaves the tasks to the next.
+        let is_drained_now = |task: &Task| {
+            batch.changes.iter().any(|it| matches!(it, Change::SetNodeSpec { node, .. } if task.placement.node() == Some(*node)))
+        };
+        let tasks = after.tasks().filter(|it| !is_drained_now(it));
+        found.extend(tasks.filter_map(|it| stranded(it, &after)));
     }
     found.extend(update::violations(leading, batch, &after));
     found.extend(order::violations(before, batch, &after));
@@ -95,6 +100,12 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
     let service = after.service(task.service)?;
     let why = match after.node(id) {
         None => "is not a member",
+        // A migration that has started may be half done.
+        Some(node)
+            if node.spec.availability == Availability::Drain && service.spec.is_update_hook() =>
+        {
+            return None;
+        }
         Some(node) if node.spec.availability == Availability::Drain => "is drained",
         Some(node)
             if node.status.state.is_down()

@@ -3,6 +3,7 @@
 //! so a copy takes one step here.
 
 use super::Life;
+use super::steps::DiskFault;
 use crate::agent;
 use agent_core::replication::{self, OnDisk, Step};
 use common::volume::replication::{
@@ -13,7 +14,7 @@ use common::volume::{VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, WallTime};
 use copier::{Census, Recount};
 use manager_core::leader::{Input, SessionId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A new database is nearly as large as one with some rows, like Postgres.
@@ -33,6 +34,9 @@ pub(super) struct Card {
     /// Volumes and paths, also those that were set aside.
     pub(super) places: BTreeMap<VolumeName, Data>,
     pub(super) copies: BTreeMap<ReplicationId, Copy>,
+    pub(super) fault: Option<DiskFault>,
+    /// The paths that the engine does not see while the disk is missing.
+    pub(super) unmounted: BTreeSet<String>,
     /// How often the node has sent to each copy.
     generations: BTreeMap<ReplicationId, u64>,
     /// What is only in the memory of the agent, and the run of the agent that it belongs to.
@@ -203,6 +207,14 @@ impl Life {
         step: Step<'_>,
         report: &mut ReplicationReport,
     ) -> Result<(), Failure> {
+        match (self.card(order.target).fault, step) {
+            (None, _)
+            | (Some(DiskFault::Full), Step::Inspect | Step::Delete)
+            | (Some(DiskFault::ReadOnly), Step::Inspect) => {}
+            (Some(DiskFault::Full), _) => return Err(Failure::Unsuitable),
+            (Some(DiskFault::ReadOnly | DiskFault::Missing), _) => return Err(Failure::Temporary),
+        }
+
         match step {
             Step::Inspect => {
                 let places = &self.card(order.target).places;

@@ -57,7 +57,7 @@ impl Life {
                     }
 
                     // skep has confirmed nothing about the rows of other containers.
-                    if writer.task.is_some() {
+                    if writer.task.is_some() && self.cards[&node].fault.is_none() {
                         self.add_row(node, &volume);
                     }
                     writers
@@ -148,7 +148,8 @@ impl Life {
             let is_temporary = replication.step.changes_home()
                 && replication.standby.is_none()
                 && replication.kept.is_none();
-            let is_unwanted = self.file.standbys == 0 && replication.kept.is_none();
+            let is_unwanted =
+                replication.standby.is_some_and(|it| it.copies == 0) && replication.kept.is_none();
             if copies == Copies::Lasting
                 && (is_temporary || is_unwanted || replication.step == ReplicationStep::Removing)
             {

@@ -5,6 +5,8 @@
 //! breaks one is shrunk to the steps that matter, and printed as commands.
 
 mod cards;
+mod commands;
+mod file;
 mod ledger;
 mod owner;
 mod steps;
@@ -16,10 +18,10 @@ use common::backup::SnapshotId;
 use common::volume::VolumeName;
 use common::volume::kept::KeptReason;
 use common::{IdGen, NodeId};
+use file::File;
 use ledger::Ledger;
 use manager_core::features::deployments;
 use manager_core::status::ClusterView;
-use owner::File;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use steps::Step;
@@ -47,6 +49,7 @@ fn no_life_loses_a_confirmed_write() {
 
     let mut failures = 0;
     let mut reasons = Vec::new();
+    let mut unplayed: Vec<&str> = commands::PLAYED.split(", ").collect();
     for seed in seeds.clone() {
         let _running = crate::Running { seed };
         let steps = steps::generate(seed);
@@ -59,6 +62,14 @@ fn no_life_loses_a_confirmed_write() {
                 .iter()
                 .map(|it| it.kept.reason),
         );
+        for line in life
+            .ledger
+            .story
+            .iter()
+            .filter(|it| !it.contains("# refused"))
+        {
+            unplayed.retain(|it| !line.starts_with(&format!("skep {it}")));
+        }
 
         let Some(violation) = life.world.violations.first() else {
             continue;
@@ -76,6 +87,8 @@ fn no_life_loses_a_confirmed_write() {
 
     // Lives in which nothing happens would break no rule either.
     if seeds.count() as u64 >= LIVES {
+        assert!(unplayed.is_empty(), "no life has {unplayed:?}");
+
         use KeptReason::{Emptied, FailedOver, HomeChanged, Moved, Restored};
         for reason in [Moved, FailedOver, Restored, HomeChanged, Emptied] {
             assert!(reasons.contains(&reason), "no life has a copy {reason}");
@@ -128,7 +141,7 @@ fn describe(seed: u64, steps: &[Step]) -> String {
 
 impl Life {
     fn play(seed: u64, steps: &[Step]) -> Life {
-        let mut world = World::without_faults(seed);
+        let mut world = World::with_nodes(seed, 1, 0);
         world.trace_line(|| "a life begins".to_owned());
         for machine in world.machines.values_mut() {
             machine.engine.foreign = Some(Vec::new());

@@ -2,145 +2,33 @@
 
 use super::Life;
 use super::cards::Card;
-use super::steps::{Edit, Step, Which};
+use super::commands::request;
+use super::steps::{DiskFault, Step, Which};
+use crate::bootstrap;
 use crate::checks::Rule;
+use crate::machine::{Machine, Membership};
 use crate::{agent, faults};
 use common::backup::{BackupRepository, BackupSettings, Snapshot};
-use common::container::{Access, BindMount, ContainerSpec, Mount, MountSource, VolumeMount};
-use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::stack::StackSpec;
+use common::node::Role;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
-use common::volume::standby::{FailoverMode, StandbyPolicy};
+use common::volume::standby::FailoverMode;
 use common::volume::writers::{RunningWriter, WritableMount};
-use common::{IdGen, Name, NodeId};
+use common::{Name, NodeId};
 use manager_core::features::backups as backup_runs;
-use manager_core::planner::draft::Draft;
-use manager_core::requests::backups::{self, VolumeRestore};
+use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
-use manager_core::requests::volumes::{self, VolumeRemoval};
-use manager_core::requests::writers::{self, OtherWriter};
-use manager_core::requests::{RequestError, kept_copies, replications};
+use manager_core::requests::writers;
+use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
 use manager_core::status;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-const UPLOADS: &str = "uploads";
+const BOARDS_MAX: usize = 5;
 /// A node that has failed often gets new tasks only after 300 s.
 const RECOVERY_ROUNDS: u64 = 40;
 const RECOVERY_ROUND_SECONDS: u64 = 15;
-
-type Changes = Result<Vec<Change>, RequestError>;
-
-/// The Compose file of the stack `shop`, which has a database and a web server.
-#[derive(Debug, Clone)]
-pub(super) struct File {
-    database: &'static str,
-    /// A named volume or a path.
-    rows: &'static str,
-    has_uploads: bool,
-    has_migration: bool,
-    pub(super) standbys: u32,
-    failover: FailoverMode,
-    /// Each deployment changes the web server, so that its migration runs.
-    version: u64,
-}
-
-impl File {
-    pub(super) fn of_seed(seed: u64) -> File {
-        let mut random = IdGen::from_seed(!seed);
-        File {
-            database: "db",
-            rows: if random.below(3) == 0 {
-                "/srv/rows"
-            } else {
-                "rows"
-            },
-            has_uploads: random.below(4) == 0,
-            has_migration: random.below(4) == 0,
-            standbys: [0, 1, 1, 2][random.below(4) as usize],
-            failover: if random.below(3) == 0 {
-                FailoverMode::Auto
-            } else {
-                FailoverMode::Manual
-            },
-            version: 0,
-        }
-    }
-
-    fn edit(&mut self, edit: Edit) {
-        self.version += 1;
-        match edit {
-            Edit::Nothing => {}
-            Edit::RenameService => {
-                self.database = if self.database == "db" {
-                    "postgres"
-                } else {
-                    "db"
-                }
-            }
-            Edit::ToggleMigration => self.has_migration = !self.has_migration,
-            Edit::ToggleUploads => self.has_uploads = !self.has_uploads,
-            Edit::Standbys(count) => self.standbys = count,
-        }
-    }
-
-    fn spec(&self, stack: &str) -> StackSpec {
-        let task = |image: &str| {
-            TaskSpec::of_container(ContainerSpec::of_image(
-                image.parse().expect("a valid image"),
-            ))
-        };
-        let service = |short_name: &str, task| ServiceSpec {
-            stack: Some(name(stack)),
-            ..ServiceSpec::new(
-                name(&format!("{stack}_{short_name}")),
-                Mode::Replicated { replicas: 1 },
-                task,
-            )
-        };
-
-        let policy = StandbyPolicy {
-            copies: self.standbys,
-            every: Duration::from_secs(4),
-            failover: self.failover,
-            failover_after: Duration::from_secs(1),
-            ..StandbyPolicy::default()
-        };
-        let mut database = task("db:1");
-        database.at_most_one = self.failover == FailoverMode::Auto;
-        database
-            .standby_policies
-            .insert(self.rows.to_owned(), policy);
-        database.container.mounts.push(mount(self.rows, "/data"));
-        if self.has_uploads {
-            database.container.mounts.push(mount(UPLOADS, "/uploads"));
-        }
-
-        let mut web = task("web:1");
-        web.container.args = Some(vec![self.version.to_string()]);
-        let web = service("web", web);
-
-        let mut migrations = BTreeMap::new();
-        if self.has_migration {
-            migrations.insert(web.name.clone(), vec!["migrate".to_owned()]);
-        }
-
-        StackSpec {
-            name: name(stack),
-            services: vec![service(self.database, database), web],
-            migrations,
-            configs: Vec::new(),
-            networks: Vec::new(),
-            prune: self.version.is_multiple_of(3),
-            is_partial: false,
-            file: String::new(),
-            node: None,
-        }
-    }
-}
 
 impl Life {
     pub(super) fn take(&mut self, step: Step) {
@@ -156,23 +44,20 @@ impl Life {
                 self.deploy("shop");
             }
             Step::DeployOtherStack => self.deploy("other"),
-            Step::RemoveStack => self.run("stack rm shop"),
-            Step::RollBack => self.run("stack rollback shop"),
-            Step::Move(to) => self.run(&format!("volume mv {rows} node{}", self.node(to).0)),
-            Step::CancelMove => self.run(&format!("volume mv --cancel {rows}")),
-            Step::FailOver => self.run(&format!("volume failover {rows}")),
-            Step::SetHome(to) => self.run(&format!(
-                "volume update --home node{} {rows}",
-                self.node(to).0
-            )),
+            Step::Type(command, which) => {
+                let node = format!("node{}", self.node(which).0);
+                let service = format!("shop_{}", self.file.database);
+                self.run(
+                    &command
+                        .replace("NODE", &node)
+                        .replace("VOLUME", rows)
+                        .replace("SERVICE", &service),
+                );
+            }
+            Step::Join(role) => self.join(role),
             Step::UseKept(position) => self.run_on_kept("use", rows, position),
             Step::RemoveKept(position) => self.run_on_kept("rm", rows, position),
-            Step::Forget => self.run(&format!("volume rm --forget {rows}")),
             Step::BackUp => self.back_up(),
-            Step::Restore(to) => self.run(&format!(
-                "volume restore --node node{} {rows}",
-                self.node(to).0
-            )),
             Step::FollowRemedies => self.follow_remedies(),
 
             Step::ComposeUp(on) => self.compose_up(self.node(on)),
@@ -190,12 +75,16 @@ impl Life {
                 let node = self.node(on);
                 self.tell(format!("# node{} starts from the old image", node.0));
                 self.swap_card(node, self.images.get(&node).cloned().unwrap_or_default());
+                faults::power_on(&mut self.world);
             }
             Step::NewCard(on) => {
                 let node = self.node(on);
-                self.tell(format!("# node{} gets a new card, and rejoins", node.0));
+                self.tell(format!("# node{} gets a new card", node.0));
                 self.swap_card(node, Card::default());
+                self.run(&format!("rejoin --name node{}", node.0));
+                faults::power_on(&mut self.world);
             }
+            Step::BreakDisk(which, fault) => self.break_disk(self.node(which), fault),
             Step::Unplug(which) => {
                 let node = self.node(which);
                 self.tell(format!("# node{} is unplugged", node.0));
@@ -250,6 +139,9 @@ impl Life {
         for machine in self.world.machines.values_mut() {
             machine.engine.foreign = Some(Vec::new());
         }
+        for node in Vec::from_iter(self.cards.keys().copied()) {
+            self.repair_disk(node);
+        }
         faults::heal(&mut self.world);
     }
 
@@ -292,11 +184,12 @@ impl Life {
                 .into_values()
                 .flatten(),
         );
-        commands.retain(|it| it.starts_with("skep volume "));
+        commands.retain(|it| it.starts_with("skep "));
 
         let position = self.world.rng.below(commands.len() as u64) as usize;
         if let Some(command) = commands.get(position) {
-            let node = format!("node{}", faults::any(&mut self.world).0);
+            let number = self.world.rng.next_u64();
+            let node = format!("node{}", self.node(Which::Number(number)).0);
             self.run(&command["skep ".len()..].replace("NODE", &node));
         }
     }
@@ -331,10 +224,25 @@ impl Life {
         };
 
         self.tell(format!("skep {command}"));
-        self.world.request(changes);
+        let before = self.world.log.state().clone();
+        self.world.request(changes.clone());
+        if self.world.log.state().version() == before.version() {
+            return;
+        }
+
+        self.follow_membership();
+        self.agree_to(&risks::of_changes(&before, &changes));
+        if let ["stack" | "service", "rollback", given] = words[..] {
+            self.agree_to_writers(&before, changes, given);
+        }
+        if let ["volume", "create", _, node, volume] = words[..] {
+            let node = before.node_named(node).expect("it was accepted").id;
+            self.world.machine_mut(node).engine.add_volume(volume);
+            agent::images_changed(&mut self.world, node);
+        }
 
         self.ledger.has_forgotten |= words.contains(&"--forget");
-        if !matches!(words[..], ["stack", ..] | ["volume", "mv", ..]) {
+        if words[0] == "volume" && !matches!(words[1], "mv" | "create") {
             self.ledger.may_go_back = true;
             self.ledger.may_run_on_two_nodes = true;
         }
@@ -344,6 +252,31 @@ impl Life {
         ) {
             self.excuse_what_is_gone();
         }
+    }
+
+    /// A loss is excused only if the question has named it.
+    fn agree_to(&mut self, risks: &[Risk]) {
+        if risks
+            .iter()
+            .any(|it| matches!(it, Risk::CopyRemoved { .. } | Risk::HomeRemoved { .. }))
+        {
+            self.excuse_what_is_gone();
+        }
+    }
+
+    /// The owner says yes to sharing with another stack, but means a stack to have one database.
+    /// `given` is the name of a stack or of a service.
+    fn agree_to_writers(&mut self, before: &State, changes: Vec<Change>, given: &str) {
+        let Ok(after) = before.dry_run(changes) else {
+            return;
+        };
+        let names = after.active_services().map(|it| it.spec.name.clone());
+        let request = writers::Request {
+            before,
+            after: &after,
+            declared: &names.filter(|it| it.as_str().starts_with(given)).collect(),
+        };
+        self.ledger.may_share |= !request.second_writers(&BTreeMap::new()).is_empty();
     }
 
     fn run_on_kept(&mut self, verb: &str, volume: &str, position: usize) {
@@ -370,25 +303,10 @@ impl Life {
             return;
         };
 
-        // An owner who deploys a file means its services to be all that the stack has.
         let preview = StackPlan::preview(before, &spec, &mut ids).expect("it can be deployed");
-        let after = before
-            .dry_run(preview.changes.clone())
-            .expect("it was planned");
-        let request = writers::Request {
-            before,
-            after: &after,
-            declared: &preview.deployed(),
-        };
-        for asked in request.second_writers(&BTreeMap::new()) {
-            self.ledger.may_share |=
-                matches!(asked.other, OtherWriter::Service(it) if !it.as_str().starts_with(stack));
-        }
+        self.agree_to_writers(&before.clone(), preview.changes, stack);
 
         self.world.request(plan.changes);
-        if self.file.standbys == 0 && self.ledger.may_go_back {
-            self.excuse_what_is_gone();
-        }
     }
 
     fn back_up(&mut self) {
@@ -482,9 +400,76 @@ impl Life {
         }
 
         *self.card(node) = card;
+        self.repair_disk(node);
         self.excuse_what_is_gone();
         self.run_for(5);
-        faults::power_on(&mut self.world);
+    }
+
+    fn break_disk(&mut self, node: NodeId, fault: DiskFault) {
+        if self.card(node).fault.is_some() {
+            return;
+        }
+        self.tell(format!("# the disk of node{} is {fault:?}", node.0));
+        self.card(node).fault = Some(fault);
+
+        if fault == DiskFault::Missing {
+            faults::lose_machine(&mut self.world, node);
+            self.card(node).unmounted = self.world.machine_mut(node).engine.take_paths();
+            faults::power_on(&mut self.world);
+        }
+    }
+
+    fn repair_disk(&mut self, node: NodeId) {
+        if self.card(node).fault.take() == Some(DiskFault::Missing) {
+            faults::lose_machine(&mut self.world, node);
+        }
+        for path in std::mem::take(&mut self.card(node).unmounted) {
+            self.world.machine_mut(node).engine.add_volume(&path);
+        }
+    }
+
+    fn join(&mut self, role: Role) {
+        if self.world.log.state().nodes().count() == BOARDS_MAX {
+            return;
+        }
+
+        let id = NodeId(self.cards.len() as u64 + 1);
+        self.world
+            .request(vec![Change::AddNode(Box::new(bootstrap::node(id, role)))]);
+        if self.world.log.state().node(id).is_none() {
+            return;
+        }
+        self.tell(format!("skep join    # node{} as a {role}", id.0));
+
+        let mut machine = Machine::new(id, bootstrap::all_images(), bootstrap::NEWEST_LEVEL);
+        machine.engine.foreign = Some(Vec::new());
+        self.world.machines.insert(id, machine);
+        self.cards.insert(id, Card::default());
+        agent::start(&mut self.world, id);
+
+        self.follow_membership();
+        self.run_for(1);
+    }
+
+    /// Makes the managers the voters, and unplugs the removed nodes. The tests of clusters in one
+    /// process have the lives with the real Raft.
+    fn follow_membership(&mut self) {
+        let state = self.world.log.state().clone();
+        let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
+        self.world.managers = managers.map(|it| it.id).collect();
+
+        if self
+            .world
+            .leader
+            .as_ref()
+            .is_some_and(|it| !self.world.managers.contains(&it.node))
+        {
+            self.world.hand_over();
+        }
+        for node in self.cards.keys().filter(|it| state.was_removed(**it)) {
+            faults::cut_power(&mut self.world, *node);
+            self.world.machine_mut(*node).membership = Membership::Lost;
+        }
     }
 
     fn node(&self, which: Which) -> NodeId {
@@ -498,9 +483,12 @@ impl Life {
                 .find(|it| it.step == ReplicationStep::Standby)
                 .map(|it| it.target),
             Which::KeptCopy => state.kept_copies().last().map(|it| it.node),
-            Which::Number(number) => Some(NodeId(number)),
+            Which::Number(number) => {
+                let nodes = Vec::from_iter(state.nodes());
+                Some(nodes[number as usize % nodes.len()].id)
+            }
         };
-        found.unwrap_or(NodeId(5))
+        found.unwrap_or(NodeId(self.cards.len() as u64))
     }
 
     fn tell(&mut self, line: String) {
@@ -509,75 +497,4 @@ impl Life {
             self.ledger.story.push(line);
         }
     }
-}
-
-fn request(
-    view: status::ClusterView<'_>,
-    draft: &Draft<'_>,
-    words: &[&str],
-    ids: &mut IdGen,
-) -> Changes {
-    let state = view.state;
-    let mut restore = |volume: &str, node: Option<&str>| {
-        let given = VolumeRestore {
-            volume: volume.to_owned(),
-            node: node.map(str::to_owned),
-            ..VolumeRestore::default()
-        };
-        backups::restore(draft, &given, ids).map(|it| it.changes)
-    };
-    let remove = |volume: &str, node: Option<&str>| {
-        let nodes = Vec::from_iter(node.map(str::to_owned));
-        volumes::remove(
-            state,
-            &VolumeRemoval {
-                volumes: vec![volume.to_owned()],
-                forget: nodes.is_empty(),
-                nodes,
-            },
-        )
-    };
-
-    match *words {
-        ["stack", "rm", stack] => stacks::remove(state, &[stack.to_owned()]),
-        ["stack", "rollback", stack] => {
-            Ok(stacks::roll_back(state, &name(stack), None, ids)?.changes)
-        }
-        ["volume", "mv", "--cancel", volume] => replications::cancel(state, volume),
-        ["volume", "mv", volume, node] => {
-            Ok(replications::start_move(draft, volume, node, ids)?.changes)
-        }
-        ["volume", "failover", volume] => Ok(replications::fail_over(draft, volume, None)?.changes),
-        ["volume", "update", "--home", node, volume] => volumes::set_home(state, volume, node),
-        ["volume", "kept", "use", id] => Ok(kept_copies::put_to_use(draft, id)?.changes),
-        ["volume", "kept", "rm", id] => Ok(kept_copies::remove(draft, id)?.changes),
-        ["volume", "restore", volume] => restore(volume, None),
-        ["volume", "restore", "--node", node, volume] => restore(volume, Some(node)),
-        ["volume", "rm", "--forget", volume] => remove(volume, None),
-        ["volume", "rm", "--node", node, volume] => remove(volume, Some(node)),
-        _ => Err(RequestError::Invalid("it changes nothing".to_owned())),
-    }
-}
-
-fn mount(source: &str, target: &str) -> Mount {
-    let source = if source.starts_with('/') {
-        MountSource::Bind(BindMount {
-            path: source.to_owned(),
-            ..BindMount::default()
-        })
-    } else {
-        MountSource::Volume(VolumeMount {
-            name: Some(source.to_owned()),
-            ..VolumeMount::default()
-        })
-    };
-    Mount {
-        target: target.to_owned(),
-        access: Access::ReadWrite,
-        source,
-    }
-}
-
-fn name(text: &str) -> Name {
-    text.parse().expect("a valid name")
 }

@@ -1,10 +1,9 @@
 //! What can happen in a life.
 
 use common::IdGen;
+use common::node::Role;
 
 const STEPS: usize = 24;
-/// How many kinds of step [`draw`] has.
-const KINDS: u64 = 26;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
@@ -14,20 +13,15 @@ pub(super) enum Step {
 
     /// The owner edits the Compose file, and deploys it.
     Deploy(Edit),
-    RemoveStack,
-    RollBack,
     /// A second stack mounts the database's volume.
     DeployOtherStack,
-    Move(Which),
-    CancelMove,
-    FailOver,
-    SetHome(Which),
+    /// `NODE`, `VOLUME` and `SERVICE` stand for the node, and for the database's volume and name.
+    Type(&'static str, Which),
+    Join(Role),
     /// These two take the copy at this position of the list.
     UseKept(usize),
     RemoveKept(usize),
-    Forget,
     BackUp,
-    Restore(Which),
     FollowRemedies,
 
     /// Docker Compose runs the database, while skep does not.
@@ -36,6 +30,7 @@ pub(super) enum Step {
     SaveImages,
     OldImage(Which),
     NewCard(Which),
+    BreakDisk(Which, DiskFault),
     Unplug(Which),
     /// The network cable is pulled, or plugged in again. The node's tasks go on writing.
     ToggleCable(Which),
@@ -49,9 +44,19 @@ pub(super) enum Step {
 pub(super) enum Edit {
     Nothing,
     RenameService,
+    RenameVolume,
     ToggleMigration,
     ToggleUploads,
     Standbys(u32),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DiskFault {
+    /// Only deletions work.
+    Full,
+    ReadOnly,
+    /// The node starts without the disk that has its bind mounts and its copies.
+    Missing,
 }
 
 /// A node, by its part at the time of the step. So a step keeps its meaning in a shorter life.
@@ -63,29 +68,34 @@ pub(super) enum Which {
     Number(u64),
 }
 
-/// Each life has only some kinds of step, so that these meet often.
+/// The cluster starts with one board, and grows to two, three or five. Each life has only some
+/// kinds of step, so that these meet often.
 pub(super) fn generate(seed: u64) -> Vec<Step> {
-    let mut random = IdGen::from_seed(seed);
-    let kinds: Vec<u64> = (0..3 + random.below(8))
-        .map(|_| random.below(KINDS))
+    let random = &mut IdGen::from_seed(seed);
+    let all_kinds = Vec::from_iter(0..kinds(random).len());
+    let own_kinds: Vec<usize> = (0..3 + random.below(8))
+        .map(|_| choose(random, &all_kinds))
         .collect();
 
-    let mut steps = Vec::new();
+    let mut steps = vec![Step::Deploy(Edit::Nothing), Step::Wait { seconds: 5 }];
     if random.below(8) == 0 {
-        steps.push(Step::ComposeUp(which(&mut random)));
+        steps.insert(0, Step::ComposeUp(which(random)));
     }
-    steps.extend([
-        Step::Deploy(Edit::Nothing),
-        Step::Wait { seconds: 15 },
-        Step::BackUp,
-        Step::SaveImages,
-    ]);
+
+    for _ in 1..choose(random, &[2, 3, 3, 5]) {
+        let position = choose(random, &[0, 0, steps.len()]);
+        steps.insert(
+            position,
+            Step::Join(choose(random, &[Role::Manager, Role::Worker])),
+        );
+    }
+    steps.extend([Step::Wait { seconds: 10 }, Step::BackUp, Step::SaveImages]);
 
     for _ in 0..STEPS {
-        let kind = kinds[random.below(kinds.len() as u64) as usize];
-        steps.push(draw(kind, &mut random));
+        let kind = kinds(random).swap_remove(choose(random, &own_kinds));
+        steps.push(choose(random, &kind));
 
-        let seconds = [1, 2, 5, 10, 20][random.below(5) as usize];
+        let seconds = choose(random, &[1, 2, 5, 10, 20]);
         steps.push(Step::Wait { seconds });
         if random.below(4) == 0 {
             steps.push(Step::Heal);
@@ -94,42 +104,88 @@ pub(super) fn generate(seed: u64) -> Vec<Step> {
     steps
 }
 
-fn draw(kind: u64, random: &mut IdGen) -> Step {
+/// Returns the steps by their kinds. A kind has the steps that need or undo each other.
+fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
     let node = which(random);
     let position = random.below(4) as usize;
+    let fault = choose(
+        random,
+        &[DiskFault::Full, DiskFault::ReadOnly, DiskFault::Missing],
+    );
 
-    match kind {
-        0 => Step::Deploy(Edit::RenameService),
-        1 => Step::Deploy(Edit::ToggleMigration),
-        2 => Step::Deploy(Edit::ToggleUploads),
-        3 => Step::Deploy(Edit::Standbys(random.below(3) as u32)),
-        4 => [
-            Step::RemoveStack,
+    let skep = |command| Step::Type(command, node);
+    let deploy = Step::Deploy(Edit::Nothing);
+    let move_volume = skep("volume mv VOLUME NODE");
+    let restore = skep("volume restore --node NODE VOLUME");
+
+    vec![
+        vec![Step::Deploy(Edit::RenameService)],
+        vec![Step::Deploy(Edit::RenameVolume)],
+        vec![
+            Step::Deploy(Edit::ToggleMigration),
+            skep("stack cancel shop"),
+        ],
+        vec![Step::Deploy(Edit::ToggleUploads)],
+        vec![Step::Deploy(Edit::Standbys(random.below(3) as u32))],
+        vec![Step::DeployOtherStack],
+        vec![
+            skep("stack rm shop"),
             Step::ComposeUp(Which::Home),
-            Step::Deploy(Edit::Nothing),
-            Step::Deploy(Edit::Nothing),
-        ][position],
-        5 => Step::RollBack,
-        6 => Step::DeployOtherStack,
-        7..=9 => Step::Move(node),
-        10 => Step::CancelMove,
-        11 => Step::FailOver,
-        12 => Step::SetHome(node),
-        13 => Step::UseKept(position),
-        14 => Step::RemoveKept(position),
-        15 => Step::Forget,
-        16 if position == 0 => Step::BackUp,
-        16 => Step::Restore(node),
-        17 => Step::FollowRemedies,
-        18 => Step::EmptyVolume,
-        19 if position == 0 => Step::SaveImages,
-        19 => Step::OldImage(node),
-        20 => Step::NewCard(node),
-        21 => Step::Unplug(node),
-        22 => Step::Blackout,
-        23 => Step::ToggleCable(node),
-        _ => Step::Disturb(node),
-    }
+            deploy,
+            deploy,
+        ],
+        vec![
+            skep("service rm SERVICE"),
+            skep("volume rm VOLUME"),
+            skep("volume create --node NODE uploads"),
+            deploy,
+        ],
+        vec![
+            skep("stack rollback shop"),
+            skep("service rollback SERVICE"),
+            skep("restart SERVICE"),
+        ],
+        vec![
+            skep("stack stop shop"),
+            skep("stack start shop"),
+            skep("service scale SERVICE=0"),
+            deploy,
+        ],
+        vec![
+            skep("node drain NODE"),
+            skep("node drain --move-volumes NODE"),
+            skep("node update --availability active NODE"),
+        ],
+        vec![
+            skep("node promote NODE"),
+            skep("node demote NODE"),
+            skep("node rm --force NODE"),
+            Step::Join(Role::Worker),
+        ],
+        vec![move_volume],
+        vec![move_volume],
+        vec![move_volume, skep("volume mv --cancel VOLUME")],
+        vec![skep("volume failover VOLUME")],
+        vec![skep("volume update --home NODE VOLUME")],
+        vec![skep("volume rm --forget VOLUME")],
+        vec![Step::UseKept(position)],
+        vec![Step::RemoveKept(position)],
+        vec![Step::BackUp, restore, restore],
+        vec![Step::FollowRemedies],
+        vec![Step::EmptyVolume],
+        vec![Step::SaveImages, Step::OldImage(node), Step::OldImage(node)],
+        vec![Step::NewCard(node)],
+        vec![Step::BreakDisk(node, fault)],
+        vec![Step::Unplug(node)],
+        vec![Step::Blackout],
+        vec![Step::ToggleCable(node)],
+        vec![Step::ToggleCable(Which::Home)],
+        vec![Step::Disturb(node)],
+    ]
+}
+
+fn choose<T: Copy>(random: &mut IdGen, choices: &[T]) -> T {
+    choices[random.below(choices.len() as u64) as usize]
 }
 
 fn which(random: &mut IdGen) -> Which {
@@ -137,6 +193,6 @@ fn which(random: &mut IdGen) -> Which {
         0 | 1 => Which::Home,
         2 => Which::Standby,
         3 => Which::KeptCopy,
-        _ => Which::Number(1 + random.below(5)),
+        _ => Which::Number(random.below(30)),
     }
 }

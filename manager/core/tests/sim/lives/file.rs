@@ -1,0 +1,150 @@
+//! The Compose file that the owner edits.
+
+use super::steps::Edit;
+use common::container::{Access, BindMount, ContainerSpec, Mount, MountSource, VolumeMount};
+use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::stack::StackSpec;
+use common::volume::standby::{FailoverMode, StandbyPolicy};
+use common::{IdGen, Name};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const UPLOADS: &str = "uploads";
+
+/// The Compose file of the stack `shop`, which has a database and a web server.
+#[derive(Debug, Clone)]
+pub(super) struct File {
+    pub(super) database: &'static str,
+    /// A named volume or a path.
+    pub(super) rows: &'static str,
+    has_uploads: bool,
+    has_migration: bool,
+    pub(super) standbys: u32,
+    pub(super) failover: FailoverMode,
+    /// Each deployment changes the web server, so that its migration runs.
+    version: u64,
+}
+
+impl File {
+    pub(super) fn of_seed(seed: u64) -> File {
+        let mut random = IdGen::from_seed(!seed);
+        File {
+            database: "db",
+            rows: if random.below(3) == 0 {
+                "/srv/rows"
+            } else {
+                "rows"
+            },
+            has_uploads: random.below(4) == 0,
+            has_migration: random.below(4) == 0,
+            standbys: [0, 1, 1, 2][random.below(4) as usize],
+            failover: if random.below(3) == 0 {
+                FailoverMode::Auto
+            } else {
+                FailoverMode::Manual
+            },
+            version: 0,
+        }
+    }
+
+    pub(super) fn edit(&mut self, edit: Edit) {
+        self.version += 1;
+        match edit {
+            Edit::Nothing => {}
+            Edit::RenameService => {
+                self.database = if self.database == "db" {
+                    "postgres"
+                } else {
+                    "db"
+                }
+            }
+            Edit::RenameVolume => {
+                self.rows = if self.rows == "rows" {
+                    "/srv/rows"
+                } else {
+                    "rows"
+                }
+            }
+            Edit::ToggleMigration => self.has_migration = !self.has_migration,
+            Edit::ToggleUploads => self.has_uploads = !self.has_uploads,
+            Edit::Standbys(count) => self.standbys = count,
+        }
+    }
+
+    pub(super) fn spec(&self, stack: &str) -> StackSpec {
+        let task = |image: &str| {
+            TaskSpec::of_container(ContainerSpec::of_image(
+                image.parse().expect("a valid image"),
+            ))
+        };
+        let service = |short_name: &str, task| ServiceSpec {
+            stack: Some(name(stack)),
+            ..ServiceSpec::new(
+                name(&format!("{stack}_{short_name}")),
+                Mode::Replicated { replicas: 1 },
+                task,
+            )
+        };
+
+        let policy = StandbyPolicy {
+            copies: self.standbys,
+            every: Duration::from_secs(4),
+            failover: self.failover,
+            failover_after: Duration::from_secs(1),
+            ..StandbyPolicy::default()
+        };
+        let mut database = task("db:1");
+        database.at_most_one = self.failover == FailoverMode::Auto;
+        database
+            .standby_policies
+            .insert(self.rows.to_owned(), policy);
+        database.container.mounts.push(mount(self.rows, "/data"));
+        if self.has_uploads {
+            database.container.mounts.push(mount(UPLOADS, "/uploads"));
+        }
+
+        let mut web = task("web:1");
+        web.container.args = Some(vec![self.version.to_string()]);
+        let web = service("web", web);
+
+        let mut migrations = BTreeMap::new();
+        if self.has_migration {
+            migrations.insert(web.name.clone(), vec!["migrate".to_owned()]);
+        }
+
+        StackSpec {
+            name: name(stack),
+            services: vec![service(self.database, database), web],
+            migrations,
+            configs: Vec::new(),
+            networks: Vec::new(),
+            prune: self.version.is_multiple_of(3),
+            is_partial: false,
+            file: String::new(),
+            node: None,
+        }
+    }
+}
+
+fn mount(source: &str, target: &str) -> Mount {
+    let source = if source.starts_with('/') {
+        MountSource::Bind(BindMount {
+            path: source.to_owned(),
+            ..BindMount::default()
+        })
+    } else {
+        MountSource::Volume(VolumeMount {
+            name: Some(source.to_owned()),
+            ..VolumeMount::default()
+        })
+    };
+    Mount {
+        target: target.to_owned(),
+        access: Access::ReadWrite,
+        source,
+    }
+}
+
+pub(super) fn name(text: &str) -> Name {
+    text.parse().expect("a valid name")
+}
