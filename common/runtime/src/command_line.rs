@@ -102,7 +102,13 @@ pub struct PurgeOptions {
 pub struct RejoinOptions {
     /// Token from `skep join-token manager`; only needed if the data directory is lost. Use the
     /// manager token even if this node is a worker; it stays a worker
-    #[arg(long = "manager-token", value_name = "TOKEN", requires = "manager")]
+    #[arg(
+        long = "manager-token",
+        value_name = "TOKEN",
+        env = "SKEP_MANAGER_TOKEN",
+        hide_env_values = true,
+        requires = "manager"
+    )]
     pub token: Option<String>,
     /// Replace this manager's damaged cluster state with a copy from the other managers
     #[arg(long, conflicts_with = "token")]

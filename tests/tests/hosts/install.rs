@@ -5,6 +5,7 @@ use tests::calls::{under_load, wait_answering};
 use tests::cluster::{WAIT_LIMIT, containers};
 use tests::hosts::{Host, Lab, binary};
 use tests::images::testbox;
+use tests::terminal::Terminal;
 
 const STACK: &str = "services: {web: {image: 'box:1', command: [http, '80'], ports: ['8080:80'], \
     deploy: {replicas: 3}}}";
@@ -148,4 +149,20 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
     nodes[2]
         .shell("dpkg -P skep-agent; test ! -e /var/lib/skep; test ! -e /etc/skep")
         .ok();
+
+    // That is as good as a new card.
+    let rasp3 = || laptop.shell("skep node ls --filter name=rasp3").stdout;
+    lab.wait_for("the node is down", WAIT_LIMIT, || rasp3().contains("Down"));
+
+    let terminal = Terminal::open(&lab, laptop, (300, 80));
+    terminal.enter(&format!(
+        "skep add --package {packages}/skep-agent_*.deb rasp3"
+    ));
+    terminal.wait_for("the offer", |it| {
+        it.contains("replace the worker rasp3") && it.contains("[y/N]")
+    });
+    terminal.enter("y");
+    lab.wait_for("the node is back", 4 * WAIT_LIMIT, || {
+        rasp3().contains("Ready")
+    });
 }

@@ -13,9 +13,11 @@ use crate::commands::doctor;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
+use client::views::NodeView;
 use client::{Client, Destination, Invitation};
 use common::doctor::MachineReport;
 use common::node::Role;
+use proto::v1::node_status::State;
 use runtime::doctor::{Offer, WITHOUT_SUDO, offer_to_open_firewall};
 
 #[derive(Debug, Args)]
@@ -53,6 +55,8 @@ struct Step {
     source: Source,
     /// The name that the machine has in the cluster, once it has joined.
     node_name: Option<String>,
+    /// The node that is down, and that the machine continues as.
+    replaces: Option<NodeView>,
 }
 
 pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
@@ -117,6 +121,7 @@ async fn open_firewall(
 async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
     let mut steps = Vec::new();
     let mut obstacles = Vec::new();
+    let nodes = client.nodes(&[]).await?.value;
 
     for destination in &given.machines {
         out::note(&format!("Checking {}", destination.login()));
@@ -147,23 +152,40 @@ async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
             ));
         }
 
+        // Many boards have the same host name, so a script must not replace one that is only off.
+        let mut replaces = None;
+        if !given.yes {
+            replaces = nodes
+                .iter()
+                .find(|it| it.name == name && it.state == State::Down && it.spec.role == given.role)
+                .cloned();
+        }
+        let action = match &replaces {
+            Some(node) => format!(
+                "replace the {} {name}, which is down, with its labels and volumes (the machine \
+                 sees the token for managers)",
+                node.spec.role
+            ),
+            None => format!("join as a {}", given.role),
+        };
+
         let engine = if machine.has("engine") {
             ""
         } else {
             "Docker Engine (apt) and "
         };
         out::line(&format!(
-            "{name} ({}, Linux {}): install {engine}{source}, start {}.service, join as a {}",
+            "{name} ({}, Linux {}): install {engine}{source}, start {}.service, {action}",
             machine.architecture(),
             machine.fact("kernel"),
-            source.program,
-            given.role
+            source.program
         ))?;
         steps.push(Step {
             remote,
             name,
             source,
             node_name: None,
+            replaces,
         });
     }
 
@@ -192,6 +214,10 @@ async fn choose_source(
 }
 
 async fn add(client: &Client, step: &mut Step, invitation: &Invitation) -> Result<(), CliError> {
+    if let Some(node) = step.replaces.take() {
+        return replace(client, step, &node).await;
+    }
+
     out::line(&format!("{}: installing and joining", step.name))?;
     let before = client.nodes(&[]).await?.value;
 
@@ -214,4 +240,20 @@ async fn add(client: &Client, step: &mut Step, invitation: &Invitation) -> Resul
         out::line(&format!("{}: ready", node.name))?;
     }
     Ok(())
+}
+
+async fn replace(client: &Client, step: &mut Step, node: &NodeView) -> Result<(), CliError> {
+    out::line(&format!("{}: installing and rejoining", step.name))?;
+    let Invitation { token, manager } = client.join_token(Role::Manager).await?;
+
+    let program = step.source.program;
+    let command = format!(
+        "SKEP_MANAGER_TOKEN='{token}' {program} rejoin --name '{}' '{manager}'",
+        node.name
+    );
+    install(&mut step.remote, &step.name, &step.source, &command).await?;
+
+    step.node_name = Some(node.name.clone());
+    wait_until_healthy(client, node, None).await?;
+    out::line(&format!("{}: ready", node.name))
 }
