@@ -22,6 +22,11 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     let copy = find(state, given)?;
     let node = node_of(state, &copy);
 
+    if state.node(copy.node).is_none() {
+        return conflict(format!(
+            "the copy is on {node}, which was removed: let it join again first"
+        ));
+    }
     if !state.is_up(copy.node) {
         return conflict(format!(
             "the copy is on {node}, which is down: start it first"
@@ -128,9 +133,11 @@ fn risks_for_group(
     let restart = |it: &_| format!("{} restarts", service_name(state, *it));
     let mut risks: Vec<String> = group.services.iter().map(restart).collect();
 
+    let is_lost = |it| draft.reported.volume_state(group.home, it) == Some(PathState::Missing);
+    let can_move = state.is_up(group.home) && !group.volumes.iter().any(is_lost);
+
     for missing in group.volumes.difference(&copy.volumes) {
-        let is_lost = draft.reported.volume_state(group.home, missing) == Some(PathState::Missing);
-        if group.home != copy.node && state.is_up(group.home) && !is_lost {
+        if group.home != copy.node && can_move {
             return conflict(format!(
                 "the copy lacks {}, which the same tasks need: first run `skep volume mv {missing} \
                  {node}`",

@@ -68,7 +68,7 @@ fn use_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
 
     if kept_copies(view)
         .iter()
-        .any(|it| it.volumes.contains(volume))
+        .any(|it| it.volumes.contains(volume) && state.node(it.node).is_some())
     {
         let command = format!("skep volume kept ls {}", quoted(volume));
         return Some(remedy("choose a copy for `skep volume kept use`", command));
