@@ -26,6 +26,8 @@ const COMMIT_LIMIT: Duration = Duration::from_secs(20);
 /// A pending change fails earlier when there has been no quorum for this long.
 const QUORUM_GRACE: Duration = Duration::from_millis(1_200);
 const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(100);
+/// A disk that hangs must not keep the daemon from stopping.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(6);
 const RESTART_AFTER_PANIC: Duration = Duration::from_secs(10);
 
 /// This manager's access to the cluster. A clone is cheap. It has no state of any feature.
@@ -216,7 +218,9 @@ impl ClusterHandle {
         if !self.raft_node.leads() {
             return;
         }
-        if let Err(error) = self.raft_node.transfer_leadership().await {
+
+        let transfer = tokio::time::timeout(HAND_OVER_LIMIT, self.raft_node.transfer_leadership());
+        if let Ok(Err(error)) = transfer.await {
             tracing::info!(%error, "cannot transfer the leadership");
         }
     }

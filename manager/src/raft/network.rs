@@ -22,7 +22,7 @@ use std::time::Duration;
 const APPEND_LIMIT: Duration = Duration::from_secs(60);
 /// A vote needs one small sync. If it takes longer, a new election is better.
 const VOTE_LIMIT: Duration = Duration::from_secs(5);
-/// A pre-vote needs no disk.
+/// A pre-vote writes nothing.
 const PRE_VOTE_LIMIT: Duration = Duration::from_millis(500);
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 const SNAPSHOT_LIMIT_PER_CHUNK: Duration = Duration::from_secs(90);

@@ -9,11 +9,12 @@ use super::raft_node::RaftNode;
 use super::types::Metrics;
 use openraft::async_runtime::WatchReceiver as _;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// In this time, the announcement arrives, and the calls that have begun reach the log.
 const ANNOUNCEMENT_TIME: Duration = Duration::from_millis(100);
-const TRANSFER_LIMIT: Duration = Duration::from_secs(2);
+const TRANSFER_LIMIT: Duration = Duration::from_secs(3);
+const REQUEST_PERIOD: Duration = Duration::from_millis(500);
 const POLL_PERIOD: Duration = Duration::from_millis(20);
 
 impl RaftNode {
@@ -28,14 +29,19 @@ impl RaftNode {
         let next_leader = self
             .next_leader(&metrics)
             .ok_or(MembershipError::NoOtherVoter)?;
-        let started = self.raft.trigger().transfer_leader(next_leader).await;
-        started.map_err(|_| MembershipError::NotElected)?;
 
-        if timeout(TRANSFER_LIMIT, self.wait_for_leadership_loss(term))
-            .await
-            .is_ok()
-        {
-            return Ok(());
+        // The other manager ignores a request while its disk is busy with the last entries.
+        let deadline = Instant::now() + TRANSFER_LIMIT;
+        while Instant::now() < deadline {
+            let requested = self.raft.trigger().transfer_leader(next_leader).await;
+            requested.map_err(|_| MembershipError::NotElected)?;
+
+            if timeout(REQUEST_PERIOD, self.wait_for_leadership_loss(term))
+                .await
+                .is_ok()
+            {
+                return Ok(());
+            }
         }
 
         // Only openraft's election timer ends a transfer that has failed.
