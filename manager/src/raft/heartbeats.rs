@@ -226,18 +226,16 @@ struct HeartbeatStream {
 impl RaftNode {
     /// Whether a read on this manager has all writes that any leader has confirmed so far.
     ///
-    /// No other leader can exist yet if the last confirmed heartbeat is younger than the shortest
-    /// election timeout. Otherwise this waits for the next one.
+    /// It has if a quorum confirms a heartbeat from after the read's arrival (ReadIndex).
     pub(crate) async fn confirm_read(&self) -> bool {
         let asked_at = self.clock.now().at;
         let mut confirmations = self.heartbeats.confirmed.subscribe();
 
+        // This makes the next heartbeat go out at once.
+        self.heartbeats.is_stepping_down.send_modify(|_| {});
+
         while self.leads() && self.is_confirmed_leader() {
-            // After a transfer, the next leader has not waited for a timeout.
-            let is_stepping_down = *self.heartbeats.is_stepping_down.borrow();
-            let confirmed_at = self.quorum_at();
-            let is_recent = asked_at < confirmed_at + UNRESPONSIVE_LEADER_TIMEOUT;
-            if confirmed_at > asked_at || is_recent && !is_stepping_down {
+            if self.quorum_at() >= asked_at {
                 return true;
             }
 
