@@ -9,12 +9,14 @@ use crate::raft::channel_pool::CallError;
 use crate::raft::{Leadership, MembershipError, RaftId};
 use common::NodeId;
 use common::cluster::{FEATURE_LEVEL, MembershipVersion};
+use common::node::Node;
 use futures_util::future::join_all;
 use manager_core::leader::membership::{self, MembershipChange};
 use proto::v1::{self, raft_client::RaftClient};
 use runtime::tls::Member;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -48,6 +50,8 @@ pub(crate) struct Learner {
     /// It is `None` if the log is empty.
     pub(crate) membership_version: Option<MembershipVersion>,
     pub(crate) address: SocketAddr,
+    /// The address from which the request has come.
+    pub(crate) source: Option<IpAddr>,
     pub(crate) feature_level: u32,
 }
 
@@ -203,6 +207,13 @@ pub(crate) async fn add_learner(
 
     // New features wait only for managers that have reported their version.
     if state.node(node).is_some_and(|it| !it.has_connected()) {
+        return Err(VoterError::AgentNotConnected);
+    }
+
+    // Only a session changes the node's address, and a clone gets none while its original runs.
+    let is_elsewhere =
+        |it: &Arc<Node>| it.address != learner.address && Some(it.address.ip()) != learner.source;
+    if state.node(node).is_some_and(is_elsewhere) {
         return Err(VoterError::AgentNotConnected);
     }
 

@@ -460,6 +460,11 @@ fn message(of: agent_message::Of) -> v1::AgentMessage {
 
 /// Translates the status with which a manager has refused or ended the session.
 fn refusal(status: Status) -> SessionEnd {
+    // A clone that kept trying would get ahead of its original after some election.
+    if status.code() == tonic::Code::AlreadyExists {
+        tracing::error!("{}", status.message());
+        return SessionEnd::Final;
+    }
     if status.code() == tonic::Code::PermissionDenied {
         return SessionEnd::Denied(status.message().to_owned());
     }

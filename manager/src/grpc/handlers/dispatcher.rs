@@ -143,9 +143,9 @@ async fn check_not_clone(cluster: &ClusterHandle, node: NodeId, address: SocketA
         return Ok(());
     }
 
-    Err(Status::permission_denied(format!(
-        "the machine at {} is connected as {}, so this card is a clone: stop skep, delete \
-         /var/lib/skep, and join with another name",
+    Err(Status::already_exists(format!(
+        "the machine at {} is connected as {}, so one of the two cards is a clone: switch the \
+         clone off, and restart skep on the original",
         original.address.ip(),
         original.name
     )))

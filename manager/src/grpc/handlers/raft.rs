@@ -99,6 +99,7 @@ pub(crate) async fn add_learner(
         },
         membership_version: request.membership_version.map(Into::into),
         address: read_address(&request.address)?,
+        source: call.client().address,
         feature_level: request.feature_level,
     };
 
