@@ -715,6 +715,11 @@ impl Leader {
     }
 
     fn plan(&mut self, now: Stamp) {
+        debug_assert!(
+            matches!(self.proposal, ProposalState::Idle),
+            "the leader plans only on a state that has its last proposal"
+        );
+
         // Later than every earlier stamp, so that creation times order the tasks of a slot.
         let at = now.at.max(self.state.clock().at + Duration::from_millis(1));
         let stamp = Stamp { at, ..now };

@@ -448,6 +448,17 @@ impl State {
             step != ReplicationStep::Kept || replication.kept.is_some(),
             "a kept copy has a reason"
         );
+        debug_assert!(
+            step != ReplicationStep::Removing || replication.rescue.is_none(),
+            "no copy goes while it has what its home has lost"
+        );
+        debug_assert!(
+            !step.changes_home()
+                || !self.replications().any(|it| it.id != replication.id
+                    && it.step.changes_home()
+                    && it.overlaps(&replication.volumes)),
+            "a volume has one move, failover or restore at a time"
+        );
 
         replication.step = step;
         replication.since = self.clock();

@@ -114,7 +114,11 @@ pub(super) fn remove_expired(draft: &mut Draft<'_>) -> Vec<Timestamp> {
                 continue;
             }
             Fate::Expires(_) if !can_go_now(draft, copy) => continue,
-            Fate::Expires(_) | Fate::Empty => {}
+            Fate::Expires(_) => debug_assert!(
+                copy.is_ancestor(draft.state) || copy.kept.reason == KeptReason::Emptied,
+                "a copy goes only if its content lives on"
+            ),
+            Fate::Empty => {}
         }
 
         for change in copy.removal() {
