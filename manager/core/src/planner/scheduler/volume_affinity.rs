@@ -101,7 +101,13 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
             (Tie::PreferHome, Some(home)) => prefer(candidates, |node| node == home),
             (Tie::PreferHome, None) | (Tie::PreferContent, _) => {
                 await_reports(draft, data, &volume.name, READER_REPORTS_WAIT, candidates);
-                prefer(candidates, |node| has_content(draft, &volume.name, node));
+
+                // What a former home has no longer changes.
+                let is_current = |node| {
+                    has_content(draft, &volume.name, node)
+                        && !draft.state.is_former_home(&volume.name, node)
+                };
+                prefer(candidates, is_current);
             }
             (Tie::AvoidHome, Some(home)) => {
                 let refusal = Refusal::VolumeOfFirstReplica {
