@@ -81,6 +81,25 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         let id = copy.kept.id;
         let node = node_of(view.state, copy);
         let size = display_bytes(copy.kept.size_bytes.unwrap_or(0));
+
+        // skep cannot tell which of several copies has the data that matters.
+        let later = all.iter().filter(|it| {
+            it.kept.reason == KeptReason::Emptied
+                && it.volumes == copy.volumes
+                && it.kept.version > copy.kept.version
+        });
+        let advice = match later.count() {
+            0 => format!(
+                "`skep volume kept use {id}` goes back to that, and `skep volume kept rm {id}` \
+                 gives it up"
+            ),
+            count => format!(
+                "there have been {} losses, each with its own copy: choose one for `skep volume \
+                 kept use` before it expires",
+                count + 1
+            ),
+        };
+
         problems.push(Problem {
             kind: ProblemKind::DataLost,
             subject: name.to_string(),
@@ -88,10 +107,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                 "{name} {what}; {node} keeps its {size} as of {}",
                 rfc3339(copy.kept.time)
             ),
-            reason: Some(format!(
-                "`skep volume kept use {id}` goes back to that, and `skep volume kept rm {id}` \
-                 gives it up"
-            )),
+            reason: Some(advice),
             command: format!("skep volume kept ls {}", quoted(name)),
         });
     }
