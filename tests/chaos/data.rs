@@ -5,8 +5,6 @@ use crate::checks::eventually;
 use crate::{HOSTS, MANAGERS, below};
 use anyhow::ensure;
 use common::IdGen;
-use std::path::Path;
-use std::process::Command;
 use tests::cluster::{rows, running, text};
 use tests::counters::{self, FILE, SHARED, STACK, WITH_HOME};
 use tests::hosts::{Host, Lab};
@@ -67,20 +65,11 @@ while /busybox sleep 1; do transfer >>/confirmed; done
 "#;
 
 /// Adds this machine's SQLite and a shell.
-pub(crate) fn with_sqlite(mut image: Image) -> Image {
-    let sqlite = "/usr/bin/sqlite3";
-    let linked = Command::new("ldd").arg(sqlite).output().expect("ldd runs");
-    let linked = String::from_utf8_lossy(&linked.stdout);
-    let read = |path: &str| std::fs::read(path).unwrap_or_else(|it| panic!("{path}: {it}"));
-
-    let libraries = linked
-        .split_whitespace()
-        .filter(|it| Path::new(it).is_absolute());
-    for path in libraries.chain([sqlite]) {
-        image = image.file(path, read(path));
-    }
+pub(crate) fn with_sqlite(image: Image) -> Image {
     image
-        .file("/busybox", read("/bin/busybox"))
+        .installed("/usr/bin/sqlite3")
+        .installed("/bin/busybox")
+        .link("/busybox", "/bin/busybox")
         .file("/bank.sh", BANK_SCRIPT)
 }
 

@@ -7,6 +7,7 @@ mod docker_api;
 mod faults;
 mod front_door;
 mod ledgers;
+mod lives;
 mod migrations;
 mod replacements;
 mod report;
@@ -65,6 +66,9 @@ struct Options {
     /// Instead of random faults, cut the power at each step of a move, a sync and a failover
     #[arg(long, exclusive = true)]
     volume_steps: bool,
+    /// Instead of random faults, play the lives of the simulation, from that of the seed on
+    #[arg(long, conflicts_with_all = ["fault", "timeline", "upgrade_from"])]
+    lives: bool,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -76,11 +80,15 @@ fn main() -> anyhow::Result<ExitCode> {
     let seed = options
         .seed
         .unwrap_or_else(|| runtime::clock::seed() % 1_000_000);
+    let duration = Duration::from_secs(60 * options.minutes);
+    if options.lives {
+        return Ok(lives::run(seed, duration));
+    }
+
     eprintln!("seed {seed}: booting {HOSTS} hosts");
     let started = Instant::now();
     let lab = Lab::new(&format!("chaos-{seed}"), HOSTS);
     let mut rounds = Vec::new();
-    let duration = Duration::from_secs(60 * options.minutes);
     let first_program = options
         .upgrade_from
         .unwrap_or_else(|| binary("skep"))

@@ -60,6 +60,20 @@ impl Image {
         self
     }
 
+    /// Adds a file of this machine at the same path, with the shared libraries that it needs.
+    pub fn installed(mut self, path: &str) -> Image {
+        let mut needed = libraries(Path::new(path));
+        needed.push(path.to_owned());
+
+        for file in needed {
+            let name = file.trim_start_matches('/');
+            if self.files.iter().all(|(added, _)| added != name) {
+                self = self.file(name, read(Path::new(&file)));
+            }
+        }
+        self
+    }
+
     /// Adds a symbolic link.
     pub fn link(mut self, path: &str, to: &str) -> Image {
         self.links

@@ -66,7 +66,7 @@ impl Output {
 }
 
 /// Runs a command and waits for its end.
-pub(super) fn run<Word: AsRef<str>>(words: &[Word]) -> Output {
+pub fn run<Word: AsRef<str>>(words: &[Word]) -> Output {
     run_with_input(words, &[])
 }
 

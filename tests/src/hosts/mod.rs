@@ -20,7 +20,7 @@ mod switch;
 
 pub use card::CARD_FILE;
 pub use clock::Clock;
-pub use command::{Output, binary};
+pub use command::{Output, binary, run};
 pub use host::{Daemon, Engine, Host};
 pub use nix::sys::signal::Signal;
 pub use slow_engine::{EngineCall, SlowEngine};
@@ -85,7 +85,8 @@ impl Lab {
         lab
     }
 
-    fn turned_off(name: &str, engines: &[Engine]) -> Lab {
+    /// Creates the switch, but boots no host.
+    pub fn turned_off(name: &str, engines: &[Engine]) -> Lab {
         let names = LabNames::new(name);
         sweep::claim(&names, engines.len());
         let switch = Switch::build(&names);

@@ -1,0 +1,115 @@
+//! What skep lists: the nodes, and the copies of the database's volumes.
+
+use super::Life;
+use super::file::SOURCES;
+use super::steps::Which;
+use anyhow::Context as _;
+use serde_json::Value;
+use tests::cluster::{rows, text};
+use tests::hosts::Host;
+
+/// While no manager answers, it keeps the last lists.
+#[derive(Default)]
+pub(super) struct View {
+    /// The board on which the owner types.
+    pub(super) manager: Option<usize>,
+    pub(super) nodes: Vec<Value>,
+    pub(super) volumes: Vec<Value>,
+}
+
+impl<'a> Life<'a> {
+    pub(super) fn refresh_view(&mut self) {
+        let mut hosts = self.running_hosts();
+        hosts.sort_by_key(|it| self.pulled_cables.contains(&it.index()));
+
+        match hosts.into_iter().find_map(view_of_leader) {
+            Some(view) => self.view = view,
+            None => self.view.manager = None,
+        }
+    }
+
+    pub(super) fn running_hosts(&self) -> Vec<&'a Host> {
+        let hosts = self.boards.iter().map(|it| self.lab.host(*it));
+        hosts.filter(|it| it.is_on()).collect()
+    }
+
+    pub(super) fn manager(&self) -> anyhow::Result<&'a Host> {
+        let board = self.view.manager.context("there is no leader")?;
+        Ok(self.lab.host(board))
+    }
+
+    /// Returns no rows while there is no leader.
+    pub(super) fn query(&self, command: &[&str]) -> Vec<Value> {
+        self.manager()
+            .map(|it| rows(it, command))
+            .unwrap_or_default()
+    }
+
+    pub(super) fn database_services(&self) -> Vec<String> {
+        let services = self.query(&["service", "ls"]);
+        let names = services.iter().map(|it| text(it, "Name").to_owned());
+        names.filter(|it| !it.contains("_web")).collect()
+    }
+
+    /// Returns the newest board if none has this part.
+    pub(super) fn board(&self, which: Which) -> usize {
+        let boards = Vec::from_iter(self.boards.iter().copied());
+        let volume = self
+            .view
+            .volumes
+            .iter()
+            .find(|it| it["Name"] == self.file.rows);
+        let listed = |key| list(volume.unwrap_or(&Value::Null), key);
+
+        let copy = match which {
+            Which::Home => listed("Holders").find(|it| it["Home"] == true),
+            Which::Standby => listed("Copies").find(|it| it["State"] == "standby"),
+            Which::KeptCopy => listed("KeptCopies").next_back(),
+            Which::Number(number) => return boards[number as usize % boards.len()],
+        };
+        copy.and_then(|it| board_named(text(it, "Node")))
+            .filter(|it| boards.contains(it))
+            .unwrap_or(boards[boards.len() - 1])
+    }
+}
+
+/// skep leaves empty lists out of its JSON.
+pub(super) fn list<'a>(object: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
+    object[key]
+        .as_array()
+        .map(|it| it.iter())
+        .unwrap_or_default()
+}
+
+pub(super) fn board_named(name: &str) -> Option<usize> {
+    name.strip_prefix("rasp")?.parse().ok()
+}
+
+/// Returns `None` unless the host is the leader, because other managers may have older lists.
+fn view_of_leader(host: &Host) -> Option<View> {
+    let ask = |command: &str| {
+        let output = host.shell(&format!("timeout 5 skep {command}"));
+        output.is_ok().then_some(output.stdout)
+    };
+    let parse = |json: &str| serde_json::from_str::<Value>(json).expect("skep prints JSON");
+
+    let nodes: Vec<Value> = ask("node ls --format json")?.lines().map(parse).collect();
+    let leader = nodes.iter().find(|it| it["ManagerStatus"] == "Leader")?;
+    if leader["Hostname"] != host.name() {
+        return None;
+    }
+
+    let mut volumes = Vec::new();
+    for name in ask("volume ls -q")?
+        .lines()
+        .filter(|it| SOURCES.contains(it))
+    {
+        let inspected = ask(&format!("volume inspect {name}"))?;
+        volumes.push(parse(&inspected)[0].take());
+    }
+    Some(View {
+        manager: Some(host.index()),
+        nodes,
+        volumes,
+    })
+}
