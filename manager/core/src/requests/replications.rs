@@ -20,7 +20,7 @@ use common::time::calendar::rfc3339;
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
 use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
-use common::volume::{Home, HomeReason, VolumeName};
+use common::volume::{Home, HomeReason, VolumeKind, VolumeName};
 use common::{IdGen, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -335,8 +335,13 @@ fn check_target(draft: &Draft<'_>, group: &VolumeGroup, node: NodeId) -> Answer<
         return conflict(format!("{node_name} {cause}"));
     }
     if let Some(volume) = target::unknown_copy(draft, group, node) {
+        // skep deletes nothing at the path of a bind mount.
+        let first = match volume.kind() {
+            VolumeKind::Named => "look at it",
+            VolumeKind::Bind | VolumeKind::Device => "move its files away",
+        };
         return conflict(format!(
-            "{node_name} has other data as {}: look at it, and remove it with `skep volume rm \
+            "{node_name} has other data as {}: {first}, and remove it with `skep volume rm \
              --node {node_name} {volume}`",
             volume.describe()
         ));
