@@ -119,9 +119,12 @@ impl Life {
     pub(super) fn recover(&mut self) {
         self.heal();
 
-        for _ in 0..RECOVERY_ROUNDS {
+        for round in 0..RECOVERY_ROUNDS {
             self.run_for(RECOVERY_ROUND_SECONDS);
             self.check_writes();
+            if round >= 3 {
+                self.check_failovers_begin();
+            }
             if !self.world.violations.is_empty()
                 || self.stalled_services().is_some_and(|it| it.is_empty())
             {
@@ -132,6 +135,20 @@ impl Life {
 
         let detail = format!("these do not run: {:?}", self.stalled_services());
         self.world.report_violation(Rule::Replicas, detail);
+    }
+
+    /// Without faults, a failover does not wait for long, even if a time limit would end that.
+    fn check_failovers_begin(&mut self) {
+        let now = self.world.stamp().at;
+        let is_stuck = self.world.log.state().replications().any(|it| {
+            matches!(it.step, ReplicationStep::Fencing(_))
+                && now.since(it.since.at).as_secs() > 4 * RECOVERY_ROUND_SECONDS
+        });
+
+        if is_stuck {
+            self.world
+                .report_violation(Rule::Replicas, "a failover does not begin".to_owned());
+        }
     }
 
     fn heal(&mut self) {
