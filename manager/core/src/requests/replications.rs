@@ -335,14 +335,22 @@ fn check_target(draft: &Draft<'_>, group: &VolumeGroup, node: NodeId) -> Answer<
         return conflict(format!("{node_name} {cause}"));
     }
     if let Some(volume) = target::unknown_copy(draft, group, node) {
+        let state = draft.state;
+        let command = match state
+            .volume(volume)
+            .and_then(|it| state.kept_in_place(it, node))
+        {
+            Some(kept) => format!("kept rm {}", kept.id),
+            None => format!("rm --node {node_name} {volume}"),
+        };
+
         // skep deletes nothing at the path of a bind mount.
         let first = match volume.kind() {
             VolumeKind::Named => "look at it",
             VolumeKind::Bind | VolumeKind::Device => "move its files away",
         };
         return conflict(format!(
-            "{node_name} has other data as {}: {first}, and remove it with `skep volume rm \
-             --node {node_name} {volume}`",
+            "{node_name} has other data as {}: {first}, and remove it with `skep volume {command}`",
             volume.describe()
         ));
     }
