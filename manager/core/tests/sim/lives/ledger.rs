@@ -75,10 +75,18 @@ impl Life {
         let expected = self.ledger.last_rows.insert(volume.clone(), row);
 
         let recorded = self.world.log.state().volume(volume);
+        let is_former_home = recorded
+            .and_then(|it| it.home_node())
+            .is_some_and(|it| it != node);
         let is_given_up =
             self.ledger.has_forgotten && recorded.is_none_or(|it| it.phase_on(node).is_none());
         if !is_given_up {
             self.ledger.confirmed.insert(row);
+        }
+
+        if is_former_home && !self.ledger.may_run_on_two_nodes {
+            let detail = format!("{volume} has another home, while {node} still writes to it");
+            self.world.report_violation(Rule::OneWriter, detail);
         }
 
         let new = Data {
