@@ -32,7 +32,7 @@ string_enum! {
         Regrouped = "a standby from before a change of the mounts",
         Interrupted = "from a move or failover that was not finished",
         FailedOver = "from before a failover",
-        Missing = "was missing or empty when its node rejoined",
+        Missing = "was missing or empty when it was replaced",
         Restored = "from before a restore",
         HomeChanged = "from before other data was put to use",
         Emptied = "from before the volume was emptied or replaced",

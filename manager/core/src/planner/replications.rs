@@ -14,11 +14,12 @@ pub(crate) mod target;
 use crate::planner::draft::Draft;
 use crate::state::State;
 use crate::state::change::Change;
-use crate::state::replications::ReplicationChange;
+use crate::state::replications::{LeftBehind, ReplicationChange};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::node::{Availability, NodeSpec};
+use common::volume::PathState;
 use common::volume::kept::KeptReason;
-use common::volume::replication::{Initiator, Installation, Replication, ReplicationStep, Rescue};
+use common::volume::replication::{Installation, Replication, ReplicationStep, Rescue};
 use common::{NodeId, ReplicationId, Timestamp, Version};
 
 /// Makes sure that clusters without these features spend no time on them.
@@ -132,7 +133,10 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     }
 
     for replication in others {
-        if replication.step == ReplicationStep::Fencing(Initiator::Rejoin) {
+        // The reports are dropped with the last step: the one of the new home is outdated then.
+        if replication.step.is_failover()
+            && draft.reported.replication_result(replication).is_none()
+        {
             for volume in &replication.volumes {
                 draft.inspect(volume);
             }
@@ -222,25 +226,35 @@ fn carry_out(
                 keep_standbys_of_move(draft, replication);
             }
 
-            // The former home has as much as the copy, unless that was a kept one.
-            let mut size_bytes = None;
-            if replication.kept.is_none() {
-                size_bytes = draft
-                    .reported
-                    .replication_report(replication)
-                    .and_then(|it| it.size_bytes);
-            }
             ReplicationChange::Complete {
                 id,
                 base,
                 installation,
-                size_bytes,
+                left_behind: left_behind(draft, replication),
             }
         }
         Decision::Abort(reason) => ReplicationChange::Abort { id, base, reason },
     };
     push(draft, change);
     None
+}
+
+fn left_behind(draft: &Draft<'_>, replication: &Replication) -> LeftBehind {
+    let is_missing = |volume| {
+        let home = draft.state.home(volume).filter(|it| is_up(draft, *it));
+        let found = home.and_then(|it| draft.reported.volume_state(it, volume));
+        matches!(found, Some(PathState::Missing | PathState::Empty))
+    };
+    if replication.step.is_failover() && replication.volumes.iter().all(is_missing) {
+        return LeftBehind::Nothing;
+    }
+
+    // The former home has as much as the copy, unless that was a kept one.
+    let size_bytes = match draft.reported.replication_report(replication) {
+        Some(report) if replication.kept.is_none() => report.size_bytes,
+        Some(_) | None => None,
+    };
+    LeftBehind::Data { size_bytes }
 }
 
 /// Carries out `--move-volumes`. The node is drained last, so that it can run its tasks again if a

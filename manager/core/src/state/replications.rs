@@ -86,7 +86,7 @@ pub enum ReplicationChange {
         id: ReplicationId,
         base: Version,
         installation: Installation,
-        size_bytes: Option<u64>,
+        left_behind: LeftBehind,
     },
     /// Ends a move or failover. The volumes keep their home.
     Abort {
@@ -109,6 +109,16 @@ pub enum ReplicationChange {
     RequestDrain(NodeId),
     /// The node is not drained, because it has got other data meanwhile.
     GiveUpDrain(NodeId),
+}
+
+/// What the former home has after a move, failover or restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeftBehind {
+    Data {
+        size_bytes: Option<u64>,
+    },
+    /// It reports no data, but its disk may only be unplugged. So even that is a kept copy.
+    Nothing,
 }
 
 impl ReplicationChange {
@@ -301,9 +311,9 @@ impl State {
                 id,
                 base,
                 installation,
-                size_bytes,
+                left_behind,
             } => {
-                self.complete(self.replication_at(*id, *base)?, installation, *size_bytes)?;
+                self.complete(self.replication_at(*id, *base)?, installation, *left_behind)?;
             }
             ReplicationChange::Abort { id, base, reason } => {
                 self.abort(self.replication_at(*id, *base)?, reason)?;
@@ -522,7 +532,7 @@ impl State {
         &mut self,
         replication: Replication,
         installation: &Installation,
-        size_bytes: Option<u64>,
+        left_behind: LeftBehind,
     ) -> Result<(), Conflict> {
         if !replication.step.installs() || replication.rescue.is_some() {
             return Err(Conflict::Outdated);
@@ -546,13 +556,10 @@ impl State {
         self.record_set_aside(&replication, installation, kept_reason);
         let main_volume = volume_groups::main_volume(&replication.volumes);
 
-        // Its disk may only be unplugged, so even a home without data has a kept copy.
-        let (reason_at_home, size_bytes) =
-            if replication.step == ReplicationStep::Promoting(Initiator::Rejoin) {
-                (KeptReason::Missing, None)
-            } else {
-                (kept_reason, size_bytes)
-            };
+        let (reason_at_home, size_bytes) = match left_behind {
+            LeftBehind::Data { size_bytes } => (kept_reason, size_bytes),
+            LeftBehind::Nothing => (KeptReason::Missing, None),
+        };
 
         for name in &replication.volumes {
             if let Some(former) = self.home(name) {
