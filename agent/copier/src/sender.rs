@@ -218,7 +218,7 @@ impl<S: Read + Write> Sender<S> {
         on_progress: &mut dyn FnMut(Progress),
     ) -> Result<Outcome, SendError> {
         // This also loads all inodes into the kernel's cache, which shortens the pause.
-        let checked = self.check_after_deletions()?;
+        let mut checked = self.check_after_deletions()?;
         if !checked.is_incomplete
             && let Some(point) = self.unchanged_point(&checked.roots)
         {
@@ -238,6 +238,16 @@ impl<S: Read + Write> Sender<S> {
                 self.copy(Pass::Copy, round, checked.dirty_bytes, on_progress)?;
                 break;
             };
+
+            // A deletion may have begun since the check.
+            if is_short
+                && self.outlives_connection()
+                && count_files(&paused.roots) < count_files(&checked.roots)
+            {
+                self.mirror.discard_listed();
+                checked = self.check_after_deletions()?;
+                continue;
+            }
             self.remove_deleted(&paused)?;
 
             if !paused.is_incomplete {
@@ -251,16 +261,14 @@ impl<S: Read + Write> Sender<S> {
     /// Checks the volumes, and waits while files keep disappearing. Otherwise a slow `rm -r` would
     /// reach the replica in several points, none of which has lost enough to be noticed.
     fn check_after_deletions(&mut self) -> Result<Summary, SendError> {
-        let count_files = |roots: &[Root]| roots.iter().map(|it| it.census.files).sum::<u64>();
         let deadline = Instant::now() + DELETION_LIMIT;
-        let outlives_connection = !self.options.generation_files.is_empty();
         let mut files_before = count_files(self.protected());
 
         loop {
             let checked = self.scan(Pass::Check, &mut |_| {})?;
             let files = count_files(&checked.roots);
 
-            let is_shrinking = outlives_connection && (1..files_before).contains(&files);
+            let is_shrinking = self.outlives_connection() && (1..files_before).contains(&files);
             if !is_shrinking || Instant::now() >= deadline {
                 return Ok(checked);
             }
@@ -389,8 +397,9 @@ impl<S: Read + Write> Sender<S> {
 
     /// This must follow a scan without writers, because other scans can miss a renamed file.
     fn remove_deleted(&mut self, scanned: &Summary) -> Result<(), SendError> {
-        let outlives_connection = !self.options.generation_files.is_empty();
-        if outlives_connection && let Some(volume) = &scanned.emptied {
+        if self.outlives_connection()
+            && let Some(volume) = &scanned.emptied
+        {
             return Err(SendError::Emptied(volume.clone()));
         }
 
@@ -434,6 +443,11 @@ impl<S: Read + Write> Sender<S> {
         (!self.mirror.has_changes && manifest.roots == roots).then_some(manifest.point)
     }
 
+    /// Whether the replica is used again later, and so must not follow a loss.
+    fn outlives_connection(&self) -> bool {
+        !self.options.generation_files.is_empty()
+    }
+
     /// Returns the volumes that the next point must not erase.
     fn protected(&self) -> &[Root] {
         self.manifest.as_ref().map_or(&[], |it| &it.roots)
@@ -462,6 +476,10 @@ impl<S> fmt::Debug for Sender<S> {
             .field("options", &self.options)
             .finish_non_exhaustive()
     }
+}
+
+fn count_files(roots: &[Root]) -> u64 {
+    roots.iter().map(|it| it.census.files).sum()
 }
 
 fn check_names(volumes: &[Volume]) -> Result<(), SendError> {

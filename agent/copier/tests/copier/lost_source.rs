@@ -1,7 +1,7 @@
 //! A source that has lost its data does not erase the replica.
 
 use crate::support::mount::Mount;
-use crate::support::{GENERATION_FILE, Group, wait_for_tick};
+use crate::support::{FakePause, GENERATION_FILE, Group, wait_for_tick};
 use copier::{Replica, SendError};
 use std::fs;
 
@@ -66,7 +66,6 @@ fn a_deletion_in_batches_does_not_wear_the_replica_down() {
     let previous = group.snapshot();
 
     let [first, rest @ ..] = ["a/0", "a/1", "a/2", "a/3"].map(|it| group.path(it));
-    fs::remove_dir_all(first).unwrap();
     let deletion = std::thread::spawn(move || {
         std::thread::sleep(std::time::Duration::from_secs(2));
         for folder in rest {
@@ -74,7 +73,17 @@ fn a_deletion_in_batches_does_not_wear_the_replica_down() {
         }
     });
 
-    assert!(matches!(link.try_sync(), Err(SendError::Emptied(_))));
+    // The first batch goes after the sync has checked the volume.
+    group.write("b/file", "a change");
+    let mut pause = FakePause(|_| {
+        if first.exists() {
+            fs::remove_dir_all(&first).unwrap();
+        }
+        Ok(())
+    });
+    let synced = link.sender.sync(&mut pause, 0, |_| {});
+
+    assert!(matches!(synced, Err(SendError::Emptied(_))));
     deletion.join().unwrap();
     link.close().unwrap();
     group.stored().assert_equals(&previous);
