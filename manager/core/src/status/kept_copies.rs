@@ -131,18 +131,24 @@ fn describe_loss(
             it.kept.reason,
             KeptReason::HomeChanged | KeptReason::Restored
         ) && !removal::is_replica(it)
-            && it.kept.version > kept.version
             && copy.volumes.is_subset(&it.volumes)
     };
-    if all.iter().any(is_answer) {
+    let answered_at = all
+        .iter()
+        .filter(|it| is_answer(it))
+        .map(|it| it.kept.version)
+        .max();
+    if answered_at > Some(kept.version) {
         return None;
     }
 
-    // An inbox is emptied daily, which is worth one alarm.
+    // An inbox is emptied daily, which is worth one alarm. A loss that a user has undone was no
+    // routine.
     let is_precedent = |it: &KeptCopy<'_>| {
         it.kept.reason == KeptReason::Emptied
             && it.volumes == copy.volumes
             && it.kept.version < kept.version
+            && Some(it.kept.version) > answered_at
             && kept.since < it.kept.since + KEPT_FOR
             && it.kept.size_bytes >= kept.size_bytes.map(|size| size / 2)
     };
