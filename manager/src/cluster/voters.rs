@@ -198,11 +198,11 @@ pub(crate) async fn add_learner(
         return Err(VoterError::NotAuthoritative);
     }
 
-    if raft_node.voters().answering.contains(&node) {
-        return Err(VoterError::OtherStoreResponds);
-    }
     if learner.membership_version.is_some() {
         return Ok(Admission::LogOutdated);
+    }
+    if raft_node.voters().answering.contains(&node) {
+        return Err(VoterError::OtherStoreResponds);
     }
 
     // New features wait only for managers that have reported their version.
