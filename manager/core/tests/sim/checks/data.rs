@@ -11,6 +11,13 @@ pub(crate) fn home(state: &State, task: &Task) -> Option<NodeId> {
     home_with(state, &homes::volumes_of_task(state, task), Tie::Home)
 }
 
+/// Whether any of the task's data ties it to the node. A user may have given up the rest.
+pub(crate) fn has_home_on(state: &State, task: &Task, node: NodeId) -> bool {
+    homes::volumes_of_task(state, task)
+        .iter()
+        .any(|it| it.tie == Tie::Home && state.home(&it.name) == Some(node))
+}
+
 pub(crate) fn home_of_slot(state: &State, service: &Service, slot: Slot) -> Option<NodeId> {
     home_with(
         state,

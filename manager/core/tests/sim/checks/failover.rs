@@ -79,6 +79,7 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
 
     let has_other_reason = node.spec.availability == Availability::Drain
         || is_leaving
+        || service.stop.is_stopped
         || service.update.is_some()
         || service.rebalancing.task_move.is_some()
         || service.is_of_earlier_run(task.created);

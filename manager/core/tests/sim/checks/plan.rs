@@ -52,11 +52,14 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Ve
     for detail in invariants::violations(&after) {
         report_violation(Rule::InvariantsHold, format!("after a plan: {detail}"));
     }
+
+    // A plan that drains a node, after its volumes have moved, leaves the tasks to the next.
+    let is_drained_now = |task: &Task| {
+        let availability =
+            |state: &State| Some(state.node(task.placement.node()?)?.spec.availability);
+        availability(before) != availability(&after)
+    };
     if known.events_under_way == 0 {
-        // A plan that drains a node, after its volumes have moved, leaves the tasks to the next.
-        let is_drained_now = |task: &Task| {
-            batch.changes.iter().any(|it| matches!(it, Change::SetNodeSpec { node, .. } if task.placement.node() == Some(*node)))
-        };
         let tasks = after.tasks().filter(|it| !is_drained_now(it));
         found.extend(tasks.filter_map(|it| stranded(it, &after)));
     }
@@ -65,7 +68,9 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Ve
     found.extend(failover::violations(before, batch, &after));
     for change in &batch.changes {
         if let Some(task) = placed(change, &after) {
-            found.extend(misplaced(task, &after, batch.stamp.at));
+            if !is_drained_now(task) {
+                found.extend(misplaced(task, &after, batch.stamp.at));
+            }
             found.extend(separated_from_data(task, before));
             found.extend(order::too_early(task, before, &after));
             found.extend(second_image_pull(task, &after, known));
@@ -112,7 +117,7 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
                 && failover::wait_on(node, service, task).is_none()
                 && !service.spec.mode.is_per_node()
                 && (task.desired < DesiredState::Running
-                    || data::home(after, task) != Some(id)) =>
+                    || !data::has_home_on(after, task, id)) =>
         {
             "is down"
         }
