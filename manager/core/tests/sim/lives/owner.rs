@@ -416,9 +416,12 @@ impl Life {
             self.world.attempts.remove(&task);
         }
 
+        // What was only on the previous card is destroyed, even if the image has some of it.
+        *self.card(node) = Card::default();
+        self.excuse_what_is_gone();
+
         *self.card(node) = card;
         self.repair_disk(node);
-        self.excuse_what_is_gone();
         self.run_for(5);
     }
 
