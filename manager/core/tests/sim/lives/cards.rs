@@ -21,6 +21,8 @@ use std::time::Duration;
 const FILES: u64 = 20;
 const EMPTY_FILE_BYTES: u64 = 10_000;
 
+pub(super) const OCCUPIED: &str = "the new node has other data (move it away)";
+
 /// The content of a volume.
 #[derive(Debug, Clone)]
 pub(super) struct Data {
@@ -64,6 +66,7 @@ struct Target {
 enum Failure {
     Temporary,
     Unsuitable,
+    Occupied,
     Loss(Loss),
 }
 
@@ -191,11 +194,17 @@ impl Life {
             Ok(()) => {}
             Err(Failure::Loss(loss)) => report.loss = Some(loss),
             Err(failure) => {
+                let text = if matches!(failure, Failure::Occupied) {
+                    OCCUPIED
+                } else {
+                    "the copy has failed"
+                };
+
                 target.due_at = self.world.now + 2_000;
                 report.failure = Some(ReplicationFailure {
-                    text: "the copy has failed".to_owned(),
+                    text: text.to_owned(),
                     attempts: previous.map_or(0, |it| it.attempts) + 1,
-                    is_target_unsuitable: matches!(failure, Failure::Unsuitable),
+                    is_target_unsuitable: !matches!(failure, Failure::Temporary),
                 });
             }
         }
@@ -275,7 +284,7 @@ impl Life {
             .iter()
             .any(|it| replication::is_blocked(it, places.contains_key(&it.name)))
         {
-            return Err(Failure::Unsuitable);
+            return Err(Failure::Occupied);
         }
 
         let source = self.world.machine(order.source);

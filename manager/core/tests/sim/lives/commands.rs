@@ -130,7 +130,7 @@ pub(super) fn request(
             lookup::node(state, node)?.id,
         )),
 
-        ["restart", service] => {
+        ["restart", service] | ["service", "update", "--force", service] => {
             let service = lookup::service(state, service)?;
             let mut spec = service.spec.clone();
             Arc::make_mut(&mut spec.task).force += 1;

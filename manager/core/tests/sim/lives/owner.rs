@@ -1,7 +1,7 @@
 //! Plays the steps of a life. The owner says yes to every question, as people do.
 
 use super::Life;
-use super::cards::Card;
+use super::cards::{Card, OCCUPIED};
 use super::commands::request;
 use super::steps::{DiskFault, Step, Which};
 use crate::bootstrap;
@@ -10,6 +10,7 @@ use crate::machine::{Machine, Membership};
 use crate::{agent, faults};
 use common::backup::{BackupRepository, BackupSettings, Snapshot};
 use common::node::Role;
+use common::service::Service;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
 use common::volume::standby::FailoverMode;
@@ -183,12 +184,7 @@ impl Life {
                 .tasks_of(service.id)
                 .any(|task| running().any(|it| it == task.id))
             {
-                let findings = status::diagnose(view, service, None).findings;
-                let commands = findings
-                    .into_iter()
-                    .flat_map(|it| it.remedies)
-                    .map(|it| it.command);
-                stalled.insert(service.spec.name.clone(), commands.collect());
+                stalled.insert(service.spec.name.clone(), remedies(view, service));
             }
         }
         Some(stalled)
@@ -217,6 +213,10 @@ impl Life {
         if let ["volume", "kept", "ls", volume] = words[..] {
             let position = self.world.rng.below(16) as usize;
             return self.run_on_kept("use", volume, position);
+        }
+
+        if let ["volume", "mv", volume, node] = words[..] {
+            self.clear_place_if_asked(&VolumeName::new(volume), node);
         }
 
         let mut ids = self.ids();
@@ -268,6 +268,20 @@ impl Life {
             ["volume", "rm", ..] | ["volume", "kept", "rm", _]
         ) {
             self.excuse_what_is_gone();
+        }
+    }
+
+    /// Follows the remedy of a move that has failed because of files that skep does not list.
+    fn clear_place_if_asked(&mut self, name: &VolumeName, node: &str) {
+        let state = self.world.log.state();
+        let (Some(volume), Some(node)) = (state.volume(name), state.node_named(node)) else {
+            return;
+        };
+        let node = node.id;
+
+        if volume.move_failure.as_deref() == Some(OCCUPIED) && !volume.holders.contains_key(&node) {
+            self.tell(format!("# on node{}: rm -r {name}/*", node.0));
+            self.card(node).places.remove(name);
         }
     }
 
@@ -517,4 +531,28 @@ impl Life {
             self.ledger.story.push(line);
         }
     }
+}
+
+/// Returns the commands that `skep why` prints, and those for the services that it points to.
+fn remedies(view: status::ClusterView<'_>, service: &Service) -> Vec<String> {
+    let printed = |service: &Service| -> Vec<String> {
+        let findings = status::diagnose(view, service, None).findings;
+        findings
+            .into_iter()
+            .flat_map(|it| it.remedies)
+            .map(|it| it.command)
+            .collect()
+    };
+
+    let mut commands = Vec::new();
+    for command in printed(service) {
+        match command
+            .strip_prefix("skep why ")
+            .and_then(|it| view.state.service_named(it))
+        {
+            Some(other) => commands.extend(printed(other)),
+            None => commands.push(command),
+        }
+    }
+    commands
 }
