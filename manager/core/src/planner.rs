@@ -321,6 +321,8 @@ impl Planner {
         if std::mem::take(&mut self.unused_due) {
             remove_unused(&mut draft);
         }
+        self.volumes_due
+            .extend(volumes::removing_nodes(draft.state));
         for node in std::mem::take(&mut self.volumes_due) {
             volumes::record_reported_volumes(&mut draft, node);
         }

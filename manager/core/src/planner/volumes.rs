@@ -1,6 +1,7 @@
 //! Updates the records of volumes from the reports of nodes.
 
 use crate::planner::draft::Draft;
+use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, Tie};
 use common::node::Node;
@@ -62,6 +63,18 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     for change in changes {
         draft.push(Change::Volume(change));
     }
+}
+
+/// Returns the nodes that have yet to remove a volume. Every plan checks them, because a new task
+/// anywhere can free the stopped container that is in the way.
+pub(crate) fn removing_nodes(state: &State) -> impl Iterator<Item = NodeId> {
+    state.volumes().flat_map(|volume| {
+        volume
+            .holders
+            .keys()
+            .copied()
+            .filter(|it| volume.is_leaving(*it))
+    })
 }
 
 /// Asks for the paths that can prove an earlier membership. If their stack was removed, no task
