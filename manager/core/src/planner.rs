@@ -18,7 +18,7 @@ mod memory;
 pub mod orchestrator;
 pub(crate) mod outage;
 pub mod pending_reason;
-mod previous_writer;
+pub(crate) mod previous_writer;
 mod reaper;
 pub(crate) mod rebalance;
 mod reconcile_outcome;

@@ -32,6 +32,14 @@ pub(crate) fn start_delay(
 
 /// Returns the nodes on which the task must not start yet.
 pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeSet<NodeId> {
+    tasks(draft, service, task)
+        .iter()
+        .filter_map(|it| it.placement.node())
+        .collect()
+}
+
+/// Returns the earlier tasks that may still write to the task's data.
+pub(crate) fn tasks<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) -> Vec<&'a Task> {
     let state = draft.state;
     let spec = service.task_spec(task.template);
     let mut written = homes::volumes(state, service, spec, task.slot);
@@ -39,7 +47,7 @@ pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeS
 
     let has_anonymous = !anonymous_volumes::kept(draft.reported, service, spec).is_empty();
     if written.is_empty() && !has_anonymous {
-        return BTreeSet::new();
+        return Vec::new();
     }
 
     let writes_too = |other: &Task| {
@@ -87,9 +95,6 @@ pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeS
     }
 
     previous
-        .iter()
-        .filter_map(|it| it.placement.node())
-        .collect()
 }
 
 fn is_stopping(task: &Task) -> bool {

@@ -264,15 +264,18 @@ fn of_task(
                 .take(1)
                 .map(|it| task_view(view, it))
                 .collect();
-            return Some(Finding {
-                failures,
-                ..without_node(remedies, refusals)
-            });
+
+            let mut finding = without_node(remedies, refusals);
+            finding.failures = failures;
+            finding.remedies.extend(remedies.of_previous_writers(task));
+            return Some(finding);
         }
         (Some(PendingReason::Dependencies { .. }), ..) => {
             (shown.remark, remedies.of_dependencies())
         }
-        (Some(PendingReason::PreviousTask { .. }), ..) => (shown.remark, Vec::new()),
+        (Some(PendingReason::PreviousTask { .. }), ..) => {
+            (shown.remark, remedies.of_previous_writers(task))
+        }
         (None, Some(node), _) => {
             let volume = homes::pinning_volume(view.state, task, node.id);
             (shown.remark, remedies.of_down_node(node, volume.as_ref()))

@@ -1,6 +1,7 @@
 //! The commands that `skep why` suggests for each cause.
 
 use crate::planner::pending_reason::Refusal;
+use crate::planner::previous_writer;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::volume_groups;
@@ -18,7 +19,8 @@ use common::volume::PathState;
 use common::volume::VolumeHolderPhase;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
-use common::{Name, NodeId};
+use common::{Name, NodeId, ServiceId};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A node that has been down for less time is most likely restarting, and has its data.
@@ -217,6 +219,23 @@ impl Remedies<'_> {
             .depends_on
             .iter()
             .map(|it| of_dependency(it.service.as_str()))
+            .collect()
+    }
+
+    /// Another service writes to the task's data until its own update or removal gets further.
+    pub(super) fn of_previous_writers(&self, task: &Task) -> Vec<Remedy> {
+        let mut services: BTreeSet<ServiceId> = self.view.with_draft(|draft| {
+            previous_writer::tasks(draft, self.service, task)
+                .iter()
+                .map(|it| it.service)
+                .collect()
+        });
+        services.remove(&self.service.id);
+
+        services
+            .into_iter()
+            .filter_map(|it| self.view.state.service(it))
+            .map(|it| explain(&it.spec.name))
             .collect()
     }
 
