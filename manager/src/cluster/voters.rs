@@ -13,6 +13,7 @@ use common::node::Node;
 use futures_util::future::join_all;
 use manager_core::leader::membership::{self, MembershipChange};
 use proto::v1::{self, raft_client::RaftClient};
+use runtime::net::link::Link;
 use runtime::tls::Member;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -154,6 +155,7 @@ async fn request_add_learner(
 
     let request = v1::AddLearnerRequest {
         address: cluster.start_address.to_string(),
+        has_other_address: !is_of_this_machine(cluster.start_address.ip()),
         feature_level: FEATURE_LEVEL,
         store: raft_node.id().store.0,
         membership_version: raft_node.membership_version().map(Into::into),
@@ -236,14 +238,25 @@ async fn check_member(cluster: &ClusterHandle, learner: &Learner) -> Admission {
         return Admission::Member;
     }
 
-    let is_own_clone = learner.id == raft_node.id() && learner.address != cluster.start_address;
-    if is_own_clone {
+    if learner.id == raft_node.id() && !is_own_address(cluster, learner.address) {
         Admission::LogOutdated
     } else if raft_node.confirms_next_heartbeat(learner.id.node).await {
         Admission::RespondingMember
     } else {
         Admission::Member
     }
+}
+
+/// Whether this manager listens at the address. Only on loopback can a machine have several.
+fn is_own_address(cluster: &ClusterHandle, address: SocketAddr) -> bool {
+    if cluster.start_address.ip().is_loopback() {
+        return address == cluster.start_address;
+    }
+    address == cluster.start_address || is_of_this_machine(address.ip())
+}
+
+fn is_of_this_machine(ip: IpAddr) -> bool {
+    ip.is_loopback() || Link::with_address(ip).is_some()
 }
 
 /// Removes the member of a node that no longer has its store.

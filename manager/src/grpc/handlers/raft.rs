@@ -92,14 +92,23 @@ pub(crate) async fn add_learner(
     let Caller::Member(member) = call.client().caller else {
         return Err(Status::unauthenticated("only managers can join Raft"));
     };
+
+    let source = call.client().address;
+    let mut address = read_address(&request.address)?;
+    if request.has_other_address
+        && let Some(source) = source
+    {
+        address.set_ip(source);
+    }
+
     let learner = Learner {
         id: RaftId {
             node: member.node,
             store: StoreId(request.store),
         },
         membership_version: request.membership_version.map(Into::into),
-        address: read_address(&request.address)?,
-        source: call.client().address,
+        address,
+        source,
         feature_level: request.feature_level,
     };
 
