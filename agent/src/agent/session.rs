@@ -14,7 +14,7 @@ use common::doctor::Check;
 use common::domains::traffic::TrafficReport;
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
-use common::node::{NodeKind, Role};
+use common::node::{CLONE_HELLO_PERIOD, NodeKind, Role};
 use common::volume::replication::ReplicationOrder;
 use common::volume::writers::RunningWriter;
 use common::{
@@ -107,6 +107,9 @@ pub(crate) struct Session {
     peers_digest: Option<u64>,
     /// This is `None` until the first assignments arrive.
     assigned: Option<AssignedTasks>,
+    /// A leader has refused this machine as a clone. Until the daemon restarts, it says so in each
+    /// hello. Otherwise it would get ahead of its original after some election or reboot.
+    is_clone: bool,
 }
 
 /// Why a session has ended, or could not be opened.
@@ -117,6 +120,8 @@ enum SessionEnd {
     Failed(String),
     /// Only a user can correct this.
     Denied(String),
+    /// Another machine is connected as this node.
+    Clone(String),
     /// The node was removed or disconnects, or the agent has stopped: there is no other session.
     Final,
 }
@@ -181,6 +186,7 @@ pub(crate) fn start(
         lost_leader: None,
         peers_digest: None,
         assigned: None,
+        is_clone: false,
         rng: IdGen::from_seed(runtime::clock::seed()),
     };
     scope.spawn_until_cancelled("session", OnFailure::StopScope, session.run(disconnects));
@@ -207,7 +213,9 @@ impl Session {
             match self.run_session(stream, &mut disconnects).await {
                 SessionEnd::Final => return,
                 SessionEnd::Leader(leader) => self.manager_selector.redirected(leader),
-                SessionEnd::Failed(reason) | SessionEnd::Denied(reason) => {
+                SessionEnd::Failed(reason)
+                | SessionEnd::Denied(reason)
+                | SessionEnd::Clone(reason) => {
                     tracing::warn!(%manager, %reason, "lost the session; looking for the leader");
                     self.manager_selector.failed();
                 }
@@ -247,6 +255,12 @@ impl Session {
                 }
                 Err(SessionEnd::Final) => return None,
                 Err(SessionEnd::Leader(leader)) => self.manager_selector.redirected(leader),
+                Err(SessionEnd::Clone(reason)) => {
+                    if !std::mem::replace(&mut self.is_clone, true) {
+                        tracing::error!(%manager, "{reason}");
+                    }
+                    tokio::time::sleep(CLONE_HELLO_PERIOD).await;
+                }
                 Err(SessionEnd::Denied(reason)) => {
                     if !is_logged {
                         tracing::error!(%manager, "{reason}");
@@ -332,6 +346,7 @@ impl Session {
             kind: v1::NodeKind::from(self.kind).into(),
             address: address.to_string(),
             peers_digest: self.peers_digest,
+            is_clone: self.is_clone,
             membership_version: self.membership.version.map(Into::into),
             assignments_digest: self.assigned.as_ref().map(AssignedTasks::digest),
         }

@@ -42,6 +42,8 @@ string_enum! {
         DataLost = "volume-data-lost",
         /// A container outside the cluster writes to the data of a running task.
         SecondWriter = "volume-second-writer",
+        /// Two machines have the identity of one node.
+        NodeCloned = "node-cloned",
         NodeDown = "node-down",
         /// The firewall of a node drops packets that the cluster needs.
         Firewall = "firewall",
@@ -154,7 +156,9 @@ impl ProblemKind {
             | Kind::Address
             | Kind::Domain
             | Kind::Versions => ProblemOrigin::Cluster,
-            Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => ProblemOrigin::Node,
+            Kind::NodeCloned | Kind::NodeDown | Kind::Overloaded | Kind::NodeWarning => {
+                ProblemOrigin::Node
+            }
             Kind::FailoverPossible
             | Kind::DataLost
             | Kind::SecondWriter

@@ -49,7 +49,7 @@ use pending_reports::PendingReports;
 use proposal::ProposalState;
 use sessions::Sessions;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -103,6 +103,11 @@ pub enum Input {
     },
     SessionClosed {
         session: SessionId,
+    },
+    /// A second machine with the identity of the node has asked for a session.
+    CloneRefused {
+        node: NodeId,
+        address: IpAddr,
     },
     Heartbeat {
         session: SessionId,
@@ -288,6 +293,7 @@ impl Leader {
                 }
                 self.sessions.ended(session);
             }
+            Input::CloneRefused { node, address } => self.reported.set_clone(node, address, now.at),
             Input::Heartbeat { session, heartbeat } => self.heartbeat(session, &heartbeat, now),
             Input::TaskReports {
                 session,

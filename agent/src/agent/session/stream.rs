@@ -460,10 +460,8 @@ fn message(of: agent_message::Of) -> v1::AgentMessage {
 
 /// Translates the status with which a manager has refused or ended the session.
 fn refusal(status: Status) -> SessionEnd {
-    // A clone that kept trying would get ahead of its original after some election.
     if status.code() == tonic::Code::AlreadyExists {
-        tracing::error!("{}", status.message());
-        return SessionEnd::Final;
+        return SessionEnd::Clone(status.message().to_owned());
     }
     if status.code() == tonic::Code::PermissionDenied {
         return SessionEnd::Denied(status.message().to_owned());

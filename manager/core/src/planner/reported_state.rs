@@ -11,15 +11,16 @@ use common::container::{ContainerSpec, ImageShare};
 use common::doctor::Check;
 use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
-use common::node::Node;
 use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
+use common::node::{CLONE_HELLO_PERIOD, Node};
 use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{Observation, Task, TaskState};
 use common::volume::writers::RunningWriter;
 use common::volume::{PathState, VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::net::IpAddr;
 
 #[derive(Debug, Clone, Default)]
 pub struct ReportedState {
@@ -45,6 +46,8 @@ pub struct ReportedState {
     firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     /// The containers with data that are not tasks.
     other_writers: BTreeMap<NodeId, Vec<RunningWriter>>,
+    /// The address of a second machine with the node's identity, and when it was last refused.
+    clones: BTreeMap<NodeId, (IpAddr, Timestamp)>,
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
@@ -397,12 +400,23 @@ impl ReportedState {
         self.other_writers.get(&node).map_or(&[], Vec::as_slice)
     }
 
+    pub(crate) fn set_clone(&mut self, node: NodeId, address: IpAddr, now: Timestamp) {
+        self.clones.insert(node, (address, now));
+    }
+
+    /// Returns the address of a clone of the node, for as long as that is on.
+    pub(crate) fn clone_of(&self, node: NodeId, now: Timestamp) -> Option<IpAddr> {
+        let (address, refused_at) = self.clones.get(&node)?;
+        (now.since(*refused_at) < 3 * CLONE_HELLO_PERIOD).then_some(*address)
+    }
+
     pub(crate) fn forget_volumes(&mut self, node: NodeId) {
         self.volumes.remove(&node);
     }
 
     pub fn forget_node(&mut self, node: NodeId) {
         self.other_writers.remove(&node);
+        self.clones.remove(&node);
         self.up_to_date.remove(&node);
         self.forget_images(node);
         self.forget_volumes(node);

@@ -153,6 +153,7 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
     let warnings = status.obstacles.into_iter().chain(clock);
     problems.extend(warnings.map(|it| about(ProblemKind::NodeWarning, it)));
     problems.extend(of_availability(view, node));
+    problems.extend(of_clone(view, node));
 
     if view.state.is_up(node.id) {
         let blocks = view.reported.firewall_problems(node.id).iter();
@@ -160,6 +161,23 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         problems.extend(super::writers::problems(view, node));
     }
     problems
+}
+
+fn of_clone(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
+    let refused = view.reported.clone_of(node.id, view.now.at)?;
+    let accepted = node.address.ip();
+    let name = node.name.as_str();
+
+    Some(Problem {
+        kind: ProblemKind::NodeCloned,
+        subject: name.to_owned(),
+        summary: format!("two machines have the card of node {name}: {accepted} and {refused}"),
+        reason: Some(format!(
+            "skep uses {accepted}, but may take the other one after a blackout: switch the clone \
+             off, and if {refused} is the original, restart skep there"
+        )),
+        command: format!("skep node inspect --pretty {name}"),
+    })
 }
 
 fn of_firewall(node: &Node, check: &Check) -> Problem {

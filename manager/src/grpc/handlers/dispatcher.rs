@@ -54,6 +54,7 @@ pub(crate) async fn session(
     let first = incoming.message().await?.ok_or_else(messages::no_hello)?;
     let cost = cost(&first);
     let seen = messages::membership_version(&first);
+    let is_known_clone = messages::is_from_known_clone(&first);
     let hello = messages::read_hello(first);
     running.throttle(cost).await;
 
@@ -65,7 +66,15 @@ pub(crate) async fn session(
         let checked = check_address(&cluster.state(), node, hello.address.ip(), source);
         checked.map_err(|error| Status::permission_denied(error.to_string()))?;
     }
-    check_not_clone(cluster, node, hello.address).await?;
+
+    if is_known_clone || is_connected_elsewhere(cluster, node, hello.address).await {
+        let address = hello.address.ip();
+        leader.send(Input::CloneRefused { node, address }).await?;
+        return Err(Status::already_exists(
+            "another machine is connected as this node, so one of the two cards is a clone: \
+             switch the clone off, and restart skep on the original",
+        ));
+    }
 
     let opened = Input::SessionOpened {
         session: id,
@@ -125,30 +134,27 @@ pub(super) fn check_not_older(
     ))
 }
 
-/// Refuses a node with a new address while its session from the previous one still answers. Two
-/// machines would take the session from each other, and both would run the node's tasks.
-async fn check_not_clone(cluster: &ClusterHandle, node: NodeId, address: SocketAddr) -> Reply<()> {
-    let state = cluster.state();
-    let Some(original) = state.node(node).filter(|it| it.address != address) else {
-        return Ok(());
-    };
+/// Whether the node has a session from another address, which still answers. Two machines would
+/// take the session from each other, and both would run the node's tasks.
+async fn is_connected_elsewhere(
+    cluster: &ClusterHandle,
+    node: NodeId,
+    address: SocketAddr,
+) -> bool {
+    if cluster
+        .state()
+        .node(node)
+        .is_none_or(|it| it.address == address)
+    {
+        return false;
+    }
 
     let ping = Request::Ping(v1::Empty {});
-    if cluster
+    cluster
         .streams()
         .ask_in_session(node, ping, PING_LIMIT)
         .await
-        .is_err()
-    {
-        return Ok(());
-    }
-
-    Err(Status::already_exists(format!(
-        "the machine at {} is connected as {}, so one of the two cards is a clone: switch the \
-         clone off, and restart skep on the original",
-        original.address.ip(),
-        original.name
-    )))
+        .is_ok()
 }
 
 /// Merges the leader's commands and the requests for streams. The result ends with the commands,

@@ -229,3 +229,7 @@ pub(super) fn membership_version(message: &v1::AgentMessage) -> Option<Membershi
     };
     hello.membership_version.map(Into::into)
 }
+
+pub(super) fn is_from_known_clone(message: &v1::AgentMessage) -> bool {
+    matches!(&message.of, Some(agent_message::Of::Hello(hello)) if hello.is_clone)
+}
