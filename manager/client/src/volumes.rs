@@ -180,11 +180,13 @@ impl Client {
         &self,
         names: &[String],
         removal: &VolumeRemoval,
+        risks: Risks,
     ) -> Result<(), Error> {
         let request = v1::RemoveVolumesRequest {
             volumes: names.to_vec(),
             nodes: removal.nodes.clone(),
             forget: removal.forget,
+            is_confirmed: risks.are_accepted(),
         };
         let response = self.control().await?.remove_volumes(request).await?;
 

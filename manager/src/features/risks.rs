@@ -2,7 +2,7 @@
 
 use super::error::{OperationError, OperationResult};
 use common::service::ServiceSpec;
-use manager_core::requests::risks;
+use manager_core::requests::risks::{self, Risk};
 use manager_core::state::State;
 use manager_core::state::change::Change;
 
@@ -31,9 +31,15 @@ pub(super) fn check(
         return Ok(());
     }
 
-    let risks = describe(state, changes, &[]);
-    if risks.is_empty() {
+    ask(&risks::of_changes(state, changes), confirmation)
+}
+
+/// Fails if there are risks that the user has not accepted.
+pub(super) fn ask(risks: &[Risk], confirmation: Confirmation) -> OperationResult {
+    if risks.is_empty() || confirmation == Confirmation::Given {
         return Ok(());
     }
+
+    let risks = risks.iter().map(ToString::to_string).collect();
     Err(OperationError::NeedsConfirmation { risks })
 }

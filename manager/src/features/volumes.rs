@@ -45,7 +45,16 @@ pub(crate) async fn set_home(
     Ok(cluster.commit(changes).await?)
 }
 
-pub(crate) async fn remove(cluster: &ClusterHandle, removal: &VolumeRemoval) -> OperationResult {
-    let changes = volumes::remove(&cluster.state(), removal)?;
+pub(crate) async fn remove(
+    cluster: &ClusterHandle,
+    removal: &VolumeRemoval,
+    confirmation: Confirmation,
+) -> OperationResult {
+    let state = cluster.state();
+    let changes = volumes::remove(&state, removal)?;
+    risks::ask(
+        &volumes::risks_of_removal(&state, removal, &changes),
+        confirmation,
+    )?;
     Ok(cluster.commit(changes).await?)
 }

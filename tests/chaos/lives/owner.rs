@@ -11,7 +11,12 @@ use tests::hosts::{Daemon, Host, Output};
 
 const BOARDS_MAX: usize = 5;
 /// The owner has only the words of a question. These name a loss.
-const LOSSES: [&str; 3] = ["this removes the copy", "nowhere else", "gives up the data"];
+const LOSSES: [&str; 4] = [
+    "lacks the last changes",
+    "this removes the copy",
+    "nowhere else",
+    "gives up the data",
+];
 /// These words name a second writer.
 const SHARING: &str = "would both write to";
 
@@ -147,7 +152,8 @@ impl<'a> Life<'a> {
         }
 
         // This command asks nothing, because it names the loss itself.
-        let is_given_up = output.is_ok() && command.starts_with("volume rm");
+        let is_given_up =
+            output.is_ok() && command.starts_with("volume rm") && !command.contains("--node");
         if is_given_up && command.contains("--forget") {
             self.ledger.give_up_writers();
         }

@@ -155,7 +155,9 @@ fn no_command_separates_a_task_from_its_data() {
     skep(&lab, "service scale data_named=1").ok();
     let copy = volume(&lab, "data_rows", "Copies");
     let kept = copy.strip_suffix(" (1 kept)").expect("the copy is marked");
-    skep(&lab, &format!("volume rm --node {kept} data_rows")).ok();
+    let removal = format!("volume rm --node {kept} data_rows");
+    assert!(skep(&lab, &removal).refused().contains("nowhere else"));
+    skep(&lab, &format!("{removal} --yes")).ok();
     assert_eq!(volume(&lab, "data_rows", "Nodes"), "rasp3");
 
     let refusal = skep(&lab, "node update --availability drain rasp3").refused();

@@ -14,7 +14,7 @@ use crate::error::CliError;
 use crate::render::volumes;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::{Client, NewVolume, POLL_INTERVAL, VolumeRemoval};
+use client::{Client, NewVolume, POLL_INTERVAL, Risks, VolumeRemoval};
 use common::Name;
 use common::WallTime;
 use common::time::calendar::rfc3339;
@@ -95,6 +95,7 @@ Examples:
     Update(Update),
     /// Remove volumes with their data, standbys and kept copies, unless a service uses them
     #[command(alias = "remove")]
+    #[command(mut_arg("yes", |it| it.help("Do not ask before a standby or a kept copy is given up")))]
     Rm {
         /// Only remove the copy on this node; a standby or a kept copy can be removed while
         /// services run
@@ -110,6 +111,8 @@ Examples:
         /// uses it; the service can then start with a new, empty volume
         #[arg(long)]
         forget: bool,
+        #[command(flatten)]
+        confirm: ConfirmFlag,
         /// Name of a volume
         #[arg(value_name = "VOLUME", required = true)]
         names: Vec<String>,
@@ -174,6 +177,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
             detach,
             force,
             forget,
+            confirm,
             mut names,
         } => {
             if force {
@@ -182,7 +186,9 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
             }
 
             let removal = VolumeRemoval { nodes, forget };
-            client.remove_volumes(&names, &removal).await?;
+            confirm
+                .send(async |risks| client.remove_volumes(&names, &removal, risks).await)
+                .await?;
             if !detach && !forget {
                 wait_for_removal(client, &names).await?;
             }
@@ -294,7 +300,7 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
     }
 
     client
-        .remove_volumes(&names, &VolumeRemoval::default())
+        .remove_volumes(&names, &VolumeRemoval::default(), Risks::Refuse)
         .await?;
     wait_for_removal(client, &names).await?;
     out::lines(&names)

@@ -1,5 +1,6 @@
 //! Requests for volumes: validated against the state and converted to changes.
 
+use crate::requests::risks::Risk;
 use crate::requests::{Answer, conflict};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
@@ -117,7 +118,6 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
 
         let nodes = holders(state, volume, &of_holders)?;
         if removal.forget && volume.home_node().is_some_and(|it| nodes.contains(&it)) {
-            check_no_standby(state, volume)?;
             check_no_copy_in_place(state, volume)?;
         }
         let volume = volume.name.clone();
@@ -131,6 +131,45 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
         }
     }
     Ok(changes)
+}
+
+/// Returns what the `changes` of a removal give up beside the data in use.
+///
+/// Like Docker, skep does not ask before it removes a whole volume. But users remove single copies
+/// and forget volumes in an emergency, when another copy may be all that is left.
+pub fn risks_of_removal(state: &State, removal: &VolumeRemoval, changes: &[Change]) -> Vec<Risk> {
+    if removal.nodes.is_empty() && !removal.forget {
+        return Vec::new();
+    }
+    let Ok(after) = state.dry_run(changes.to_vec()) else {
+        return Vec::new();
+    };
+
+    let mut risks = Vec::new();
+    for record in removal.volumes.iter().filter_map(|it| find(state, it).ok()) {
+        for node in record.holders.keys().copied() {
+            let stays = after.phase_on(&record.name, node) == Some(VolumeHolderPhase::Kept);
+            if state.kept_in_place(record, node).is_some() && !stays {
+                risks.push(Risk::CopyRemoved {
+                    volume: record.name.clone(),
+                    node: state.holder_name(&record.name, node),
+                });
+            }
+        }
+
+        for standby in standbys(state, record) {
+            let volume = record.name.clone();
+            let node = lookup::node_name(state, standby.target);
+            let step = after.replication(standby.id).map(|it| it.step);
+
+            if step == Some(ReplicationStep::Removing) {
+                risks.push(Risk::CopyRemoved { volume, node });
+            } else if step == Some(ReplicationStep::Kept) {
+                risks.push(Risk::StandbyNotUsed { volume, node });
+            }
+        }
+    }
+    risks
 }
 
 /// Returns the changes that remove the node's standbys, if it has nothing else of the volume.
@@ -171,20 +210,6 @@ fn copy_removals(state: &State, removed: &BTreeSet<&VolumeName>) -> Vec<Change> 
         })
         .map(|it| ReplicationChange::step(it, ReplicationStep::Removing))
         .collect()
-}
-
-/// Fails if the data that a user gives up is not lost yet.
-fn check_no_standby(state: &State, volume: &Volume) -> Answer<()> {
-    let Some(standby) = standbys(state, volume).next() else {
-        return Ok(());
-    };
-
-    let name = &volume.name;
-    let node = lookup::node_name(state, standby.target);
-    conflict(format!(
-        "{node} has a standby of {name}: use it with `skep volume failover {name}`, or first remove \
-         it with `skep volume rm --node {node} {name}`"
-    ))
 }
 
 /// Fails if another node has the volume. One without a home gets the node that has it, so that

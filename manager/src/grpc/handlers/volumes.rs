@@ -95,7 +95,7 @@ pub(crate) async fn remove(call: &Context, request: v1::RemoveVolumesRequest) ->
         nodes: request.nodes,
         forget: request.forget,
     };
-    volumes::remove(call.cluster(), &removal).await?;
+    volumes::remove(call.cluster(), &removal, confirmation(request.is_confirmed)).await?;
     Ok(v1::Empty {})
 }
 

@@ -86,6 +86,10 @@ pub(super) fn request(
     ids: &mut IdGen,
 ) -> Changes {
     let state = view.state;
+    if let Some(removal) = volume_removal(words) {
+        return volumes::remove(state, &removal);
+    }
+
     let mut restore = |volume: &str, node: Option<&str>| {
         let given = VolumeRestore {
             volume: volume.to_owned(),
@@ -93,17 +97,6 @@ pub(super) fn request(
             ..VolumeRestore::default()
         };
         backups::restore(draft, &given, ids).map(|it| it.changes)
-    };
-    let remove = |volume: &str, node: Option<&str>| {
-        let nodes = Vec::from_iter(node.map(str::to_owned));
-        volumes::remove(
-            state,
-            &VolumeRemoval {
-                volumes: vec![volume.to_owned()],
-                forget: nodes.is_empty(),
-                nodes,
-            },
-        )
     };
     let update_node = |node, role, availability| {
         let update = NodeUpdate {
@@ -161,14 +154,6 @@ pub(super) fn request(
             };
             Ok(volumes::create(state, node, mount)?.1)
         }
-        ["volume", "rm", volume] => {
-            let removal = VolumeRemoval {
-                volumes: vec![volume.to_owned()],
-                nodes: Vec::new(),
-                forget: false,
-            };
-            volumes::remove(state, &removal)
-        }
         ["volume", "mv", "--cancel", volume] => replications::cancel(state, volume),
         ["volume", "mv", volume, node] => {
             Ok(replications::start_move(draft, volume, node, ids)?.changes)
@@ -179,8 +164,20 @@ pub(super) fn request(
         ["volume", "kept", "rm", id] => Ok(kept_copies::remove(draft, id)?.changes),
         ["volume", "restore", volume] => restore(volume, None),
         ["volume", "restore", "--node", node, volume] => restore(volume, Some(node)),
-        ["volume", "rm", "--forget", volume] => remove(volume, None),
-        ["volume", "rm", "--node", node, volume] => remove(volume, Some(node)),
         _ => Err(RequestError::Invalid("it changes nothing".to_owned())),
     }
+}
+
+/// Returns `None` unless the command is `volume rm`.
+pub(super) fn volume_removal(words: &[&str]) -> Option<VolumeRemoval> {
+    let (volume, nodes) = match *words {
+        ["volume", "rm", "--node", node, volume] => (volume, vec![node.to_owned()]),
+        ["volume", "rm", .., volume] => (volume, Vec::new()),
+        _ => return None,
+    };
+    Some(VolumeRemoval {
+        volumes: vec![volume.to_owned()],
+        nodes,
+        forget: words.contains(&"--forget"),
+    })
 }

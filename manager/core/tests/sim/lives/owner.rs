@@ -2,7 +2,7 @@
 
 use super::Life;
 use super::cards::{Card, OCCUPIED};
-use super::commands::request;
+use super::commands::{request, volume_removal};
 use super::steps::{DiskFault, Step, Which};
 use crate::bootstrap;
 use crate::checks::Rule;
@@ -19,7 +19,7 @@ use common::{Name, NodeId};
 use manager_core::features::backups as backup_runs;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
-use manager_core::requests::writers;
+use manager_core::requests::{volumes, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
@@ -249,6 +249,9 @@ impl Life {
 
         self.follow_membership();
         self.agree_to(&risks::of_changes(&before, &changes));
+        if let Some(removal) = volume_removal(&words) {
+            self.agree_to(&volumes::risks_of_removal(&before, &removal, &changes));
+        }
         if let ["stack" | "service", "rollback", given] = words[..] {
             self.agree_to_writers(&before, changes, given);
         }
@@ -263,9 +266,11 @@ impl Life {
             self.ledger.may_go_back = true;
             self.ledger.may_run_on_two_nodes = true;
         }
+
+        // These commands name the loss themselves.
         if matches!(
             words[..],
-            ["volume", "rm", ..] | ["volume", "kept", "rm", _]
+            ["volume", "rm", _] | ["volume", "rm", "--forget", _] | ["volume", "kept", "rm", _]
         ) {
             self.excuse_what_is_gone();
         }
