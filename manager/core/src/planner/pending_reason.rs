@@ -60,8 +60,7 @@ pub enum Refusal {
     #[error("not the home of {} (it is on {on})", volume.describe())]
     VolumeOnOtherNode { volume: VolumeName, on: String },
     #[error(
-        "missing {} (is its disk mounted? To start without the data, use \
-         `skep volume rm --forget {volume}`)",
+        "missing {} (is its disk mounted? `skep why` shows how else to go on)",
         volume.describe()
     )]
     VolumeMissing { volume: VolumeName },

@@ -13,6 +13,7 @@ use crate::state::volume_groups::{self, VolumeGroup, main_volume};
 use common::WallTime;
 use common::time::calendar::rfc3339;
 use common::volume::PathState;
+use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, ReplicationStep};
 use common::volume::{Home, HomeReason, VolumeName};
 
@@ -48,6 +49,12 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
         "tasks continue with {}; the data in use becomes a kept copy",
         describe(draft, &copy)
     )];
+    if copy.kept.reason == KeptReason::Missing {
+        risks.push(format!(
+            "unless the files are back on {node}, the tasks wait, or start without data"
+        ));
+    }
+
     let groups = volume_groups::groups(state);
     for group in groups
         .iter()

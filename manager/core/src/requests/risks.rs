@@ -112,11 +112,15 @@ pub enum Risk {
     #[error("{task} would not run: {reason}")]
     NoNode { task: String, reason: String },
     #[error(
-        "{} is on {node}. Its tasks wait until the machine joins again, or until `skep volume rm \
-         --forget {volume}` gives up the data",
-        volume.describe()
+        "{} is on {node}. Its tasks wait until the machine joins again, or until {}",
+        volume.describe(),
+        way_without_home(volume, *has_standby)
     )]
-    HomeRemoved { volume: VolumeName, node: String },
+    HomeRemoved {
+        volume: VolumeName,
+        node: String,
+        has_standby: bool,
+    },
     #[error(
         "no data is copied from {from}: tasks use whatever {to} has as {}, which may be nothing",
         volume.describe()
@@ -144,6 +148,14 @@ pub enum Risk {
     WorkingTasksStopped { service: Name },
     #[error("{node} is down, so {service} stops there only when it is back")]
     StopDelayed { service: Name, node: String },
+}
+
+fn way_without_home(volume: &VolumeName, has_standby: bool) -> String {
+    if has_standby {
+        format!("`skep volume failover {volume}` uses its standby, which lacks the last changes")
+    } else {
+        format!("`skep volume rm --forget {volume}` gives up the data")
+    }
 }
 
 /// The risks of a request. A request that the state refuses has none.
@@ -321,11 +333,14 @@ impl Comparison<'_> {
             let mut risks = of_removed_copies(before, *node);
 
             let node = lookup::node_name(before, *node);
-            let risk = |volume| Risk::HomeRemoved {
-                volume,
+            let risk = |volume: &VolumeName| Risk::HomeRemoved {
+                has_standby: before
+                    .replications_of(volume)
+                    .any(|it| it.step == ReplicationStep::Standby),
+                volume: volume.clone(),
                 node: node.clone(),
             };
-            risks.extend(homed.map(|it| risk(it.name.clone())));
+            risks.extend(homed.map(|it| risk(&it.name)));
             return risks;
         }
 

@@ -103,7 +103,7 @@ fn a_task_waits_for_a_disk_that_is_not_mounted() {
             --
             --
             db.1 new
-            db.1 waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? To start without the data, use `skep volume rm --forget /mnt/usb/db`), 1 not the home of bind mount /mnt/usb/db (it is on a)
+            db.1 waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? `skep why` shows how else to go on), 1 not the home of bind mount /mnt/usb/db (it is on a)
             --
             db.1 on a placed
         "#]],
@@ -672,7 +672,7 @@ fn no_other_task_creates_the_directory_of_a_disk_that_is_not_mounted() {
             --
             --
             backup.a new
-            backup.a waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? To start without the data, use `skep volume rm --forget /mnt/usb/db`)
+            backup.a waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? `skep why` shows how else to go on)
             backup.b on b new
             --
             backup.a on a placed

@@ -194,7 +194,7 @@ fn a_missing_volume_is_not_replaced_by_an_empty_one() {
             --
             --
             db.1 new
-            db.1 waits: no suitable node: 1 missing volume data (is its disk mounted? To start without the data, use `skep volume rm --forget data`), 1 not the home of volume data (it is on a)
+            db.1 waits: no suitable node: 1 missing volume data (is its disk mounted? `skep why` shows how else to go on), 1 not the home of volume data (it is on a)
             --
             db.1 on a placed
         "#]],
