@@ -1,6 +1,7 @@
 //! The kept copies as users see them, and the losses of data that they have saved from.
 
 use super::ClusterView;
+use crate::planner::draft::Draft;
 use crate::planner::replications::removal::{self, Fate, is_gone};
 use crate::requests::kept_copies::{node_of, time};
 use crate::state::kept_copies::KeptCopy;
@@ -42,7 +43,7 @@ pub fn kept_copies(view: ClusterView<'_>) -> Vec<KeptCopyView> {
             node: copy.node,
             node_name: node_of(view.state, copy),
             time: time(draft, copy),
-            size_bytes: removal::size_bytes(draft, copy),
+            size_bytes: size_bytes(draft, &all, copy),
             reason: copy.kept.reason,
             expires_in: match removal::fate(draft, &all, copy) {
                 Fate::Stays => None,
@@ -55,6 +56,20 @@ pub fn kept_copies(view: ClusterView<'_>) -> Vec<KeptCopyView> {
             .map(describe)
             .collect()
     })
+}
+
+/// Nodes do not measure data in its usual place. But a former home has about as much as its
+/// standby, which was kept at the same moment.
+fn size_bytes(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> Option<u64> {
+    let is_its_standby = |it: &&KeptCopy<'_>| {
+        removal::is_replica(it)
+            && it.kept.version == copy.kept.version
+            && it.kept.reason == copy.kept.reason
+            && it.volumes == copy.volumes
+    };
+    std::iter::once(copy)
+        .chain(all.iter().filter(is_its_standby))
+        .find_map(|it| removal::size_bytes(draft, it))
 }
 
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
