@@ -1,10 +1,13 @@
 //! Node names, join tokens, removed nodes, and joining with wrong arguments.
 
+use std::time::Duration;
 use tests::cluster::{
     WAIT_LIMIT, boot, containers, form, form_with, reachable_managers, ready, reason, rows, status,
     text, token, wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
+
+const REBOOT_TIME: Duration = Duration::from_secs(10);
 
 fn manager_of(host: &Host) -> String {
     format!("{}:7373", host.address())
@@ -432,4 +435,56 @@ fn a_second_daemon_or_a_used_port_is_reported() {
     lab.wait_for("the cluster has a leader again", WAIT_LIMIT, || {
         ready(host) == 1
     });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_clone_of_a_manager_is_reported_and_never_votes() {
+    let lab = boot("clone", 4);
+    form(&lab, 3);
+    let first = lab.host(1);
+    let original = lab.host(3);
+    let clone = lab.host(4);
+
+    // The card has the stored address of the original, which the clone's machine does not get.
+    clone.kill_daemon(Signal::SIGKILL);
+    original.kill_daemon(Signal::SIGKILL);
+    let card = original.shell("tar -czf - -C /var/lib skep | base64").ok();
+    let write_card = "rm -r /var/lib/skep/* && base64 -d | tar -xzf - -C /var/lib";
+    clone
+        .run_with_input(&["sh", "-c", write_card], card.as_bytes())
+        .ok();
+
+    let restart_original = || {
+        lab.wait_for("the original is down", WAIT_LIMIT, || {
+            status(first, "rasp3") == "Down"
+        });
+
+        original.start_daemon(Daemon::Full);
+        lab.wait_for("the original is back", WAIT_LIMIT, || {
+            status(first, "rasp3") == "Ready" && reachable_managers(first) == 3
+        });
+    };
+    let is_reported = || {
+        first
+            .skep(&["status"])
+            .stdout
+            .contains("two machines have the card of node rasp3")
+    };
+    let has_lost_vote = |host: &Host| host.shell("test -e /var/lib/skep/set-aside").is_ok();
+
+    restart_original();
+    clone.start_daemon(Daemon::Full);
+    lab.wait_for("the clone is refused", WAIT_LIMIT, || {
+        is_reported() && has_lost_vote(clone)
+    });
+
+    // The clone asks for the vote several times a second.
+    original.kill_daemon(Signal::SIGKILL);
+    std::thread::sleep(REBOOT_TIME);
+    restart_original();
+    assert!(!has_lost_vote(original));
+
+    lab.power_off(4);
+    lab.wait_for("the report ends", WAIT_LIMIT, || !is_reported());
 }
