@@ -316,6 +316,15 @@ impl State {
 
     pub(crate) fn put_task(&mut self, task: Arc<Task>) {
         if let Some(previous) = self.tables.tasks.insert(Arc::clone(&task)) {
+            debug_assert!(
+                task.status.state >= previous.status.state && task.desired >= previous.desired,
+                "a task's state and desired state only move forward"
+            );
+            debug_assert_eq!(
+                task.template, previous.template,
+                "a task's spec never changes"
+            );
+
             self.unindex_task(&previous);
         }
         self.index_task(&task);

@@ -195,6 +195,14 @@ impl Entry {
     pub(super) fn begin(&mut self, kind: OperationKind, end: EndReason) -> Option<Operation> {
         let assignment = self.assignment.as_ref();
         let id = self.container.id().cloned();
+        debug_assert!(
+            kind != OperationKind::Start
+                || matches!(
+                    self.container,
+                    ContainerStatus::Created(_) | ContainerStatus::Starting(_)
+                ),
+            "the agent never starts a container twice"
+        );
 
         let operation = match kind {
             OperationKind::Pull => {

@@ -11,7 +11,7 @@ use crate::replication::{
 };
 use agent_core::replication::{OnDisk, is_blocked, leaves_alone};
 use common::volume::replication::{
-    Installation, ReplicatedVolume, ReplicationOrder, Rescue, Rescued,
+    Installation, ReplicatedVolume, ReplicationOrder, ReplicationWork, Rescue, Rescued,
 };
 use common::volume::{VolumeKind, VolumeName};
 use common::{ReplicationId, WallTime};
@@ -270,6 +270,12 @@ impl Storage {
         &self,
         order: &ReplicationOrder,
     ) -> Result<Installation, TargetError> {
+        assert_eq!(
+            order.work,
+            ReplicationWork::Remove,
+            "a node deletes a copy only on the leader's order"
+        );
+
         if order.is_set_aside {
             return self.remove_set_aside(order).await;
         }

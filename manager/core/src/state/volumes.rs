@@ -496,6 +496,10 @@ impl State {
 
     /// The task may write from now on, so its node becomes the home of volumes without one.
     pub(crate) fn record_placement(&mut self, task: &Task) {
+        debug_assert!(
+            self.check_homes(task).is_ok(),
+            "a task is placed only where its data is"
+        );
         self.record_homes(task, self.mounted_by(task));
     }
 
