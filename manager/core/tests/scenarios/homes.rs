@@ -274,6 +274,8 @@ fn scaling_keeps_the_data_with_the_first_replica() {
             --
             volume data is in use by db: remove it from the service first
             --
+            asks: b has a copy of volume data that may have data that is nowhere else, and that skep no longer lists afterwards (see `skep volume inspect data`)
+            --
             data gone from b
             --
             data: home on a

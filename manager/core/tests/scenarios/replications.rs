@@ -140,3 +140,27 @@ fn a_standby_takes_over_from_a_node_that_rejoins_without_its_data() {
         "data on b: Promoting(Rejoin)"
     );
 }
+
+#[test]
+fn forgetting_a_volume_asks_about_its_standby_and_keeps_it() {
+    let forgotten = format!("{WITH_STANDBY}\ndown a\nplan\nforget-volume data");
+
+    assert!(output_after("", &forgotten).contains("does not use the standby on b"));
+    assert_eq!(
+        output_after("", &format!("{forgotten}\nplan\nkept")),
+        "b: HomeChanged, stays"
+    );
+}
+
+#[test]
+fn a_second_loss_is_an_alarm_only_if_the_owner_has_undone_the_first() {
+    let emptied = |standby| format!("{standby} refused\nplan\n{standby} synced\nplan");
+    let first = format!("{WITH_STANDBY}\n{}\nadvance 25h", emptied("b"));
+    let alarm = |commands: &str| output_after("", &format!("{first}\n{commands}\nplan\nlosses"));
+
+    assert_eq!(alarm(&emptied("b")), "");
+
+    let undone = "use-kept\nsettle\nb installed\nplan\nvolumes b data\nsettle\na synced";
+    assert_eq!(alarm(undone), "");
+    assert!(alarm(&format!("{undone}\n{}", emptied("a"))).contains("was emptied"));
+}

@@ -136,7 +136,12 @@ impl World {
 
     pub(super) fn remove_volume(&mut self, removal: &VolumeRemoval) {
         match volumes::remove(&self.state, removal) {
-            Ok(changes) => self.commit(changes),
+            Ok(changes) => {
+                for risk in volumes::risks_of_removal(&self.state, removal, &changes) {
+                    self.show(&[format!("asks: {risk}")]);
+                }
+                self.commit(changes);
+            }
             Err(refused) => self.show(&[refused.to_string()]),
         }
     }

@@ -9,6 +9,8 @@
 //! b installed              the node has done its current step, and has set nothing aside
 //! a docker-run data        a container outside the cluster writes to the volume
 //! kept                     prints the kept copies, and whether they expire
+//! use-kept                 continues with the oldest kept copy
+//! losses                   prints what the status says about lost data
 //! replications             prints the volumes, the target and the step of each
 //! ```
 
@@ -20,7 +22,7 @@ use common::volume::replication::{
 use common::volume::standby::{FailoverMode, StandbyPolicyUpdate};
 use common::volume::writers::{RunningWriter, WritableMount};
 use manager_core::planner::draft::Draft;
-use manager_core::requests::replications;
+use manager_core::requests::{kept_copies, replications};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -52,6 +54,14 @@ impl World {
             }
             [node, "installed"] => self.report_installations(node),
             [node, "docker-run", volume] => self.report_other_writer(node, volume),
+            ["use-kept"] => {
+                let id = self.state.kept_copies()[0].kept.id.to_string();
+                let proposal = self
+                    .view()
+                    .with_draft(|it| kept_copies::put_to_use(it, &id));
+                self.commit(proposal.expect("it can be used").changes);
+            }
+            ["losses"] => self.show(&self.problems("volume-data-lost")),
             ["kept"] => self.show_kept_copies(),
             ["replications"] => self.show_replications(),
             _ => return false,
