@@ -18,11 +18,15 @@ use std::{fs, io, thread};
 
 /// Docker gives this mode to the folders that it creates for a bind mount.
 const PARENT_MODE: Mode = Mode::from_raw_mode(0o755);
+/// A thread can have a mount namespace of its own.
+const MOUNT_TABLE: &str = "/proc/thread-self/mounts";
 
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
     #[error("{0} is a mount point, which a copy cannot replace (use a folder on that disk)")]
     MountPoint(PathBuf),
+    #[error("another disk is mounted at {0}, inside the data (unmount it)")]
+    NestedMount(PathBuf),
     #[error("the path {0} contains a symlink or a file (use the path to which it leads)")]
     NoFolder(PathBuf),
     #[error("the copy has {0} in place of a volume, which is neither a file nor a folder")]
@@ -112,7 +116,7 @@ pub fn delete(path: &Path) -> Result<(), InstallError> {
         return Ok(());
     };
 
-    // This also refuses a mount point.
+    // This also refuses to delete anything on another disk.
     parent.is_occupied()?;
     match rustix::fs::unlinkat(&parent.folder, parent.name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
@@ -323,6 +327,8 @@ impl<'a> Parent<'a> {
             return Ok(true);
         }
 
+        self.check_no_mount_inside()?;
+
         let opened = open_folder(self.folder.as_fd(), self.name).and_then(rustix::fs::Dir::new);
         for entry in opened.map_err(|it| self.error(it))? {
             let entry = entry.map_err(|it| self.error(it))?;
@@ -331,6 +337,27 @@ impl<'a> Parent<'a> {
             }
         }
         Ok(false)
+    }
+
+    /// A rename would take a mounted disk along, and the deletion of the copy would empty it.
+    fn check_no_mount_inside(&self) -> Result<(), InstallError> {
+        let table = fs::read(MOUNT_TABLE).map_err(|it| disk(Path::new(MOUNT_TABLE), it))?;
+
+        for line in String::from_utf8_lossy(&table).lines() {
+            let escaped = line.split(' ').nth(1).unwrap_or_default();
+            let mount_point = PathBuf::from(
+                escaped
+                    .replace(r"\040", " ")
+                    .replace(r"\011", "\t")
+                    .replace(r"\012", "\n")
+                    .replace(r"\134", r"\"),
+            );
+
+            if mount_point.starts_with(self.path) {
+                return Err(InstallError::NestedMount(mount_point));
+            }
+        }
+        Ok(())
     }
 
     fn set_aside(&self, aside: &Path) -> Result<(), InstallError> {

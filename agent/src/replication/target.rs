@@ -405,7 +405,11 @@ impl TargetError {
                         | ReplicaError::NoPoint(_)
                         | ReplicaError::Unsupported { .. }
                 )
-                | TargetError::Install(InstallError::MountPoint(_) | InstallError::NoFolder(_))
+                | TargetError::Install(
+                    InstallError::MountPoint(_)
+                        | InstallError::NestedMount(_)
+                        | InstallError::NoFolder(_)
+                )
         )
     }
 }

@@ -1,5 +1,6 @@
-//! A volume that is a single file gets its place.
+//! A volume gets its place, and what was there is set aside.
 
+use crate::support::mount::Mount;
 use copier::{InstallError, Place};
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -39,4 +40,24 @@ fn a_symlink_does_not_become_a_volume() {
 
     assert!(matches!(result, Err(InstallError::NoFile(_))), "{result:?}");
     assert!(folder.join("place").symlink_metadata().is_err());
+}
+
+#[test]
+#[ignore = "needs root for mounts: run deploy/test"]
+fn a_disk_inside_a_folder_is_neither_set_aside_nor_emptied() {
+    let temporary = tempfile::Builder::new()
+        .prefix("my data")
+        .tempdir()
+        .unwrap();
+    let folder = temporary.path().canonicalize().unwrap();
+    let nas = Mount::in_memory("tmpfs", &folder.join("place/nas"));
+    fs::write(nas.path.join("photo"), "precious").unwrap();
+
+    let installed = install(&folder, |path| fs::write(path, "new").unwrap());
+    let deleted = copier::delete(&folder.join("place"));
+
+    for result in [installed, deleted] {
+        assert!(matches!(result, Err(InstallError::NestedMount(it)) if it == nas.path));
+    }
+    assert!(nas.path.join("photo").exists());
 }
