@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 const REWRITTEN_FILES_MAX: u64 = 8;
 /// Below this size, it is usual that a state doubles.
 const SMALL_BYTES: u64 = 64 << 10;
+/// Less is no state, but a file with which a new database tests its folder.
+const STATE_BYTES_MIN: u64 = 512;
 
 /// A count of the files in a volume. Folders do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +67,9 @@ impl Recount {
         }
 
         let has_shrunk = now.bytes < before.bytes - before.bytes / 10;
-        let has_doubled = now.bytes / 2 > before.bytes && now.bytes > SMALL_BYTES;
+        let has_doubled = now.bytes / 2 > before.bytes
+            && now.bytes > SMALL_BYTES
+            && before.bytes >= STATE_BYTES_MIN;
         let is_rewritten = before.files <= REWRITTEN_FILES_MAX && !has_shrunk && !has_doubled;
         surviving_bytes < before.bytes / 2 && !is_rewritten
     }
@@ -80,6 +84,7 @@ mod tests {
         // The number and the size of files: before, of those that are left, and of new ones.
         for (case, before, left, new, is_loss) in [
             ("the first files", (0, 0), (0, 0), (5, 100), false),
+            ("the start of MariaDB", (1, 9), (0, 0), (200, 9_000), false),
             ("an emptied inbox", (1, 0), (0, 0), (0, 0), true),
             ("some deleted photos", (100, 100), (60, 100), (0, 0), false),
             ("most photos deleted", (100, 100), (40, 100), (0, 0), true),
