@@ -3,6 +3,7 @@
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::{self, filter};
+use crate::state::homes;
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::NodeId;
 use common::node::Node;
@@ -19,6 +20,8 @@ pub(crate) enum Unsuitable {
     CannotRun { service: String, refusal: Refusal },
     #[error("runs a task that writes to its own copy of the data")]
     OtherWriter,
+    #[error("is the home of {}, which the copy would replace", .0.describe())]
+    HomeOfInnerPath(VolumeName),
     #[error(
         "lacks {}, which the same tasks need and skep cannot copy (after you have moved it, run \
          `skep volume update --home {node} {volume}`)",
@@ -57,6 +60,21 @@ pub(crate) fn check_allowed(
     }
     if group.has_other_writer_on(draft.state, node.id) {
         return Err(Unsuitable::OtherWriter);
+    }
+
+    let is_inside = |path: &VolumeName| {
+        !group.volumes.contains(path)
+            && group
+                .volumes
+                .iter()
+                .any(|outer| homes::contains_path(outer, path))
+    };
+    let mut homed = draft
+        .state
+        .volumes()
+        .filter(|it| it.home_node() == Some(node.id));
+    if let Some(inner) = homed.find(|it| is_inside(&it.name)) {
+        return Err(Unsuitable::HomeOfInnerPath(inner.name.clone()));
     }
     Ok(())
 }
