@@ -29,7 +29,14 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
                 .is_some_and(|first| group.volumes.contains(first))
     };
     for replication in group.replications(state).filter(is_regrouped) {
-        if replication.step == ReplicationStep::Standby
+        // The move of another of its groups may keep it in this plan.
+        let is_at_rest = replication
+            .volumes
+            .iter()
+            .all(|it| state.check_not_moving(it).is_ok());
+
+        if is_at_rest
+            && replication.step == ReplicationStep::Standby
             && is_taken_over(draft, group, replication)
             && removal::has_had_last_sync(draft, replication)
         {
