@@ -39,7 +39,7 @@ pub fn kept_copies(view: ClusterView<'_>) -> Vec<KeptCopyView> {
     view.with_draft(|draft| {
         let describe = |copy: &KeptCopy<'_>| KeptCopyView {
             id: copy.kept.id,
-            volumes: copy.volumes.clone(),
+            volumes: removal::present_volumes(draft, copy),
             node: copy.node,
             node_name: node_of(view.state, copy),
             time: time(draft, copy),

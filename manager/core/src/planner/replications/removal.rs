@@ -15,6 +15,7 @@ use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{PathState, VolumeName};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -214,8 +215,16 @@ pub(crate) fn is_gone(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
         return is_missing || is_empty(draft, replication);
     }
 
-    let is_missing = |it| draft.reported.volume_state(copy.node, it) == Some(PathState::Missing);
-    copy.volumes.iter().all(is_missing)
+    present_volumes(draft, copy).is_empty()
+}
+
+/// Leaves out the volumes that the node reports as missing from their places.
+pub(crate) fn present_volumes(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> BTreeSet<VolumeName> {
+    let mut volumes = copy.volumes.clone();
+    if copy.replication.is_none() {
+        volumes.retain(|it| draft.reported.volume_state(copy.node, it) != Some(PathState::Missing));
+    }
+    volumes
 }
 
 fn is_empty(draft: &Draft<'_>, replication: &Replication) -> bool {
