@@ -29,6 +29,8 @@ pub enum Step<'a> {
     Download,
     /// Puts the volumes in their places, and sets aside what is there.
     Install,
+    /// Reports what an installation has changed before the node got the news of its cancellation.
+    ReportInstalled,
     /// Reports that the work is done, and that it has installed nothing.
     Confirm,
     /// Deletes the copy. No other step deletes data.
@@ -49,6 +51,7 @@ pub fn steps<'a>(
         // The home may look healthy again in a moment, when its database has created new files.
         ReplicationWork::Sync | ReplicationWork::Finish if report.loss.is_some() => vec![],
         ReplicationWork::Sync => vec![Step::Inspect, Step::KeepInSync],
+        ReplicationWork::Keep if disk.is_promoted => vec![Step::ReportInstalled, Step::Inspect],
         ReplicationWork::Keep => vec![Step::Inspect],
         ReplicationWork::Finish | ReplicationWork::Promote if disk.is_promoted => {
             vec![Step::Install]

@@ -173,6 +173,9 @@ impl Target {
                 Step::SyncStopped => drop(self.sync(order).await?),
                 Step::Download => self.download(order).await?,
                 Step::Install => self.report.report.result = Some(self.install(order).await?),
+                Step::ReportInstalled => {
+                    self.report.report.result = Some(self.storage.installed_so_far(order).await?);
+                }
                 Step::Confirm => self.report.report.result = Some(Installation::default()),
                 Step::Delete => {
                     self.forget_point().await;

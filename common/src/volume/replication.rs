@@ -165,7 +165,8 @@ pub struct ReplicationReport {
     pub has_caught_up: bool,
     pub progress: Option<CopyProgress>,
     pub failure: Option<ReplicationFailure>,
-    /// It is set once the work `Finish`, `Download`, `Promote` or `Remove` is done.
+    /// It is set once the work `Finish`, `Download`, `Promote` or `Remove` is done. For `Keep`,
+    /// it is what a cancelled installation has changed.
     pub result: Option<Installation>,
     /// The target has looked at its disk, and the copy has no data that could be used.
     pub is_empty: bool,

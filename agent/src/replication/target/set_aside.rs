@@ -89,7 +89,10 @@ impl Storage {
         Ok(installation)
     }
 
-    async fn swapped(&self, order: &ReplicationOrder) -> Result<Installation, TargetError> {
+    pub(super) async fn swapped(
+        &self,
+        order: &ReplicationOrder,
+    ) -> Result<Installation, TargetError> {
         let mut installation = Installation::default();
         if !self.swap_mark().exists() {
             return Ok(installation);
@@ -123,7 +126,7 @@ impl Storage {
         Ok(paths)
     }
 
-    fn swap_mark(&self) -> PathBuf {
+    pub(super) fn swap_mark(&self) -> PathBuf {
         self.link.with_extension("swapping")
     }
 }

@@ -182,7 +182,7 @@ impl Storage {
         }
 
         Ok(OnDisk {
-            is_promoted: self.is_promoted().await?,
+            is_promoted: self.is_promoted().await? || self.swap_mark().exists(),
             needs_nothing,
         })
     }
@@ -265,6 +265,24 @@ impl Storage {
         self.installation(order, promoted).await
     }
 
+    /// Returns what an installation has changed outside of the copy.
+    pub(super) async fn installed_so_far(
+        &self,
+        order: &ReplicationOrder,
+    ) -> Result<Installation, TargetError> {
+        if order.is_set_aside {
+            return self.swapped(order).await;
+        }
+        let Some(folder) = self.folder().await? else {
+            return Ok(Installation::default());
+        };
+
+        match on_host(move || Ok(Replica::promoted(&folder)?)).await? {
+            Some(promoted) => self.installation(order, promoted).await,
+            None => Ok(Installation::default()),
+        }
+    }
+
     /// Deletes the copy. Returns what an installation has changed outside of it, which stays.
     pub(super) async fn remove(
         &self,
@@ -283,11 +301,7 @@ impl Storage {
             return Ok(Installation::default());
         };
 
-        let copy = folder.clone();
-        let installation = match on_host(move || Ok(Replica::promoted(&copy)?)).await? {
-            Some(promoted) => self.installation(order, promoted).await?,
-            None => Installation::default(),
-        };
+        let installation = self.installed_so_far(order).await?;
 
         let link = self.link.clone();
         on_host(move || {

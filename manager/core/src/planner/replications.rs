@@ -126,7 +126,7 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     // Rescues come first, because the end of a move changes the other standbys too.
     let mut others = Vec::new();
     for replication in state.replications() {
-        match next_of_rescue(draft, replication) {
+        match next_of_rescue(draft, replication).or_else(|| late_installation(draft, replication)) {
             Some(change) => push(draft, change),
             None => others.push(replication),
         }
@@ -186,6 +186,21 @@ fn next_of_rescue(draft: &mut Draft<'_>, replication: &Replication) -> Option<Re
         loss,
     };
     Some(ReplicationChange::StartRescue { id, base, rescue })
+}
+
+/// Records that a kept copy has left its folder, if the target has reported that.
+fn late_installation(draft: &Draft<'_>, replication: &Replication) -> Option<ReplicationChange> {
+    let installation = draft.reported.replication_result(replication)?;
+    let is_whole = volume_groups::outermost(&replication.volumes)
+        .all(|it| installation.installed.contains(it));
+
+    (replication.step == ReplicationStep::Kept && is_whole).then_some(
+        ReplicationChange::KeepInPlace {
+            id: replication.id,
+            base: replication.version,
+            installation,
+        },
+    )
 }
 
 /// The standbys that have synced since the home's last loss become ancestors of the moved data.

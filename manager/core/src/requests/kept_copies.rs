@@ -86,6 +86,14 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
 pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     let state = draft.state;
     let copy = find(state, given)?;
+    if copy.replication.is_none() && !removal::is_as_recorded(draft, &copy) {
+        return conflict(format!(
+            "{} may have put another kept copy in the place of this one: wait until it is up, or \
+             first use or remove its other copies",
+            node_of(state, &copy)
+        ));
+    }
+
     let changes = copy.removal();
     state.dry_run(changes.clone())?;
 

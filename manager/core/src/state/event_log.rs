@@ -459,6 +459,7 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
             .with("the drain: it has got other data"),
         ReplicationChange::Configure { .. }
         | ReplicationChange::Keep { .. }
+        | ReplicationChange::KeepInPlace { .. }
         | ReplicationChange::StartRescue { .. }
         | ReplicationChange::Drop { .. }
         | ReplicationChange::RequestDrain(_) => return None,

@@ -94,6 +94,13 @@ pub enum ReplicationChange {
         base: Version,
         reason: String,
     },
+    /// The target has installed a kept copy before it got the news of the abort. From now on, the
+    /// copy is listed in the places of its volumes.
+    KeepInPlace {
+        id: ReplicationId,
+        base: Version,
+        installation: Installation,
+    },
     /// The target has deleted its copy.
     Drop {
         id: ReplicationId,
@@ -317,6 +324,13 @@ impl State {
             }
             ReplicationChange::Abort { id, base, reason } => {
                 self.abort(self.replication_at(*id, *base)?, reason)?;
+            }
+            ReplicationChange::KeepInPlace {
+                id,
+                base,
+                installation,
+            } => {
+                self.keep_in_place(self.replication_at(*id, *base)?, installation)?;
             }
             ReplicationChange::Drop { id, installation } => {
                 self.drop_replication(*id, installation)?;
@@ -642,6 +656,32 @@ impl State {
         } else {
             self.enter_step(replication, next);
         }
+        Ok(())
+    }
+
+    fn keep_in_place(
+        &mut self,
+        mut replication: Replication,
+        installation: &Installation,
+    ) -> Result<(), Conflict> {
+        let (ReplicationStep::Kept, Some(kept)) = (replication.step, replication.kept.take())
+        else {
+            return Err(Conflict::Outdated);
+        };
+        let target = replication.target;
+
+        self.record_set_aside(&replication, installation, KeptReason::HomeChanged);
+        for name in &replication.volumes {
+            self.start_timeline(name);
+
+            let holder = self.volume(name).and_then(|it| it.holders.get(&target));
+            let has_other_data_since = holder.is_some_and(|it| it.since.at > replication.since.at);
+            if self.home(name) != Some(target) && !has_other_data_since {
+                self.set_kept_in_place(name, target, Some(kept));
+            }
+        }
+
+        self.enter_step(replication, ReplicationStep::Removing);
         Ok(())
     }
 

@@ -164,3 +164,14 @@ fn a_second_loss_is_an_alarm_only_if_the_owner_has_undone_the_first() {
     assert_eq!(alarm(undone), "");
     assert!(alarm(&format!("{undone}\n{}", emptied("a"))).contains("was emptied"));
 }
+
+#[test]
+fn a_copy_that_is_installed_after_a_cancellation_is_listed_where_it_is() {
+    let failover = "standby data manual\nplan\na synced\nfailover data\nsettle";
+    let cancelled = format!("{MOVED}\n{failover}\ndown a\ncancel data\nplan\nadvance 200h\nup a");
+    let kept = |commands| output_after("", &format!("{cancelled}\n{commands}\nplan\nkept"));
+
+    // The copy from the move is due, but its place may have the standby's data now.
+    assert_eq!(kept(""), "a: Interrupted, stays\na: Moved, expires");
+    assert_eq!(kept("a installed"), "a: Interrupted, stays");
+}

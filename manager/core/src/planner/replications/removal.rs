@@ -247,6 +247,27 @@ fn may_be_edited(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
     last_change.is_none_or(|it| it.wall > copy.kept.time)
 }
 
+/// Whether the record is known to describe the data. A node that was cut off may have put one kept
+/// copy in the place of another, although that was cancelled.
+pub(crate) fn is_as_recorded(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
+    if copy.replication.is_some() {
+        return true;
+    }
+
+    let has_stayed = |it: &Replication| {
+        let report = draft.reported.replication_report(it);
+        report.is_some_and(|it| it.result.as_ref().is_none_or(|it| it.installed.is_empty()))
+    };
+
+    draft
+        .state
+        .replications()
+        .filter(|it| {
+            it.step == ReplicationStep::Kept && it.target == copy.node && it.overlaps(&copy.volumes)
+        })
+        .all(has_stayed)
+}
+
 /// A node that is down would delete the copy when it returns, whatever has happened until then.
 fn can_go_now(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
     let state = draft.state;
@@ -256,6 +277,7 @@ fn can_go_now(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
     };
 
     super::is_up(draft, copy.node)
+        && is_as_recorded(draft, copy)
         && copy
             .volumes
             .iter()

@@ -3,6 +3,7 @@
 //! ```text
 //! mv data b
 //! failover data
+//! cancel data
 //! rejoin a
 //! standby data manual      also: auto, off, and reset, which removes the policy
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
@@ -40,6 +41,9 @@ impl World {
                 let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut self.ids);
                 let proposal = replications::fail_over(&draft, volume, None);
                 self.commit(proposal.expect("it has a copy").changes);
+            }
+            ["cancel", volume] => {
+                self.commit(replications::cancel(&self.state, volume).expect("it is moving"));
             }
             ["rejoin", node] => {
                 let node = self.node(node).id;

@@ -218,8 +218,8 @@ impl Life {
     ) -> Result<(), Failure> {
         match (self.card(order.target).fault, step) {
             (None, _)
-            | (Some(DiskFault::Full), Step::Inspect | Step::Delete)
-            | (Some(DiskFault::ReadOnly), Step::Inspect) => {}
+            | (Some(DiskFault::Full), Step::Inspect | Step::ReportInstalled | Step::Delete)
+            | (Some(DiskFault::ReadOnly), Step::Inspect | Step::ReportInstalled) => {}
             (Some(DiskFault::Full), _) => return Err(Failure::Unsuitable),
             (Some(DiskFault::ReadOnly | DiskFault::Missing), _) => return Err(Failure::Temporary),
         }
@@ -239,6 +239,7 @@ impl Life {
             }
             Step::Download => self.download(order),
             Step::Install => report.result = Some(self.install(order)?),
+            Step::ReportInstalled => report.result = Some(self.copy(order).installation.clone()),
             Step::Confirm => report.result = Some(Installation::default()),
             Step::Delete => {
                 let card = self.card(order.target);
