@@ -254,6 +254,7 @@ fn copy_locally(
         }],
         max_pause: Duration::ZERO,
         scratch_folder: scratch.to_owned(),
+        inner_volumes: Vec::new(),
         generation_files: Vec::new(),
     };
 

@@ -59,6 +59,9 @@ const DELETION_LIMIT: Duration = Duration::from_secs(300);
 pub struct Options {
     /// The volumes of the group. They get one point in common.
     pub volumes: Vec<Volume>,
+    /// Folders inside the volumes whose loss counts by itself, such as that of a small database
+    /// beside many photos.
+    pub inner_volumes: Vec<Volume>,
     /// No pause is longer than this.
     pub max_pause: Duration,
     /// Hashes and changed blocks that do not fit into memory go to nameless files in this folder.
@@ -325,8 +328,11 @@ impl<S: Read + Write> Sender<S> {
         erasure::check_origins(&previous, &sources)?;
 
         let mut send = |it: &Request<'_>| Ok(self.connection.send(it)?);
-        let summary =
-            Scan::new(pass, &mut self.mirror, &mut send, on_read).run(&sources, &previous)?;
+        let summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(
+            &sources,
+            &self.options.inner_volumes,
+            &previous,
+        )?;
         self.connection.flush()?;
 
         self.read_bytes += summary.read_bytes;
@@ -356,7 +362,11 @@ impl<S: Read + Write> Sender<S> {
             };
             let mut keep = |it: &Request<'_>| self.spool.push(it);
             scanned = Some(
-                Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(&sources, &previous),
+                Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(
+                    &sources,
+                    &self.options.inner_volumes,
+                    &previous,
+                ),
             );
         });
         self.pauses.push(started_at.elapsed());

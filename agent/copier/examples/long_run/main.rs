@@ -86,6 +86,7 @@ fn options(folder: &Path, max_pause: Duration) -> Options {
         volumes: vec![volume],
         max_pause,
         scratch_folder: folder.to_owned(),
+        inner_volumes: Vec::new(),
         generation_files: Vec::new(),
     }
 }

@@ -43,6 +43,14 @@ pub(crate) struct Root {
     pub(crate) entry: Entry,
     pub(crate) origin: Origin,
     pub(crate) census: Census,
+    pub(crate) inner: Vec<InnerVolume>,
+}
+
+/// A folder inside a volume that is a volume too. Its entry has the name of that volume.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct InnerVolume {
+    pub(crate) entry: Entry,
+    pub(crate) census: Census,
 }
 
 impl Root {

@@ -2,15 +2,18 @@
 //!
 //! That keeps what a source has lost, while the other volumes of the group go on without a new
 //! copy. The new replica gets hard links to the objects, and is durable before this one drops them.
+//!
+//! A volume inside another one is copied instead, because its objects stay in this replica.
 
 use super::error::ReplicaError;
 use super::{Replica, layout, record, tree};
 use crate::Census;
-use crate::format::entry::{Content, Kind, Manifest, ObjectId, Root};
+use crate::format::entry::{Content, InnerVolume, Kind, Manifest, ObjectId, Root};
 use crate::sender::source::FILE_SUFFIX;
 use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 
 impl Replica {
@@ -55,6 +58,11 @@ impl Replica {
                 size_bytes: 0,
             });
             root.census = Census::default();
+            root.inner.clear();
+        }
+        for root in &mut roots {
+            root.inner
+                .retain(|it| !new_names.contains_key(&it.entry.display_name()));
         }
         self.commit(manifest.point.time_ms, manifest.generation, roots)?;
         Ok(other)
@@ -76,7 +84,24 @@ impl Replica {
             let is_file = root.entry.name.ends_with(FILE_SUFFIX.as_bytes());
             let suffix = if is_file { FILE_SUFFIX } else { "" };
             root.entry.name = ByteBuf::from(format!("{name}{suffix}"));
+            root.inner.clear();
             leaving.push(root);
+        }
+
+        let mut copied = Vec::new();
+        for outer in &manifest.roots {
+            for InnerVolume { mut entry, census } in outer.inner.iter().cloned() {
+                let Some(name) = new_names.get(&entry.display_name()) else {
+                    continue;
+                };
+                entry.name = ByteBuf::from(name.as_bytes());
+                copied.push(Root {
+                    entry,
+                    origin: outer.origin,
+                    census,
+                    inner: Vec::new(),
+                });
+            }
         }
 
         let disk = other.store.disk;
@@ -87,8 +112,14 @@ impl Replica {
             fs::hard_link(from, &to).map_err(|it| ReplicaError::disk(&to, it))?;
         }
 
+        for id in tree::walk(&self.store, &copied, |_| Ok(()))?.into_keys() {
+            let from = self.store.disk.path(&layout::object(id));
+            let to = disk.path(&layout::object(id));
+            copy_to_new_file(&from, &to).map_err(|it| ReplicaError::disk(&to, it))?;
+        }
+
         let manifest = Manifest {
-            roots: leaving,
+            roots: [leaving, copied].concat(),
             ..manifest.clone()
         };
         record::write(&disk, layout::NEXT_POINT, &manifest)?;
@@ -97,4 +128,9 @@ impl Replica {
         disk.sync(".")?;
         Replica::recover(disk)
     }
+}
+
+/// Fails if `to` exists, which could be a hard link to `from`.
+fn copy_to_new_file(from: &Path, to: &Path) -> io::Result<()> {
+    io::copy(&mut File::open(from)?, &mut File::create_new(to)?).map(drop)
 }

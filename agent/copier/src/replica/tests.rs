@@ -355,6 +355,7 @@ fn encode(entries: &[Entry]) -> Vec<u8> {
 fn root(entry: Entry) -> Root {
     Root {
         entry,
+        inner: Vec::new(),
         origin: Origin {
             inode: 2,
             created: Timestamp::default(),

@@ -4,10 +4,11 @@
 //! keeps no list of paths, so its memory depends only on the depth of the folders.
 
 mod files;
+mod inner;
 
 use super::error::SendError;
 use super::mirror::{Mirror, Output};
-use super::source::{self, Source};
+use super::source::{self, Source, Volume};
 use super::stamp::{Stamp, State};
 use crate::Recount;
 use crate::format::block::{self, BLOCK_BYTES};
@@ -16,6 +17,7 @@ use crate::format::entry::{PERMISSION_BITS, Root, Timestamp, Xattr};
 use crate::format::{self, FormatError};
 use crate::pause::PauseError;
 use crate::xattrs;
+use inner::InnerCount;
 use rustix::fs::{Dir, FileType, Statx};
 use rustix::io::Errno;
 use rustix::time::Timespec;
@@ -76,12 +78,13 @@ pub(super) struct Scan<'a> {
     buffer: Vec<u8>,
     /// Whether whole file systems were flushed, instead of single files.
     is_flushed: bool,
-    /// The path of the current entry is only for error messages.
+    /// The path of the current entry. It is never opened.
     path: PathBuf,
     depth: usize,
-    /// These two describe the current volume so far.
+    /// These three describe the current volume so far.
     fingerprint: u64,
     recount: Recount,
+    inner: Vec<InnerCount>,
 }
 
 /// A name in an open folder.
@@ -112,6 +115,7 @@ impl<'a> Scan<'a> {
             depth: 0,
             fingerprint: 0,
             recount: Recount::default(),
+            inner: Vec::new(),
         }
     }
 
@@ -119,6 +123,7 @@ impl<'a> Scan<'a> {
     pub(super) fn run(
         mut self,
         sources: &[Source<'_>],
+        inner_volumes: &[Volume],
         previous: &[Root],
     ) -> Result<Summary, SendError> {
         self.mirror.start_scan();
@@ -137,9 +142,17 @@ impl<'a> Scan<'a> {
                 .find(|it| *it.entry.name == source.name.as_bytes());
             self.recount = Recount::after(root.map(|it| it.census).unwrap_or_default());
 
+            self.inner = inner_volumes
+                .iter()
+                .filter(|it| it.path.starts_with(&source.volume.path))
+                .map(|it| InnerCount::after(root, it))
+                .collect();
+
             self.scan_volume(source)?;
             if self.recount.shows_loss() {
                 self.summary.emptied = Some(source.volume.name.clone());
+            } else if let Some(name) = self.inner.iter().find_map(InnerCount::loss) {
+                self.summary.emptied = Some(name);
             }
         }
         Ok(self.summary)
@@ -169,6 +182,7 @@ impl<'a> Scan<'a> {
             entry,
             origin: source.origin(),
             census: self.recount.census(),
+            inner: self.inner.iter().filter_map(InnerCount::found).collect(),
         });
         Ok(())
     }
@@ -211,7 +225,7 @@ impl<'a> Scan<'a> {
                 .add_file(files::stored_bytes(&status), source::created_nanos(&status));
         }
 
-        Ok(Some(Entry {
+        let entry = Entry {
             name: ByteBuf::from(name.as_bytes()),
             kind,
             metadata: Metadata {
@@ -221,7 +235,11 @@ impl<'a> Scan<'a> {
                 modified: source::timestamp(&status.stx_mtime),
                 xattrs,
             },
-        }))
+        };
+        for inner in &mut self.inner {
+            inner.add(&self.path, &entry, &status);
+        }
+        Ok(Some(entry))
     }
 
     fn read_xattrs(

@@ -232,3 +232,38 @@ fn what_was_replaced_between_two_syncs_is_split_off_and_the_rest_goes_on() {
         );
     }
 }
+
+#[test]
+fn an_emptied_volume_inside_another_one_is_split_off_alone() {
+    let mut group = protected_group();
+    group.options.inner_volumes = vec![copier::Volume {
+        name: "db".to_owned(),
+        path: group.path("b/db"),
+    }];
+    group.write("b/photo", [1; 10_000]);
+    group.write("b/db/table", "many rows");
+    group.write("b/db/log", "old");
+    copy(&group, "first");
+
+    fs::remove_file(group.path("b/db/table")).unwrap();
+    group.write("b/db/log", "new");
+    let mut link = group.connect();
+    assert!(matches!(link.try_sync(), Err(SendError::Emptied(it)) if it == "db"));
+    link.close().unwrap();
+
+    // The second time is as after a crash.
+    let kept = group.outside("kept");
+    for _ in 0..2 {
+        let names = [("db".to_owned(), "lost".to_owned())].into();
+        Replica::open(&group.replica)
+            .unwrap()
+            .split_off(&names, &kept)
+            .unwrap();
+    }
+    copy(&group, "second");
+
+    let files = Replica::promote(&kept).unwrap().join("lost");
+    assert_eq!(fs::read_dir(&files).unwrap().count(), 2);
+    assert_eq!(fs::read(files.join("table")).unwrap(), b"many rows");
+    assert_eq!(fs::read(files.join("log")).unwrap(), b"old");
+}

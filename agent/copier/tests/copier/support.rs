@@ -69,6 +69,7 @@ impl Group {
                 volumes: vec![volume("a"), volume("b")],
                 max_pause: WAIT_LIMIT,
                 scratch_folder: folder.path().to_owned(),
+                inner_volumes: Vec::new(),
                 generation_files: Vec::new(),
             },
             replica: folder.path().join("replica"),

@@ -27,6 +27,7 @@ pub(in crate::replication) async fn copy_locally(
     let setup = Setup {
         volumes,
         scratch_folder: context.data_dir.clone(),
+        inner_volumes: Vec::new(),
         generation_files: Vec::new(),
         run_dir: context.run_dir.clone(),
     };

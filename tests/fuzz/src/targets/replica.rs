@@ -55,6 +55,7 @@ fn record_two_points() -> Result<Vec<u8>, Box<dyn std::error::Error>> {
         }],
         max_pause: Duration::from_secs(1),
         scratch_folder: parent.path().to_owned(),
+        inner_volumes: Vec::new(),
         generation_files: Vec::new(),
     };
     let mut stream = Recorder::new(&near, &near);
