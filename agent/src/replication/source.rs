@@ -211,6 +211,10 @@ impl Connection {
         for volume in &order.volumes {
             volumes.push(locate(&context, &volume.name).await?);
         }
+        let mut inner_volumes = Vec::new();
+        for path in &order.inner_paths {
+            inner_volumes.push(locate(&context, path).await?);
+        }
         let generation_files = generation_files(&context, order).await?;
 
         let (control, content) = start_process(child)?;
@@ -227,6 +231,7 @@ impl Connection {
         };
         let setup = Setup {
             volumes,
+            inner_volumes,
             scratch_folder: connection.context.data_dir.clone(),
             generation_files,
             run_dir: connection.context.run_dir.clone(),

@@ -110,6 +110,8 @@ pub struct ReplicationOrder {
     pub version: Version,
     /// The order of the volumes never changes. A path inside another one is left out.
     pub volumes: Vec<ReplicatedVolume>,
+    /// The paths that are left out. Their positions follow those of `volumes`.
+    pub inner_paths: Vec<VolumeName>,
     pub source: NodeId,
     pub target: NodeId,
     pub work: ReplicationWork,

@@ -92,7 +92,7 @@ fn run() -> io::Result<()> {
 
     let mut sender = match connect(&setup, socket(io::stdout())?) {
         Ok(sender) => sender,
-        Err(error) => return agent.send(&failure(&error, &setup.volumes)),
+        Err(error) => return agent.send(&failure(&error, &setup)),
     };
 
     while let Some(instruction) = agent.receive()? {
@@ -119,7 +119,7 @@ fn run() -> io::Result<()> {
                 size_bytes: report.size_bytes,
                 pause: report.pauses.iter().copied().max().unwrap_or_default(),
             },
-            Err(error) => failure(error, &setup.volumes),
+            Err(error) => failure(error, &setup),
         };
 
         // The agent closes the sockets to cancel a copy.
@@ -141,6 +141,10 @@ fn connect(setup: &Setup, content: UnixStream) -> Result<Sender<UnixStream>, Sen
     };
     let options = Options {
         volumes: setup.volumes.iter().enumerate().map(volume).collect(),
+        inner_volumes: (setup.volumes.len()..)
+            .zip(&setup.inner_volumes)
+            .map(volume)
+            .collect(),
         max_pause: Duration::ZERO,
         scratch_folder: setup.scratch_folder.clone(),
         generation_files: setup.generation_files.clone(),
@@ -168,7 +172,7 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
     }
 }
 
-fn failure(error: &SendError, volumes: &[SourceVolume]) -> FromProcess {
+fn failure(error: &SendError, setup: &Setup) -> FromProcess {
     let has_gone_back = matches!(error, SendError::OlderThanReplica);
     let is_lost = |position: usize| {
         if let SendError::Emptied(name) | SendError::Replaced(name) | SendError::Omitted(name) =
@@ -176,10 +180,11 @@ fn failure(error: &SendError, volumes: &[SourceVolume]) -> FromProcess {
         {
             return name_in_copy(position) == *name;
         }
-        has_gone_back
+        has_gone_back && position < setup.volumes.len()
     };
 
-    let lost = volumes.iter().enumerate().filter(|(it, _)| is_lost(*it));
+    let volumes = setup.volumes.iter().chain(&setup.inner_volumes);
+    let lost = volumes.enumerate().filter(|(it, _)| is_lost(*it));
     let loss = Loss {
         volumes: lost.map(|(_, it)| it.name.clone()).collect(),
         has_gone_back,

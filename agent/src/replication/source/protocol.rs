@@ -26,6 +26,7 @@ pub(super) enum ToProcess {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Setup {
     pub(super) volumes: Vec<SourceVolume>,
+    pub(super) inner_volumes: Vec<SourceVolume>,
     pub(super) scratch_folder: PathBuf,
     pub(super) generation_files: Vec<PathBuf>,
     pub(super) run_dir: PathBuf,

@@ -87,8 +87,13 @@ impl Storage {
         let new_link = self.link.with_file_name(rescue.kept_as.to_string());
 
         let mut new_names = BTreeMap::new();
-        for (position, volume) in order.volumes.iter().enumerate() {
-            if rescue.loss.volumes.contains(&volume.name) {
+        let volumes = order
+            .volumes
+            .iter()
+            .map(|it| &it.name)
+            .chain(&order.inner_paths);
+        for (position, volume) in volumes.enumerate() {
+            if rescue.loss.volumes.contains(volume) {
                 new_names.insert(name_in_copy(position), name_in_copy(new_names.len()));
             }
         }

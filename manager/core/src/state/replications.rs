@@ -172,7 +172,9 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
             has_listed_data: state.is_former_home(name, replication.target),
         }
     };
-    let outermost = volume_groups::outermost(&replication.volumes);
+    let outermost: BTreeSet<VolumeName> = volume_groups::outermost(&replication.volumes)
+        .cloned()
+        .collect();
 
     let settings = state.backups().settings.as_ref();
     let restore = replication.restore.clone().zip(settings);
@@ -184,7 +186,12 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
     ReplicationOrder {
         id: replication.id,
         version: replication.version,
-        volumes: outermost.map(volume).collect(),
+        volumes: outermost.iter().map(volume).collect(),
+        inner_paths: replication
+            .volumes
+            .difference(&outermost)
+            .cloned()
+            .collect(),
         source: replication.source,
         target: replication.target,
         work,
