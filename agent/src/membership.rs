@@ -1,5 +1,6 @@
 //! What the managers report about this node. The session with the leader keeps it up to date.
 
+use common::Timestamp;
 use common::cluster::MembershipVersion;
 use common::{node::Role, secret::Secret};
 use std::net::SocketAddr;
@@ -14,6 +15,8 @@ pub struct Membership {
     pub managers: Vec<String>,
     /// The node follows no leader whose membership of Raft is older than this one.
     pub version: Option<MembershipVersion>,
+    /// A leader with that same membership must have passed this point of the history.
+    pub milestone: Option<Timestamp>,
     /// The desired role. The certificate may still contain the previous one.
     pub role: Role,
     /// A certificate with a lower serial number must be renewed, because the CA is rotated.

@@ -292,6 +292,7 @@ where
             socket: self.options.socket.clone(),
             managers: record.managers.clone(),
             membership_version: record.membership_version,
+            milestone: record.milestone,
             images: self.options.images,
             usage: self.options.usage.clone(),
             unresponsive_peers: self.options.unresponsive_peers.clone(),
@@ -319,13 +320,17 @@ where
         let before = member.record.clone();
         member.record.managers = membership.managers;
         member.record.membership_version = membership.version;
+        member.record.milestone = membership.milestone;
         if !membership.node_name.is_empty() {
             member.record.name = membership.node_name;
         }
 
         if member.record != before {
-            if let Err(error) = self.record.save(&member.record) {
-                tracing::warn!(%error, "cannot save the managers' addresses");
+            // This follows each deployment, and a busy card must not hold back the heartbeats.
+            let file = self.record.clone();
+            let record = member.record.clone();
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || file.save(&record)).await {
+                tracing::warn!(%error, "cannot save what this node knows of its managers");
             }
             if role == Role::Worker {
                 let managers = member.record.managers.clone();

@@ -348,6 +348,7 @@ impl Session {
             peers_digest: self.peers_digest,
             is_clone: self.is_clone,
             membership_version: self.membership.version.map(Into::into),
+            milestone: self.membership.milestone.map(|it| it.0),
             assignments_digest: self.assigned.as_ref().map(AssignedTasks::digest),
         }
     }
@@ -361,6 +362,7 @@ pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Mem
         managers: config.managers.clone(),
         role: credentials.current().role,
         version: config.membership_version,
+        milestone: config.milestone,
         first_serial: 0,
         unlock_key: None,
     }

@@ -2,6 +2,7 @@
 
 use crate::network::UnresponsivePeers;
 use crate::usage::Usage;
+use common::Timestamp;
 use common::cluster::MembershipVersion;
 use common::{ClusterId, NodeId, node::NodeKind};
 use runtime::command_line::ImageOptions;
@@ -23,6 +24,8 @@ pub struct AgentConfig {
     pub managers: Vec<String>,
     /// The node follows no leader whose membership of Raft is older than this one.
     pub membership_version: Option<MembershipVersion>,
+    /// A leader with that same membership must have passed this point of the history.
+    pub milestone: Option<Timestamp>,
     pub images: ImageOptions,
     pub usage: Usage,
     pub unresponsive_peers: UnresponsivePeers,

@@ -147,6 +147,7 @@ where
             name: joined.name.clone(),
             managers: joined.managers,
             membership_version: None,
+            milestone: None,
         };
         let node = joined.identity.node.0;
         let role = joined.identity.role;

@@ -1,5 +1,6 @@
 //! `member.json`: the addresses and the name of a member. Its certificate is stored separately.
 
+use common::Timestamp;
 use common::cluster::MembershipVersion;
 use runtime::files;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,8 @@ pub struct MemberRecord {
     pub managers: Vec<String>,
     /// The node follows no leader whose membership of Raft is older than this one.
     pub membership_version: Option<MembershipVersion>,
+    /// A leader with that same membership must have passed this point of the history.
+    pub milestone: Option<Timestamp>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +42,7 @@ pub enum MemberError {
     },
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct MemberFile {
     path: PathBuf,
 }

@@ -94,6 +94,7 @@ impl Cluster {
         let scope = Scope::root("agent");
         let config = AgentConfig {
             membership_version: None,
+            milestone: None,
             node: NODE,
             cluster: CLUSTER,
             kind: NodeKind::AgentOnly,
@@ -415,6 +416,7 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
         agent_message::Of::Heartbeat(heartbeat) => {
             let answer = v1::HeartbeatResponse {
                 membership_version: None,
+                milestone: None,
                 number: heartbeat.number,
                 lease: true,
             };

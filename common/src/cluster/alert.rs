@@ -34,6 +34,8 @@ string_enum! {
     #[derive(PartialOrd, Ord)]
     pub enum ProblemKind {
         Quorum = "quorum",
+        /// Nodes do not follow the leader, because they have seen a newer state.
+        OldState = "old-state",
         /// The tasks of unreachable nodes wait for the end of a network outage.
         FailoverDelayed = "failover-delayed",
         /// The home of a volume is down or lacks it, and a copy could take over.
@@ -153,6 +155,7 @@ impl ProblemKind {
         match self {
             Kind::Quorum
             | Kind::FailoverDelayed
+            | Kind::OldState
             | Kind::Address
             | Kind::Domain
             | Kind::Versions => ProblemOrigin::Cluster,

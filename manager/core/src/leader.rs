@@ -27,7 +27,7 @@ pub use sessions::{AgentCommand, Digests, Disconnect, Heartbeat, Hello, Membersh
 use crate::leader::liveness::Liveness;
 use crate::planner::draft::{Draft, ObservationResult};
 use crate::planner::pending_reason::PendingReason;
-use crate::planner::reported_state::ReportedState;
+use crate::planner::reported_state::{ReportedState, SessionRefusal};
 use crate::planner::{CREATED_PER_PLAN_MAX, Planner, eviction};
 use crate::state::State;
 use crate::state::change::{Atomicity, Batch};
@@ -49,7 +49,7 @@ use pending_reports::PendingReports;
 use proposal::ProposalState;
 use sessions::Sessions;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -104,10 +104,9 @@ pub enum Input {
     SessionClosed {
         session: SessionId,
     },
-    /// A second machine with the identity of the node has asked for a session.
-    CloneRefused {
+    SessionRefused {
         node: NodeId,
-        address: IpAddr,
+        cause: SessionRefusal,
     },
     Heartbeat {
         session: SessionId,
@@ -293,7 +292,7 @@ impl Leader {
                 }
                 self.sessions.ended(session);
             }
-            Input::CloneRefused { node, address } => self.reported.set_clone(node, address, now.at),
+            Input::SessionRefused { node, cause } => self.reported.set_refusal(node, cause, now.at),
             Input::Heartbeat { session, heartbeat } => self.heartbeat(session, &heartbeat, now),
             Input::TaskReports {
                 session,

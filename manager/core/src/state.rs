@@ -18,6 +18,7 @@ pub mod homes;
 pub mod image_updates;
 pub mod kept_copies;
 pub mod lookup;
+mod milestones;
 pub mod networks;
 mod node_tasks;
 pub mod obstacles;
@@ -56,7 +57,7 @@ use common::secret::Secret;
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};
 use common::task::Task;
 use common::volume::{Volume, VolumeName};
-use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Version};
+use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -101,6 +102,7 @@ pub struct Tables {
     /// By the name of a service: the containers outside the cluster that may write to its data.
     pub(crate) accepted_writers: Arc<BTreeMap<Name, BTreeSet<String>>>,
     pub(crate) events: EventLog,
+    pub(crate) milestones: Arc<BTreeSet<Timestamp>>,
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
     /// The latest deployment of each stack.
     pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,

@@ -182,6 +182,7 @@ impl FullNode {
             listen: parameters.listen,
             name: String::new(),
             membership_version: None,
+            milestone: None,
             managers: vec![parameters.advertise.to_string()],
         };
 

@@ -136,3 +136,46 @@ fn the_last_manager_continues_after_the_quorum_is_lost() {
     last.skep(&["network", "rm", "back"]).ok();
     wait_answering(&lab, 3, 8080, 3);
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_worker_follows_an_old_image_of_the_only_manager_only_after_a_recovery() {
+    let lab = boot("old-manager", 2);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    let worker = lab.host(2);
+    let restart_after = |script: &str| {
+        manager.kill_daemon(Signal::SIGKILL);
+        manager.shell(script).ok();
+        manager.start_daemon(Daemon::Full);
+        lab.wait_for("the manager leads", WAIT_LIMIT, || {
+            skep(&lab, "node update --label-add started=yes rasp1").is_ok()
+        });
+    };
+    let running = || worker.docker(&["ps", "--quiet"]).lines().len();
+
+    restart_after("cp -a /var/lib/skep /root/image");
+    skep(
+        &lab,
+        &format!("{CREATE} newer --constraint node.role==worker box:1"),
+    )
+    .ok();
+    lab.wait_for("the worker has stored the milestone", WAIT_LIMIT, || {
+        worker
+            .shell("grep 'milestone.*[0-9]' /var/lib/skep/member.json")
+            .is_ok()
+    });
+
+    restart_after("rm -r /var/lib/skep && cp -a /root/image /var/lib/skep");
+    lab.wait_for("the status names the cause", WAIT_LIMIT, || {
+        skep(&lab, "status")
+            .stdout
+            .contains("lacks changes that node rasp2 has seen")
+    });
+    assert_eq!(running(), 1);
+
+    skep(&lab, "init --force-new-cluster --yes").ok();
+    lab.wait_for("the worker follows", WAIT_LIMIT, || {
+        status(manager, "rasp2") == "Ready" && running() == 0
+    });
+}

@@ -6,7 +6,7 @@ use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeRepo
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
 use common::node::{HEARTBEAT_PERIOD, Role};
-use common::{IdGen, NodeId, network::map::MapUpdate};
+use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
 use proto::limits;
 use proto::v1::{agent_message, manager_message};
 use proto::{convert::Malformed, metadata::LEADER, v1, v1::dispatcher_client::DispatcherClient};
@@ -338,6 +338,16 @@ impl Session {
         let closed = || SessionEnd::Failed("the manager has closed the session".to_owned());
         let message = received.map_err(refusal)?.ok_or_else(closed)?;
 
+        if let Some(manager_message::Of::Heartbeat(response)) = &message.of
+            && self.follow_history(response)
+        {
+            let event = SessionEvent::Membership(self.membership.clone());
+            self.events
+                .send(event)
+                .await
+                .map_err(|_| SessionEnd::Final)?;
+        }
+
         let event = self
             .read(message, heartbeat, manager)
             .map_err(|malformed| SessionEnd::Failed(format!("malformed message: {malformed}")))?;
@@ -350,6 +360,19 @@ impl Session {
         } else {
             Ok(())
         }
+    }
+
+    /// Notes how far the leader's history has got. Returns whether that is news.
+    fn follow_history(&mut self, response: &v1::HeartbeatResponse) -> bool {
+        let version = response.membership_version.map(Into::into);
+        let milestone = response.milestone.map(Timestamp);
+        if (version, milestone) <= (self.membership.version, self.membership.milestone) {
+            return false;
+        }
+
+        self.membership.version = version;
+        self.membership.milestone = milestone;
+        true
     }
 
     /// Applies a message to the session. Returns the event for the agent, if there is one.
@@ -382,21 +405,8 @@ impl Session {
                 }
             }
             Of::Membership(membership) => self.read_membership(membership)?,
-            Of::Heartbeat(v1::HeartbeatResponse {
-                number,
-                lease,
-                membership_version,
-            }) => {
-                let sent = heartbeat.answered(number, Instant::now());
-
-                // The next heartbeat renews the lease.
-                let version = membership_version.map(Into::into);
-                if version > self.membership.version {
-                    self.membership.version = version;
-                    return Ok(Some(SessionEvent::Membership(self.membership.clone())));
-                }
-
-                match sent {
+            Of::Heartbeat(v1::HeartbeatResponse { number, lease, .. }) => {
+                match heartbeat.answered(number, Instant::now()) {
                     Some(sent) if lease => SessionEvent::Lease(sent),
                     Some(_) | None => return Ok(None),
                 }

@@ -46,12 +46,21 @@ pub struct ReportedState {
     firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     /// The containers with data that are not tasks.
     other_writers: BTreeMap<NodeId, Vec<RunningWriter>>,
-    /// The address of a second machine with the node's identity, and when it was last refused.
-    clones: BTreeMap<NodeId, (IpAddr, Timestamp)>,
+    /// Why and when a machine with the node's identity was last refused.
+    refusals: BTreeMap<NodeId, (SessionRefusal, Timestamp)>,
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
     replications: BTreeMap<ReplicationId, replications::Received>,
+}
+
+/// Why the leader gives a machine no session. Only a user can correct these.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SessionRefusal {
+    /// The machine at this address has the identity of another one.
+    Clone(IpAddr),
+    /// The node has seen changes that the leader lacks.
+    NewerHistory,
 }
 
 /// The last two loads of an autoscaled task.
@@ -400,14 +409,14 @@ impl ReportedState {
         self.other_writers.get(&node).map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn set_clone(&mut self, node: NodeId, address: IpAddr, now: Timestamp) {
-        self.clones.insert(node, (address, now));
+    pub(crate) fn set_refusal(&mut self, node: NodeId, cause: SessionRefusal, now: Timestamp) {
+        self.refusals.insert(node, (cause, now));
     }
 
-    /// Returns the address of a clone of the node, for as long as that is on.
-    pub(crate) fn clone_of(&self, node: NodeId, now: Timestamp) -> Option<IpAddr> {
-        let (address, refused_at) = self.clones.get(&node)?;
-        (now.since(*refused_at) < 3 * CLONE_HELLO_PERIOD).then_some(*address)
+    /// Returns why a machine gets no session as this node, for as long as it keeps asking.
+    pub(crate) fn refusal(&self, node: NodeId, now: Timestamp) -> Option<SessionRefusal> {
+        let (cause, refused_at) = self.refusals.get(&node)?;
+        (now.since(*refused_at) < 3 * CLONE_HELLO_PERIOD).then_some(*cause)
     }
 
     pub(crate) fn forget_volumes(&mut self, node: NodeId) {
@@ -416,7 +425,7 @@ impl ReportedState {
 
     pub fn forget_node(&mut self, node: NodeId) {
         self.other_writers.remove(&node);
-        self.clones.remove(&node);
+        self.refusals.remove(&node);
         self.up_to_date.remove(&node);
         self.forget_images(node);
         self.forget_volumes(node);

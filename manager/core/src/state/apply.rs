@@ -81,6 +81,13 @@ impl State {
 
         if applied.refused.is_empty() {
             *self = after;
+            if applied
+                .events
+                .iter()
+                .any(|it| matches!(it, Event::ServiceChanged(_)))
+            {
+                self.record_milestone();
+            }
         } else {
             applied.events.clear();
         }

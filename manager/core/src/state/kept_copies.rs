@@ -157,6 +157,8 @@ impl State {
     /// Call this whenever the data in use may lack something that was there before. From now on,
     /// only a user removes the copies that were kept so far.
     pub(super) fn start_timeline(&mut self, name: &VolumeName) {
+        self.record_milestone();
+
         let version = self.version();
         if let Some(volume) = self.volume_mut(name) {
             volume.timeline_start = version;
@@ -194,6 +196,8 @@ impl State {
         node: NodeId,
         kept: Option<Kept>,
     ) {
+        self.record_milestone();
+
         let since = self.clock();
         let volume = self.add_holder(
             name,

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
+use crate::planner::reported_state::SessionRefusal;
 use common::Version;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::cluster::event::ObjectKind;
@@ -41,6 +42,7 @@ pub struct Quorum {
 /// Returns all problems of the cluster, the most urgent first.
 pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     let mut problems = Vec::from_iter(of_quorum(quorum));
+    problems.extend(of_old_state(view));
     problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
 
     // The problem of a deployment says more than those of its jobs.
@@ -105,6 +107,28 @@ fn of_quorum(quorum: Quorum) -> Option<Problem> {
     ))
 }
 
+fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
+    let witness = view.state.nodes().find(|it| {
+        it.status.state.is_down()
+            && view.reported.refusal(it.id, view.now.at) == Some(SessionRefusal::NewerHistory)
+    })?;
+
+    Some(Problem {
+        kind: ProblemKind::OldState,
+        subject: String::new(),
+        summary: format!(
+            "the leader lacks changes that node {} has seen, as on an old image of a card",
+            witness.name
+        ),
+        reason: Some(
+            "start the other managers, or use a newer card or backup. Or else give up those \
+             changes, and then check the homes in `skep volume ls`"
+                .to_owned(),
+        ),
+        command: "skep init --force-new-cluster".to_owned(),
+    })
+}
+
 fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
     let name = node.name.as_str();
     let status = super::node(view, node);
@@ -164,7 +188,9 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
 }
 
 fn of_clone(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
-    let refused = view.reported.clone_of(node.id, view.now.at)?;
+    let SessionRefusal::Clone(refused) = view.reported.refusal(node.id, view.now.at)? else {
+        return None;
+    };
     let accepted = node.address.ip();
     let name = node.name.as_str();
 

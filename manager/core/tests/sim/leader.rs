@@ -109,7 +109,7 @@ impl LeaderProcess {
             Input::ProposalFailed => self.known.proposals_under_way -= 1,
             Input::StateChanged { .. }
             | Input::SessionClosed { .. }
-            | Input::CloneRefused { .. }
+            | Input::SessionRefused { .. }
             | Input::TaskReports { .. }
             | Input::Volumes { .. }
             | Input::Paths { .. }

@@ -14,6 +14,7 @@ use crate::raft::Leadership;
 use common::NodeId;
 use common::cluster::MembershipVersion;
 use manager_core::leader::{AgentCommand, Input, SessionId};
+use manager_core::planner::reported_state::SessionRefusal;
 use manager_core::requests::joining::check_address;
 use messages::Message;
 use proto::metadata::{LEADER, STREAM};
@@ -53,23 +54,26 @@ pub(crate) async fn session(
     // An invalid hello is charged too.
     let first = incoming.message().await?.ok_or_else(messages::no_hello)?;
     let cost = cost(&first);
-    let seen = messages::membership_version(&first);
-    let is_known_clone = messages::is_from_known_clone(&first);
+    let past = messages::read_past(&first);
     let hello = messages::read_hello(first);
     running.throttle(cost).await;
 
     let id = SessionId(NEXT_SESSION.fetch_add(1, Ordering::Relaxed));
     let hello = Box::new(hello?);
-    check_not_older(cluster, seen)?;
     access::check_serial(&cluster.state(), node, member.serial)?;
+    if let Err(refusal) = check_same_history(cluster, &past) {
+        let cause = SessionRefusal::NewerHistory;
+        leader.send(Input::SessionRefused { node, cause }).await?;
+        return Err(refusal);
+    }
     if let Some(source) = call.client().address {
         let checked = check_address(&cluster.state(), node, hello.address.ip(), source);
         checked.map_err(|error| Status::permission_denied(error.to_string()))?;
     }
 
-    if is_known_clone || is_connected_elsewhere(cluster, node, hello.address).await {
-        let address = hello.address.ip();
-        leader.send(Input::CloneRefused { node, address }).await?;
+    if past.is_clone || is_connected_elsewhere(cluster, node, hello.address).await {
+        let cause = SessionRefusal::Clone(hello.address.ip());
+        leader.send(Input::SessionRefused { node, cause }).await?;
         return Err(Status::already_exists(
             "another machine is connected as this node, so one of the two cards is a clone: \
              switch the clone off, and restart skep on the original",
@@ -128,10 +132,28 @@ pub(super) fn check_not_older(
     }
 
     raft_node.suspect_newer_membership(None);
-    Err(Status::permission_denied(
+    Err(state_is_older())
+}
+
+/// Also refuses a node that has seen more under the same membership. A recovery gives the cluster
+/// a new membership, so the nodes follow it.
+fn check_same_history(cluster: &ClusterHandle, past: &messages::Past) -> Reply<()> {
+    check_not_older(cluster, past.membership_version)?;
+
+    let has_seen_more = past
+        .milestone
+        .is_some_and(|it| !cluster.state().has_passed(it));
+    if has_seen_more && past.membership_version == cluster.raft_node().membership_version() {
+        return Err(state_is_older());
+    }
+    Ok(())
+}
+
+fn state_is_older() -> Status {
+    Status::permission_denied(
         "this manager's state is older than what the node has seen, as on an old image of a card: \
          start the other managers, or else run `skep init --force-new-cluster` on this one",
-    ))
+    )
 }
 
 /// Whether the node has a session from another address, which still answers. Two machines would

@@ -277,6 +277,7 @@ impl Agent {
         };
         v1::Hello {
             membership_version: None,
+            milestone: None,
             is_clone: false,
             description: Some((&description).into()),
             images: Some(v1::Images {

@@ -190,6 +190,7 @@ pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::Manage
                 number,
                 lease,
                 membership_version: version.map(Into::into),
+                milestone: leader.state().last_milestone().map(|it| it.0),
             })
         }
         AgentCommand::Configs(set) => Of::Configs((&set).into()),
@@ -222,14 +223,21 @@ fn write_membership(membership: &Membership) -> v1::Membership {
     }
 }
 
-/// Returns the newest membership that the sender of a hello has seen.
-pub(super) fn membership_version(message: &v1::AgentMessage) -> Option<MembershipVersion> {
-    let Some(agent_message::Of::Hello(hello)) = &message.of else {
-        return None;
-    };
-    hello.membership_version.map(Into::into)
+/// What the sender of a hello has been through, on which its admission depends.
+#[derive(Debug, Default)]
+pub(super) struct Past {
+    pub(super) membership_version: Option<MembershipVersion>,
+    pub(super) milestone: Option<Timestamp>,
+    pub(super) is_clone: bool,
 }
 
-pub(super) fn is_from_known_clone(message: &v1::AgentMessage) -> bool {
-    matches!(&message.of, Some(agent_message::Of::Hello(hello)) if hello.is_clone)
+pub(super) fn read_past(message: &v1::AgentMessage) -> Past {
+    let Some(agent_message::Of::Hello(hello)) = &message.of else {
+        return Past::default();
+    };
+    Past {
+        membership_version: hello.membership_version.map(Into::into),
+        milestone: hello.milestone.map(Timestamp),
+        is_clone: hello.is_clone,
+    }
 }
