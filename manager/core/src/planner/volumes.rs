@@ -30,9 +30,7 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     }
 
     let mut changes = Vec::new();
-    for volume in created_by_tasks(draft, node) {
-        changes.push(VolumeChange::Found { volume, node });
-    }
+
     for volume in draft.state.volumes().filter(|it| it.is_leaving(node)) {
         if reported.contains(volume.name.as_str()) {
             for task in old_tasks_with(draft, volume, node) {
@@ -44,6 +42,9 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
                 node,
             });
         }
+    }
+    for volume in created_by_tasks(draft, node) {
+        changes.push(VolumeChange::Found { volume, node });
     }
     for mount in draft
         .reported
