@@ -2,6 +2,7 @@
 //! a router may assign new ones. Any address is safe to try, because TLS verifies the node.
 
 use super::channel_pool::ChannelPool;
+use super::recovery;
 use super::state_machine::Feed;
 use common::NodeId;
 use futures_util::future::select_ok;
@@ -99,7 +100,8 @@ impl ChannelPool {
         }
     }
 
-    /// Returns the first of the addresses at which the node accepts a connection.
+    /// Returns the first of the addresses at which the node has a Raft log. A clone of its card
+    /// has the same certificate, but has set its log aside.
     async fn find(&self, node: NodeId, candidates: BTreeSet<SocketAddr>) -> Option<SocketAddr> {
         // `select_ok` panics without futures.
         if candidates.is_empty() {
@@ -107,9 +109,19 @@ impl ChannelPool {
         }
 
         let attempts = candidates.into_iter().map(|address| {
-            Box::pin(async move { self.connect(node, address).await.map(|_| address) })
+            Box::pin(async move {
+                self.has_log(node, address)
+                    .await
+                    .then_some(address)
+                    .ok_or(())
+            })
         });
         let (address, _) = select_ok(attempts).await.ok()?;
         Some(address)
+    }
+
+    async fn has_log(&self, node: NodeId, address: SocketAddr) -> bool {
+        let answer = recovery::ask_manager(&address.to_string(), &self.credentials).await;
+        answer.is_some_and(|it| NodeId(it.node) == node && it.membership_version.is_some())
     }
 }

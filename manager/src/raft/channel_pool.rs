@@ -115,7 +115,7 @@ impl ChannelPool {
         Ok(channel)
     }
 
-    pub(super) async fn connect(&self, node: NodeId, address: SocketAddr) -> Connected {
+    async fn connect(&self, node: NodeId, address: SocketAddr) -> Connected {
         let address = address.to_string();
         let credentials = Some(&self.credentials);
         let expect = Expect::Node(node);

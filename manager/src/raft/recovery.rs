@@ -47,19 +47,25 @@ pub(super) async fn ask_managers(
     addresses.extend(discovered.iter().map(ToString::to_string));
 
     let ask = |address: String| async move {
-        let asked = tokio::time::timeout(2 * ANSWER_LIMIT, get_quorum(&address, credentials));
-        let response = asked.await.ok()??;
+        let response = ask_manager(&address, credentials).await?;
         Some((address, response))
     };
     let answers = join_all(addresses.into_iter().map(ask)).await;
     answers.into_iter().flatten().collect()
 }
 
-async fn get_quorum(address: &str, credentials: &Credentials) -> Option<v1::QuorumResponse> {
+pub(super) async fn ask_manager(
+    address: &str,
+    credentials: &Credentials,
+) -> Option<v1::QuorumResponse> {
     let channel = connect(address, Expect::Manager, Some(credentials), ANSWER_LIMIT).await;
     let mut client = RaftClient::new(channel.ok()?);
 
-    let response = client.get_quorum(v1::QuorumRequest {}).await.ok()?;
+    let call = client.get_quorum(v1::QuorumRequest {});
+    let response = tokio::time::timeout(2 * ANSWER_LIMIT, call)
+        .await
+        .ok()?
+        .ok()?;
     Some(response.into_inner())
 }
 

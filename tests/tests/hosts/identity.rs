@@ -484,6 +484,11 @@ fn the_clone_of_a_manager_is_reported_and_never_votes() {
     std::thread::sleep(REBOOT_TIME);
     restart_original();
     assert!(!has_lost_vote(original));
+    assert!(
+        !first
+            .daemon_log(1_000)
+            .contains("a manager has a new address")
+    );
 
     lab.power_off(4);
     lab.wait_for("the report ends", WAIT_LIMIT, || !is_reported());
