@@ -34,7 +34,11 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
 enum TargetError {
-    #[error("the new node has other data at {} (move it away or delete it there)", .0.display())]
+    #[error(
+        "the new node has other data at {}, which may be newer (use it with `skep volume update \
+         --home`, or move it away)",
+        .0.display()
+    )]
     Occupied(PathBuf),
     #[error(
         "the new node has {} free in {}, and the copy needs {} more (free space there)",

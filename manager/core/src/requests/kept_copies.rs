@@ -11,6 +11,7 @@ use crate::state::lookup::service_name;
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup, main_volume};
 use common::WallTime;
+use common::node::{DownReason, NodeState};
 use common::time::calendar::rfc3339;
 use common::volume::PathState;
 use common::volume::kept::KeptReason;
@@ -26,6 +27,16 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     if state.node(copy.node).is_none() {
         return conflict(format!(
             "the copy is on {node}, which was removed: let it join again first"
+        ));
+    }
+    let has_left = state
+        .node(copy.node)
+        .is_some_and(|it| it.status.state == NodeState::Down(DownReason::Left));
+    if has_left && removal::is_replica(&copy) {
+        return conflict(format!(
+            "the copy is on {node}, which has left the cluster: `skep volume export {} DIRECTORY` \
+             on that machine turns it into plain files",
+            copy.kept.id
         ));
     }
     if !state.is_up(copy.node) {
@@ -86,7 +97,7 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
 pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     let state = draft.state;
     let copy = find(state, given)?;
-    if copy.replication.is_none() && !removal::is_as_recorded(draft, &copy) {
+    if !removal::is_as_recorded(draft, &copy) {
         return conflict(format!(
             "{} may have put another kept copy in the place of this one: wait until it is up, or \
              first use or remove its other copies",
