@@ -77,10 +77,16 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
     if state.volumes().any(|it| it.home.is_some()) {
         summary.push(
             "A volume that has moved since starts on its former home, with older data. Give it its \
-             new home again with `skep volume update --home`."
+             new home again with `skep volume update --home`.".to_owned(),);
+        summary.push(
+            "Copies that were kept since are no longer listed, but stay on their nodes: see `skep \
+             volume export` and `docker volume ls` there."
                 .to_owned(),
         );
     }
+    summary.push(
+        "Services that were created since are removed, with their anonymous volumes.".to_owned(),
+    );
     summary.push("Repeat any later `node rm`, `operator rm` or rotation of keys.".to_owned());
     summary.push(match state.unlock_key() {
         Some(_) => "Autolock is on. Afterwards, save the key from `skep unlock-key`.".to_owned(),
