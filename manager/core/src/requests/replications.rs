@@ -20,7 +20,7 @@ use common::time::calendar::rfc3339;
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
 use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
-use common::volume::{Home, HomeReason, VolumeKind, VolumeName};
+use common::volume::{Home, HomeReason, VolumeName};
 use common::{IdGen, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -334,26 +334,6 @@ fn check_target(draft: &Draft<'_>, group: &VolumeGroup, node: NodeId) -> Answer<
     {
         return conflict(format!("{node_name} {cause}"));
     }
-    if let Some(volume) = target::unknown_copy(draft, group, node) {
-        let state = draft.state;
-        let command = match state
-            .volume(volume)
-            .and_then(|it| state.kept_in_place(it, node))
-        {
-            Some(kept) => format!("kept rm {}", kept.id),
-            None => format!("rm --node {node_name} {volume}"),
-        };
-
-        // skep deletes nothing at the path of a bind mount.
-        let first = match volume.kind() {
-            VolumeKind::Named => "look at it",
-            VolumeKind::Bind | VolumeKind::Device => "move its files away",
-        };
-        return conflict(format!(
-            "{node_name} has other data as {}: {first}, and remove it with `skep volume {command}`",
-            volume.describe()
-        ));
-    }
     Ok(())
 }
 
@@ -380,6 +360,13 @@ fn propose_move(
     };
 
     let mut risks = left_behind(draft, group);
+    if let Some(volume) = target::unknown_copy(draft, group, target) {
+        risks.push(format!(
+            "{} has other data as {}, which gets another name as a kept copy",
+            node_name(state, target),
+            volume.describe()
+        ));
+    }
     if state
         .node(target)
         .is_some_and(|it| group.has_other_processor(state, it))

@@ -169,7 +169,8 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
         ReplicatedVolume {
             name: name.clone(),
             labels: labels.unwrap_or_default(),
-            has_listed_data: state.is_former_home(name, replication.target),
+            has_listed_data: state.phase_on(name, replication.target)
+                == Some(VolumeHolderPhase::Kept),
         }
     };
     let outermost: BTreeSet<VolumeName> = volume_groups::outermost(&replication.volumes)
