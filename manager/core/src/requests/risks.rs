@@ -17,6 +17,7 @@ use common::node::{Availability, Node};
 use common::service::update::UpdateState;
 use common::service::{Mode, Service, ServiceSpec};
 use common::task::{Slot, Task};
+use common::volume::kept::Kept;
 use common::volume::replication::ReplicationStep;
 use common::volume::{HomeReason, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{Name, NodeId, ServiceId};
@@ -141,6 +142,16 @@ pub enum Risk {
         volume.describe()
     )]
     CopyRemoved { volume: VolumeName, node: String },
+    #[error(
+        "this removes the copy {} on {node}, {}, which may have data that is nowhere else",
+        kept.id,
+        kept.reason
+    )]
+    KeptCopyRemoved { kept: Kept, node: String },
+    #[error(
+        "this deletes the standby of {volumes} on {node}, which may have data that is nowhere else"
+    )]
+    StandbyRemoved { volumes: String, node: String },
     #[error(
         "the update of {service} has failed, and a start would use that version: first deploy one \
          that works, or roll back"

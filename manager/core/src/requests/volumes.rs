@@ -108,7 +108,10 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
         let mut of_holders = Vec::new();
         for node in &removal.nodes {
             match standby_removals(state, volume, node) {
-                Some(removals) => changes.extend(removals),
+                Some(removals) => {
+                    check_home_is_up(state, volume)?;
+                    changes.extend(removals);
+                }
                 None => of_holders.push(node.clone()),
             }
         }
@@ -149,9 +152,11 @@ pub fn risks_of_removal(state: &State, removal: &VolumeRemoval, changes: &[Chang
     for record in removal.volumes.iter().filter_map(|it| find(state, it).ok()) {
         for node in record.holders.keys().copied() {
             let stays = after.phase_on(&record.name, node) == Some(VolumeHolderPhase::Kept);
-            if state.kept_in_place(record, node).is_some() && !stays {
-                risks.push(Risk::CopyRemoved {
-                    volume: record.name.clone(),
+            if let Some(kept) = state.kept_in_place(record, node)
+                && !stays
+            {
+                risks.push(Risk::KeptCopyRemoved {
+                    kept,
                     node: state.holder_name(&record.name, node),
                 });
             }
@@ -163,7 +168,9 @@ pub fn risks_of_removal(state: &State, removal: &VolumeRemoval, changes: &[Chang
             let step = after.replication(standby.id).map(|it| it.step);
 
             if step == Some(ReplicationStep::Removing) {
-                risks.push(Risk::CopyRemoved { volume, node });
+                let names: Vec<&str> = standby.volumes.iter().map(VolumeName::as_str).collect();
+                let volumes = names.join(", ");
+                risks.push(Risk::StandbyRemoved { volumes, node });
             } else if step == Some(ReplicationStep::Kept) {
                 risks.push(Risk::StandbyNotUsed { volume, node });
             }
@@ -212,23 +219,43 @@ fn copy_removals(state: &State, removed: &BTreeSet<&VolumeName>) -> Vec<Change> 
         .collect()
 }
 
+/// Fails if a standby may be all that is left of the data.
+fn check_home_is_up(state: &State, volume: &Volume) -> Answer<()> {
+    if volume.home_node().is_some_and(|it| state.is_up(it)) {
+        return Ok(());
+    }
+
+    let name = &volume.name;
+    conflict(format!(
+        "the home of {name} is down, so its standby may be all that is left: use it with `skep \
+         volume failover {name}`"
+    ))
+}
+
 /// Fails if another node has the volume. One without a home gets the node that has it, so that
 /// copy would silently replace the data that a user gives up.
 fn check_no_copy_in_place(state: &State, volume: &Volume) -> Answer<()> {
     let name = &volume.name;
-    let is_reachable_copy = |node: &NodeId| {
-        volume.phase_on(*node) == Some(VolumeHolderPhase::Kept)
-            && state.is_up(*node)
-            && state.is_unused_beside_home(volume, *node)
-    };
-    let Some(node) = volume.holders.keys().copied().find(is_reachable_copy) else {
+    let mut reachable = volume
+        .holders
+        .keys()
+        .filter(|it| state.is_up(**it) && state.is_unused_beside_home(volume, **it));
+    let Some((node, kept)) =
+        reachable.find_map(|it| Some((*it, state.kept_in_place(volume, *it)?)))
+    else {
         return Ok(());
     };
 
     let node = lookup::node_name(state, node);
+    let id = kept.id;
+    let way_on = match standbys(state, volume).next() {
+        Some(_) => format!("use the standby instead with `skep volume failover {name}`"),
+        None => format!("use it with `skep volume kept use {id}`"),
+    };
     conflict(format!(
-        "{node} has another copy of {name}, which tasks would start with: use it with `skep volume \
-         update --home {node} {name}`, or first remove it with `skep volume rm --node {node} {name}`"
+        "{node} has a kept copy of {name}, {}, which tasks would start with: {way_on}, or first \
+         remove that copy with `skep volume kept rm {id}`",
+        kept.reason
     ))
 }
 

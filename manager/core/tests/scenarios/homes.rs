@@ -274,7 +274,7 @@ fn scaling_keeps_the_data_with_the_first_replica() {
             --
             volume data is in use by db: remove it from the service first
             --
-            asks: b has a copy of volume data that may have data that is nowhere else, and that skep no longer lists afterwards (see `skep volume inspect data`)
+            asks: this removes the copy 155h6bnancrpd on b, found on another node than the home, which may have data that is nowhere else
             --
             data gone from b
             --
@@ -820,7 +820,7 @@ fn lost_data_is_not_silently_replaced_by_a_stray_copy() {
             --
             --
             --
-            a has another copy of data, which tasks would start with: use it with `skep volume update --home a data`, or first remove it with `skep volume rm --node a data`
+            a has a kept copy of data, from before other data was put to use, which tasks would start with: use it with `skep volume kept use dybac7qbs1fqs`, or first remove that copy with `skep volume kept rm dybac7qbs1fqs`
         "#]],
     );
 }

@@ -175,3 +175,16 @@ fn a_copy_that_is_installed_after_a_cancellation_is_listed_where_it_is() {
     assert_eq!(kept(""), "a: Interrupted, stays\na: Moved, expires");
     assert_eq!(kept("a installed"), "a: Interrupted, stays");
 }
+
+#[test]
+fn the_standby_of_a_dead_home_cannot_be_removed() {
+    let removal = |commands| {
+        output_after(
+            "",
+            &format!("{WITH_STANDBY}\n{commands}\nremove-volume data b"),
+        )
+    };
+
+    assert!(removal("plan").contains("asks: this deletes the standby of data on b"));
+    assert!(removal("down a\nplan").contains("may be all that is left"));
+}

@@ -292,10 +292,15 @@ impl Life {
 
     /// A loss is excused only if the question has named it.
     fn agree_to(&mut self, risks: &[Risk]) {
-        if risks
-            .iter()
-            .any(|it| matches!(it, Risk::CopyRemoved { .. } | Risk::HomeRemoved { .. }))
-        {
+        if risks.iter().any(|it| {
+            matches!(
+                it,
+                Risk::CopyRemoved { .. }
+                    | Risk::KeptCopyRemoved { .. }
+                    | Risk::StandbyRemoved { .. }
+                    | Risk::HomeRemoved { .. }
+            )
+        }) {
             self.excuse_what_is_gone();
         }
     }
