@@ -103,7 +103,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                 && it.volumes == copy.volumes
                 && it.kept.version > copy.kept.version
         });
-        let advice = match later.count() {
+        let mut advice = match later.count() {
             0 => format!(
                 "`skep volume kept use {id}` goes back to that, and `skep volume kept rm {id}` \
                  gives it up"
@@ -114,6 +114,18 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                 count + 1
             ),
         };
+
+        if copy.kept.reason == KeptReason::Emptied {
+            advice += ". A copy lacks the files that were deleted before its time";
+            if let Some(snapshot) = view
+                .state
+                .backups()
+                .snapshots_of(name)
+                .find(|it| it.time < copy.kept.time)
+            {
+                advice += &format!("; there is also a backup of {}", rfc3339(snapshot.time));
+            }
+        }
 
         problems.push(Problem {
             kind: ProblemKind::DataLost,
