@@ -296,7 +296,10 @@ async fn wait_for_end(
         match client.current_volumes(names).await {
             Ok(Some(found)) => {
                 let lines: Vec<Line> = found.iter().filter_map(volumes::move_line).collect();
-                if lines.is_empty() {
+                // A volume that was forgotten shows no progress, and gets its home at the end.
+                let awaits_home =
+                    |it: &VolumeView| volumes::home(it).is_none() && it.move_failure.is_empty();
+                if lines.is_empty() && !found.iter().any(awaits_home) {
                     return Ok(found);
                 }
                 screen.show(&lines)?;
