@@ -138,6 +138,9 @@ impl<'a> Life<'a> {
             self.check_rows();
         }
 
+        let removes_copy = command.contains("--node")
+            && command != self.fill_in("volume rm --node NODE VOLUME", Which::Home);
+
         let manager = self.manager()?;
         let output = type_on(manager, &with_flags(manager, command));
         self.ledger.may_share |= output.stderr.contains(SHARING);
@@ -152,8 +155,7 @@ impl<'a> Life<'a> {
         }
 
         // This command asks nothing, because it names the loss itself.
-        let is_given_up =
-            output.is_ok() && command.starts_with("volume rm") && !command.contains("--node");
+        let is_given_up = output.is_ok() && command.starts_with("volume rm") && !removes_copy;
         if is_given_up && command.contains("--forget") {
             self.ledger.give_up_writers();
         }

@@ -268,10 +268,14 @@ impl Life {
         }
 
         // These commands name the loss themselves.
-        if matches!(
-            words[..],
-            ["volume", "rm", _] | ["volume", "rm", "--forget", _] | ["volume", "kept", "rm", _]
-        ) {
+        let is_given_up = match words[..] {
+            ["volume", "rm", "--node", node, volume] => before
+                .home(&VolumeName::new(volume))
+                .is_none_or(|it| node == format!("node{}", it.0)),
+            ["volume", "rm", ..] | ["volume", "kept", "rm", _] => true,
+            _ => false,
+        };
+        if is_given_up {
             self.excuse_what_is_gone();
         }
     }

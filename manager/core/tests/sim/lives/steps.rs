@@ -167,7 +167,10 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![move_volume, skep("volume mv --cancel VOLUME")],
         vec![skep("volume failover VOLUME")],
         vec![skep("volume update --home NODE VOLUME")],
-        vec![skep("volume rm --forget VOLUME")],
+        vec![
+            skep("volume rm --forget VOLUME"),
+            skep("volume rm --node NODE VOLUME"),
+        ],
         vec![Step::UseKept(position)],
         vec![Step::RemoveKept(position)],
         vec![Step::BackUp, restore, restore],
