@@ -10,6 +10,7 @@
 //! So a commit always follows one scan in which no writer ran, and which read every file that was
 //! not clean. [`stamp`] explains when a file is clean.
 
+mod deletion;
 mod erasure;
 pub(crate) mod error;
 mod generation;
@@ -27,6 +28,7 @@ use crate::format::connection::{Connection, ConnectionError};
 use crate::format::entry::{self, Manifest, Point, Root};
 use crate::format::messages::{Reply, Request};
 use crate::pause::{self, Pause, PauseError};
+use deletion::Deletion;
 use error::SendError;
 use mirror::Mirror;
 use scan::{Pass, Scan, Summary};
@@ -40,18 +42,14 @@ use std::time::{Duration, Instant};
 
 /// This many rounds try to get by with a short pause, before one may use `max_pause`.
 const SHORT_ROUNDS: u32 = 4;
+/// The long round is repeated only if it has met a deletion.
+const ROUNDS_MAX: u32 = SHORT_ROUNDS + 3;
 /// A short pause reads for about this long.
 const SHORT_READ_TIME: Duration = Duration::from_millis(50);
 /// This is the budget of a short pause until the speed is measured.
 const FIRST_BUDGET_BYTES: u64 = 32 << 20;
 /// For less than this, the time to open files would distort the measured speed.
 const MEASURED_BYTES_MIN: u64 = 4 << 20;
-/// A deletion has ended if the number of files has not gone down for this long.
-const DELETION_CHECK_PERIOD: Duration = Duration::from_secs(1);
-/// A script or a file manager may pause between its batches.
-const LARGE_DELETION_CHECK_PERIOD: Duration = Duration::from_secs(10);
-/// A large deletion has taken more files than this, and more than 2 % of all.
-const LARGE_DELETION_FILES: u64 = 20;
 /// A queue that shrinks for hours must still get new points.
 const DELETION_LIMIT: Duration = Duration::from_secs(300);
 
@@ -228,7 +226,7 @@ impl<S: Read + Write> Sender<S> {
             return Ok(Outcome::Unchanged(point));
         }
 
-        for round in 1..=SHORT_ROUNDS + 1 {
+        for round in 1..=ROUNDS_MAX {
             let is_short = round <= SHORT_ROUNDS;
             let budget_bytes = if is_short {
                 self.budget_bytes
@@ -242,11 +240,13 @@ impl<S: Read + Write> Sender<S> {
                 break;
             };
 
-            // A deletion may have begun since the check.
-            if is_short
-                && self.outlives_connection()
-                && count_files(&paused.roots) < count_files(&checked.roots)
-            {
+            // A deletion may have begun since the check. A few files must not prevent all points.
+            let is_deleting = match Deletion::between(&checked.roots, &paused.roots) {
+                None => false,
+                Some(Deletion::Small) => round < ROUNDS_MAX,
+                Some(Deletion::Large) => true,
+            };
+            if is_deleting && self.outlives_connection() {
                 self.mirror.discard_listed();
                 checked = self.check_after_deletions()?;
                 continue;
@@ -257,6 +257,9 @@ impl<S: Read + Write> Sender<S> {
                 return self.commit(paused.roots, time_ms);
             }
             self.copy(Pass::Copy, round, paused.dirty_bytes, on_progress)?;
+            if !is_short {
+                break;
+            }
         }
         Ok(Outcome::TooBusy)
     }
@@ -265,24 +268,17 @@ impl<S: Read + Write> Sender<S> {
     /// reach the replica in several points, none of which has lost enough to be noticed.
     fn check_after_deletions(&mut self) -> Result<Summary, SendError> {
         let deadline = Instant::now() + DELETION_LIMIT;
-        let mut files_before = count_files(self.protected());
+        let mut before = self.protected().to_vec();
 
         loop {
             let checked = self.scan(Pass::Check, &mut |_| {})?;
-            let files = count_files(&checked.roots);
+            let may_wait = self.outlives_connection() && Instant::now() < deadline;
 
-            let is_shrinking = self.outlives_connection() && (1..files_before).contains(&files);
-            if !is_shrinking || Instant::now() >= deadline {
-                return Ok(checked);
+            match Deletion::between(&before, &checked.roots) {
+                Some(deletion) if may_wait => std::thread::sleep(deletion.quiet_period()),
+                Some(_) | None => return Ok(checked),
             }
-
-            let is_large = files_before - files > LARGE_DELETION_FILES.max(files_before / 50);
-            std::thread::sleep(if is_large {
-                LARGE_DELETION_CHECK_PERIOD
-            } else {
-                DELETION_CHECK_PERIOD
-            });
-            files_before = files;
+            before = checked.roots;
         }
     }
 
@@ -486,10 +482,6 @@ impl<S> fmt::Debug for Sender<S> {
             .field("options", &self.options)
             .finish_non_exhaustive()
     }
-}
-
-fn count_files(roots: &[Root]) -> u64 {
-    roots.iter().map(|it| it.census.files).sum()
 }
 
 fn check_names(volumes: &[Volume]) -> Result<(), SendError> {

@@ -1,7 +1,7 @@
 //! A source that has lost its data does not erase the replica.
 
 use crate::support::mount::Mount;
-use crate::support::{FakePause, GENERATION_FILE, Group, wait_for_tick};
+use crate::support::{Event, FakePause, GENERATION_FILE, Group, wait_for_tick};
 use copier::{Replica, SendError};
 use std::fs;
 
@@ -78,6 +78,8 @@ fn a_deletion_in_batches_does_not_wear_the_replica_down() {
     let mut pause = FakePause(|_| {
         if first.exists() {
             fs::remove_dir_all(&first).unwrap();
+            // New files in another volume must not hide that.
+            (0..50).for_each(|it| group.write(format!("b/upload{it}"), "new"));
         }
         Ok(())
     });
@@ -266,4 +268,36 @@ fn an_emptied_volume_inside_another_one_is_split_off_alone() {
     assert_eq!(fs::read_dir(&files).unwrap().count(), 2);
     assert_eq!(fs::read(files.join("table")).unwrap(), b"many rows");
     assert_eq!(fs::read(files.join("log")).unwrap(), b"old");
+}
+
+#[test]
+fn a_deletion_that_begins_in_the_long_pause_does_not_reach_the_replica() {
+    let group = protected_group();
+    (0..30).for_each(|it| group.write(format!("b/{it}"), "content"));
+    let mut link = group.connect();
+    link.sync(&group);
+    let previous = group.snapshot();
+
+    // A busy file uses up the four short pauses. One file goes during the next, the rest after it.
+    group.write("a/file", "a change");
+    let mut pauses = 0;
+    let mut pause = FakePause(|event| {
+        if event == Event::Freeze {
+            pauses += 1;
+            group.touch_large_file();
+        }
+
+        let deleted = match (pauses, event) {
+            (5, Event::Freeze) => 0..1,
+            (5, Event::Thaw) => 1..30,
+            _ => 0..0,
+        };
+        deleted.for_each(|it| fs::remove_file(group.path(format!("b/{it}"))).unwrap());
+        Ok(())
+    });
+    let synced = link.sender.sync(&mut pause, 0, |_| {});
+
+    assert!(matches!(synced, Err(SendError::Emptied(_))), "{synced:?}");
+    link.close().unwrap();
+    group.stored().assert_equals(&previous);
 }
