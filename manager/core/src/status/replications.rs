@@ -10,6 +10,7 @@ use common::NodeId;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::formats::text::quoted;
 use common::formats::units::{display_age, display_duration};
+use common::volume::PathState;
 use common::volume::VolumeName;
 use common::volume::replication::{PointTime, Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
@@ -307,7 +308,12 @@ fn of_missing_data(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Problem> {
     }
     let newest = *failover::candidates(draft, group).first()?;
 
-    let name = group.name();
+    let would_return = |volume| {
+        draft.reported.volume_state(group.home, volume) == Some(PathState::Missing)
+            && !failover::has_followed_deletion(draft.state, newest.replication, volume)
+    };
+    let name = group.volumes.iter().find(|it| would_return(it))?;
+
     let home = node_name(draft.state, group.home);
     let standby = node_name(draft.state, newest.replication.target);
     let summary = format!("{name} is missing on {home}; {standby} has a standby");

@@ -6,15 +6,16 @@ use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
 use crate::planner::eviction::RECONNECT_WAIT;
 use crate::planner::reported_state::Point;
-use crate::state::kept_copies;
 use crate::state::lookup::{node_name, slot_name};
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::{State, kept_copies};
 use common::formats::units::display_duration;
 use common::task::Task;
-use common::volume::PathState;
+use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
+use common::volume::{PathState, VolumeName};
 use common::{Name, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -91,6 +92,21 @@ pub(crate) fn down_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Times
 pub(crate) fn is_missing_at_home(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
     let is_missing = |it| draft.reported.volume_state(group.home, it) == Some(PathState::Missing);
     group.exists(draft.state) && group.volumes.iter().any(is_missing)
+}
+
+/// Whether the standby lacks a volume too that is missing on its home. Its syncs go on if that was
+/// only a folder inside another volume, of which it has made a kept copy.
+pub(crate) fn has_followed_deletion(
+    state: &State,
+    standby: &Replication,
+    volume: &VolumeName,
+) -> bool {
+    let is_inner = volume_groups::outermost(&standby.volumes).all(|it| it != volume);
+    let mut copies = state.replications_of(volume).filter_map(|it| it.kept);
+
+    is_inner
+        && state.is_up(standby.source)
+        && copies.any(|it| it.reason == KeptReason::Emptied && it.version == standby.version)
 }
 
 /// Returns a service whose tasks would prevent an automatic failover. A job does so only while it

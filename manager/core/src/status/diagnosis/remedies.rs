@@ -2,6 +2,7 @@
 
 use crate::planner::pending_reason::Refusal;
 use crate::planner::previous_writer;
+use crate::planner::replications::failover;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::volume_groups;
@@ -59,10 +60,11 @@ fn use_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
             .is_some_and(|report| report.is_empty)
     };
 
-    if state
-        .replications_of(volume)
-        .any(|it| it.step == ReplicationStep::Standby && !is_empty(it))
-    {
+    if state.replications_of(volume).any(|it| {
+        it.step == ReplicationStep::Standby
+            && !is_empty(it)
+            && !failover::has_followed_deletion(state, it, volume)
+    }) {
         let purpose = "use the standby, which lacks the last changes";
         let volume = volume.to_string();
         return Some(RemedyAction::FailOver { volume }.remedy(purpose));
