@@ -109,8 +109,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                  gives it up"
             ),
             count => format!(
-                "there have been {} losses, each with its own copy: choose one for `skep volume \
-                 kept use` before it expires",
+                "there are {} such copies: choose one for `skep volume kept use` before it expires",
                 count + 1
             ),
         };
