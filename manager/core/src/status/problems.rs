@@ -64,6 +64,12 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     problems.extend(super::floating_addresses::problems(view.state));
     problems.extend(domains::problems(view));
     problems.extend(of_versions(view));
+
+    // The homes only seem to be down, and have newer data than this leader knows of.
+    if problems.iter().any(|it| it.kind == ProblemKind::OldState) {
+        problems.retain(|it| it.kind != ProblemKind::FailoverPossible);
+    }
+
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));
     problems
 }
@@ -121,9 +127,9 @@ fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
             witness.name
         ),
         reason: Some(
-            "start the other managers, or use a newer card or backup. Or else give up those \
-             changes, and then check the homes in `skep volume ls`"
-                .to_owned(),
+            "its own tasks may run with old data. Start the other managers, or use a newer card or \
+             backup. Or else give up those changes, and then run `skep volume update --home` for \
+             each volume that has moved since".to_owned(),
         ),
         command: "skep init --force-new-cluster".to_owned(),
     })
