@@ -496,6 +496,8 @@ impl Leader {
             None => self.reported.forget_node(id),
         }
 
+        self.reported
+            .set_missed_milestones(&state, id, hello.milestone);
         match hello.volumes {
             Some(names) => self.volumes_reported(id, names),
             // The node may have another card now.

@@ -43,6 +43,8 @@ pub struct Hello {
     pub kind: NodeKind,
     pub address: SocketAddr,
     pub digests: Digests,
+    /// The last milestone that the node has seen.
+    pub milestone: Option<Timestamp>,
 }
 
 /// The digests of what an agent has received in earlier sessions. If that is still valid, it is not

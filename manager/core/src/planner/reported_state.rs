@@ -21,6 +21,7 @@ use common::volume::{PathState, VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 #[derive(Debug, Clone, Default)]
 pub struct ReportedState {
@@ -48,6 +49,8 @@ pub struct ReportedState {
     other_writers: BTreeMap<NodeId, Vec<RunningWriter>>,
     /// Why and when a machine with the node's identity was last refused.
     refusals: BTreeMap<NodeId, (SessionRefusal, Timestamp)>,
+    /// The milestones that a node had not seen when it connected.
+    missed_milestones: BTreeMap<NodeId, RangeInclusive<Timestamp>>,
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
@@ -409,6 +412,22 @@ impl ReportedState {
         self.other_writers.get(&node).map_or(&[], Vec::as_slice)
     }
 
+    /// Call this when a node connects, with the last milestone that it has seen.
+    pub fn set_missed_milestones(&mut self, state: &State, node: NodeId, seen: Option<Timestamp>) {
+        let first = Timestamp(seen.map_or(0, |it| it.0.saturating_add(1)));
+        if let Some(last) = state.last_milestone()
+            && first <= last
+        {
+            self.missed_milestones.insert(node, first..=last);
+        }
+    }
+
+    pub(crate) fn has_missed(&self, node: NodeId, milestone: Timestamp) -> bool {
+        self.missed_milestones
+            .get(&node)
+            .is_some_and(|it| it.contains(&milestone))
+    }
+
     pub(crate) fn set_refusal(&mut self, node: NodeId, cause: SessionRefusal, now: Timestamp) {
         self.refusals.insert(node, (cause, now));
     }
@@ -426,6 +445,7 @@ impl ReportedState {
     pub fn forget_node(&mut self, node: NodeId) {
         self.other_writers.remove(&node);
         self.refusals.remove(&node);
+        self.missed_milestones.remove(&node);
         self.up_to_date.remove(&node);
         self.forget_images(node);
         self.forget_volumes(node);

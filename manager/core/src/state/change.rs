@@ -294,6 +294,9 @@ pub enum VolumeChange {
     LeftBehind { task: TaskId, from: NodeId },
     /// A container outside the cluster writes to the kept copy, so that must not expire.
     UsedOutside { volume: VolumeName, node: NodeId },
+    /// The home may have started from an image of its card that is older than the last move. So no
+    /// copy from before must expire.
+    HomeForgotMove { volume: VolumeName },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

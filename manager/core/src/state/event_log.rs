@@ -364,6 +364,8 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             entry(ObjectKind::Volume, "keep", volume)
                 .with(format!("the copy on {node}, which another container uses"))
         }
+        VolumeChange::HomeForgotMove { volume } => entry(ObjectKind::Volume, "keep", volume)
+            .with("all copies, because the home may have started from an old image of its card"),
         VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
     })
 }

@@ -636,6 +636,7 @@ fn report_to_new_leader(
     let node = world.state.node(NodeId(1)).expect("it exists");
     let hello = Box::new(Hello {
         digests: Default::default(),
+        milestone: None,
         description: node.description.clone(),
         images: None,
         volumes: None,

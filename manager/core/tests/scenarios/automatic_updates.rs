@@ -173,6 +173,7 @@ fn sources(mut state: State, wanted: &ImageRef, reported: &NodeImage) -> Vec<Nod
         let node = state.node(id).expect("it exists");
         let hello = Box::new(Hello {
             digests: Default::default(),
+            milestone: None,
             description: node.description.clone(),
             images: Some(vec![reported.clone()]),
             volumes: None,

@@ -35,6 +35,7 @@ fn leader() -> Leader {
     let mut leader = Leader::new(NodeId(2), Arc::new(state), IdGen::from_seed(1), None, now());
     let hello = Hello {
         digests: Default::default(),
+        milestone: None,
         description: NodeDescription::default(),
         images: Some(Vec::new()),
         volumes: Some(BTreeSet::new()),

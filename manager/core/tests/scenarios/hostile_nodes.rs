@@ -17,6 +17,7 @@ fn stored_key(reported: PublicKey) -> Option<PublicKey> {
     let other = node(NodeId(2), "b", "linux/amd64");
     let hello = Hello {
         digests: Default::default(),
+        milestone: None,
         description: NodeDescription {
             public_key: Some(reported),
             ..Default::default()

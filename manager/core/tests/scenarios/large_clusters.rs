@@ -98,6 +98,7 @@ fn connect(leader: &mut Leader, id: u64, digests: Digests) -> Vec<AgentCommand> 
         kind,
         address,
         digests,
+        milestone: None,
     });
     let opened = Input::SessionOpened {
         session: SessionId(id),

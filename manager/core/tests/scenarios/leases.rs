@@ -43,6 +43,7 @@ fn leader() -> Leader {
     let mut leader = Leader::new(NodeId(2), Arc::new(state()), ids, None, at(1_000));
     let hello = Hello {
         digests: Default::default(),
+        milestone: None,
         description: NodeDescription::default(),
         images: Some(Vec::new()),
         volumes: Some(BTreeSet::new()),

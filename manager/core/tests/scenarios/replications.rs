@@ -106,6 +106,7 @@ fn the_copy_from_a_move_expires_only_while_its_timeline_goes_on() {
 
     assert_eq!(kept(""), "a: Moved, expires");
     assert_eq!(kept("advance 200h"), "");
+    assert_eq!(kept("b old-image\nadvance 200h"), "a: Moved, stays");
     assert_eq!(kept("down b\nadvance 200h"), "a: Moved, expires");
     assert_eq!(
         kept("a docker-run data\nplan\nadvance 200h"),

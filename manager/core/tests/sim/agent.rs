@@ -466,6 +466,7 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             if let Some(sent) = sent.filter(|_| lease) {
                 granted(world, node, sent);
             }
+            world.machine_mut(node).milestone = world.log.state().last_milestone();
         }
         AgentCommand::StatusesCommitted(number) => {
             let later = session.unacknowledged.split_off(&(number + 1));

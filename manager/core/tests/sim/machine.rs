@@ -47,6 +47,8 @@ pub(crate) struct Machine {
     pub(crate) hostname: String,
     power: bool,
     pub(crate) is_cut: bool,
+    /// The last one that the agent has stored.
+    pub(crate) milestone: Option<common::Timestamp>,
     pub(crate) membership: Membership,
     /// Of the installed version of skep.
     pub(crate) feature_level: u32,
@@ -71,6 +73,7 @@ impl Machine {
             feature_level,
             power: true,
             is_cut: false,
+            milestone: None,
             membership: Membership::Member,
             engine: Engine::new(images),
             agent: Agent::new(1, AgentStart::FirstSinceBoot),
@@ -141,6 +144,7 @@ impl Machine {
     pub(crate) fn hello(&self) -> Hello {
         Hello {
             digests: self.agent.digests(),
+            milestone: self.milestone,
             description: self.description(),
             images: self
                 .agent

@@ -6,6 +6,7 @@
 
 use super::standbys::is_in_sync;
 use crate::planner::draft::Draft;
+use crate::state::change::{Change, VolumeChange};
 use crate::state::kept_copies::KeptCopy;
 use crate::state::replications::ReplicationChange;
 use common::Timestamp;
@@ -107,7 +108,12 @@ pub(super) fn remove_expired(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     let all = draft.state.kept_copies();
     let mut times = Vec::new();
 
-    for copy in &all {
+    let doubtful = forgotten_moves(draft, &all);
+    for volume in doubtful.iter().cloned() {
+        draft.push(Change::Volume(VolumeChange::HomeForgotMove { volume }));
+    }
+
+    for copy in all.iter().filter(|it| it.volumes.is_disjoint(&doubtful)) {
         match fate(draft, &all, copy) {
             Fate::Stays => continue,
             Fate::Expires(at) if at > draft.now.at => {
@@ -127,6 +133,27 @@ pub(super) fn remove_expired(draft: &mut Draft<'_>) -> Vec<Timestamp> {
         }
     }
     times
+}
+
+/// Returns the volumes whose home does not remember the move that has brought them there. Without a
+/// standby that has synced since, nothing else shows that it has started from an old image.
+fn forgotten_moves(draft: &Draft<'_>, all: &[KeptCopy<'_>]) -> BTreeSet<VolumeName> {
+    let mut volumes = BTreeSet::new();
+    for copy in all
+        .iter()
+        .filter(|it| it.kept.reason == KeptReason::Moved && it.is_ancestor(draft.state))
+    {
+        volumes.extend(copy.volumes.iter().cloned());
+    }
+
+    let is_forgotten = |name: &VolumeName| {
+        let volume = draft.state.volume(name)?;
+        let home = volume.home_node()?;
+        let arrived_at = volume.holders.get(&home)?.since.at;
+        Some(draft.reported.has_missed(home, arrived_at))
+    };
+    volumes.retain(|it| is_forgotten(it) == Some(true));
+    volumes
 }
 
 /// Removes a standby that no policy asks for, unless it may have more than its home.

@@ -84,7 +84,9 @@ impl World {
                     self.state.node(*node).expect("a node").name
                 )
             }
-            Change::Volume(VolumeChange::UsedOutside { volume, .. }) => format!("keep {volume}"),
+            Change::Volume(
+                VolumeChange::UsedOutside { volume, .. } | VolumeChange::HomeForgotMove { volume },
+            ) => format!("keep {volume}"),
             Change::Volume(VolumeChange::LeftBehind { task, from }) => {
                 let from = &self.state.node(*from).expect("a node").name;
                 format!(

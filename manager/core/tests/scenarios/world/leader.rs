@@ -244,6 +244,7 @@ impl World {
         if is_new {
             let hello = Box::new(Hello {
                 digests: Default::default(),
+                milestone: None,
                 description: description(),
                 images: Some(vec![common::image::NodeImage::named(
                     "docker.io/library/web:1",

@@ -8,6 +8,7 @@
 //! standby data manual      also: auto, off, and reset, which removes the policy
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
+//! b old-image              the node connects, and remembers no milestone
 //! a docker-run data        a container outside the cluster writes to the volume
 //! kept                     prints the kept copies, and whether they expire
 //! use-kept                 continues with the oldest kept copy
@@ -55,6 +56,11 @@ impl World {
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
             [node, outcome @ ("synced" | "refused" | "cut-off")] => {
                 self.report_copies(node, outcome)
+            }
+            [node, "old-image"] => {
+                let node = self.node(node).id;
+                self.reported.set_missed_milestones(&self.state, node, None);
+                self.planner.on_volumes_reported(node);
             }
             [node, "installed"] => self.report_installations(node),
             [node, "docker-run", volume] => self.report_other_writer(node, volume),

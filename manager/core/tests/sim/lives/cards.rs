@@ -37,6 +37,8 @@ pub(super) struct Card {
     pub(super) places: BTreeMap<VolumeName, Data>,
     pub(super) copies: BTreeMap<ReplicationId, Copy>,
     pub(super) fault: Option<DiskFault>,
+    /// In an image, the machine's milestone at that time.
+    pub(super) milestone: Option<common::Timestamp>,
     /// The paths that the engine does not see while the disk is missing.
     pub(super) unmounted: BTreeSet<String>,
     /// How often the node has sent to each copy.

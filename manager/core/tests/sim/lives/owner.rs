@@ -71,6 +71,9 @@ impl Life {
             Step::SaveImages => {
                 self.tell("# the owner makes images of all cards".to_owned());
                 self.images.clone_from(&self.cards);
+                for (node, image) in &mut self.images {
+                    image.milestone = self.world.machine(*node).milestone;
+                }
             }
             Step::OldImage(on) => {
                 let node = self.node(on);
@@ -448,6 +451,7 @@ impl Life {
         *self.card(node) = Card::default();
         self.excuse_what_is_gone();
 
+        self.world.machine_mut(node).milestone = card.milestone;
         *self.card(node) = card;
         self.repair_disk(node);
         self.run_for(5);

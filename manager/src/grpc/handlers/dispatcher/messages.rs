@@ -41,6 +41,7 @@ pub(super) fn read_hello(message: v1::AgentMessage) -> Reply<Hello> {
         images: images.filter(|it| !it.is_empty()),
         volumes: hello.volumes.map(read_volumes),
         kind,
+        milestone: hello.milestone.map(Timestamp),
         digests: Digests {
             peers: hello.peers_digest,
             assignments: hello.assignments_digest,
