@@ -113,6 +113,12 @@ pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     if !copy.is_ancestor(state) || !copy.volumes.iter().all(has_home) {
         risks.push("it may have data that is nowhere else".to_owned());
     }
+    for inner in state.kept_copies().iter().filter(|it| copy.may_contain(it)) {
+        risks.push(format!(
+            "it may contain {}, which then goes too",
+            describe(draft, inner)
+        ));
+    }
     for path in copy.paths_in_place() {
         risks.push(format!(
             "the files in {} stay: skep only forgets them",

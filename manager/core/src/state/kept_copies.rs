@@ -4,9 +4,9 @@
 //! as on a former home, it is a holder of the volume. Otherwise it is a replication that no longer
 //! syncs. Users and the planner see both as a [`KeptCopy`].
 
-use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::replications::ReplicationChange;
+use crate::state::{State, homes};
 use common::volume::kept::{Kept, KeptReason};
 use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, VolumeOptions};
@@ -39,6 +39,26 @@ impl KeptCopy<'_> {
         self.volumes
             .iter()
             .filter(|it| self.replication.is_none() && it.kind() != VolumeKind::Named)
+    }
+
+    /// Whether `other` may be a folder in this copy. A bind mount is set aside beside its path, so
+    /// the copy of an inner one goes along when the outer one is set aside.
+    pub(crate) fn may_contain(&self, other: &KeptCopy<'_>) -> bool {
+        let (Some(outer), Some(inner)) = (self.replication, other.replication) else {
+            return false;
+        };
+        let is_inside = |path| {
+            !inner.volumes.contains(path)
+                && inner
+                    .volumes
+                    .iter()
+                    .any(|it| homes::contains_path(path, it))
+        };
+
+        outer.is_set_aside
+            && inner.is_set_aside
+            && self.node == other.node
+            && outer.volumes.iter().any(is_inside)
     }
 
     /// Returns the changes that delete it.

@@ -47,6 +47,9 @@ pub(crate) fn fate(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>)
             return if had_data { Fate::Stays } else { Fate::Empty };
         }
     }
+    if all.iter().any(|it| copy.may_contain(it)) {
+        return Fate::Stays;
+    }
     if copy.kept.reason == KeptReason::Emptied {
         return fate_of_emptied(draft, all, copy);
     }
