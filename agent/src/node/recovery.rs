@@ -136,8 +136,6 @@ where
         if !request.manager.is_empty() {
             let manager = address::resolve(&address::with_port(&request.manager)).await?;
             record.managers.insert(0, manager.to_string());
-            // The user has chosen this manager, however old its state is.
-            record.membership_version = None;
         }
         self.record.save(&record)?;
 
