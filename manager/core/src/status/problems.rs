@@ -115,7 +115,7 @@ fn of_quorum(quorum: Quorum) -> Option<Problem> {
 
 fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
     let witness = view.state.nodes().find(|it| {
-        it.status.state.is_down()
+        !view.reported.is_up_to_date(it.id)
             && view.reported.refusal(it.id, view.now.at) == Some(SessionRefusal::NewerHistory)
     })?;
 
