@@ -73,7 +73,7 @@ fn size_bytes(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>) -> O
 }
 
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
-    if view.state.replications().next().is_none() {
+    if view.state.volumes().next().is_none() {
         return Vec::new();
     }
 
@@ -151,6 +151,12 @@ fn describe_loss(
         return Some("has gone back to older data, as after a start from an old image of a card");
     }
 
+    if may_be_newer_than_home(view, all, copy) {
+        return Some(
+            "may have gone back to older data, as its home does not remember the last move",
+        );
+    }
+
     // The user has chosen other data since.
     let is_answer = |it: &KeptCopy<'_>| {
         matches!(
@@ -180,4 +186,21 @@ fn describe_loss(
     };
     let is_news = view.now.at < kept.since + EMPTIED_SHOWN_FOR && !all.iter().any(is_precedent);
     (kept.reason == KeptReason::Emptied && is_news).then_some("was emptied or mostly replaced")
+}
+
+/// Whether the copy is what the last move has left, and the home may be from before that move. A
+/// later copy is better evidence.
+fn may_be_newer_than_home(
+    view: ClusterView<'_>,
+    all: &[KeptCopy<'_>],
+    copy: &KeptCopy<'_>,
+) -> bool {
+    let name = main_volume(&copy.volumes);
+    let is_later =
+        |it: &KeptCopy<'_>| it.volumes.contains(name) && it.kept.version > copy.kept.version;
+
+    copy.kept.reason == KeptReason::Moved
+        && copy.replication.is_none()
+        && !all.iter().any(is_later)
+        && view.with_draft(|it| removal::has_home_forgotten(it, name))
 }

@@ -189,3 +189,12 @@ fn the_standby_of_a_dead_home_cannot_be_removed() {
     assert!(removal("plan").contains("asks: this deletes the standby of data on b"));
     assert!(removal("down a\nplan").contains("may be all that is left"));
 }
+
+#[test]
+fn a_home_that_has_forgotten_its_move_is_an_alarm_until_the_owner_chooses() {
+    let alarm = |commands| output_after("", &format!("{MOVED}\n{commands}\nplan\nlosses"));
+
+    assert_eq!(alarm(""), "");
+    assert!(alarm("b old-image").contains("may have gone back to older data"));
+    assert_eq!(alarm("b old-image\nplan\nuse-kept"), "");
+}

@@ -149,14 +149,20 @@ fn forgotten_moves(draft: &Draft<'_>, all: &[KeptCopy<'_>]) -> BTreeSet<VolumeNa
         volumes.extend(copy.volumes.iter().cloned());
     }
 
-    let is_forgotten = |name: &VolumeName| {
-        let volume = draft.state.volume(name)?;
-        let home = volume.home_node()?;
-        let arrived_at = volume.holders.get(&home)?.since.at;
-        Some(draft.reported.has_missed(home, arrived_at))
-    };
-    volumes.retain(|it| is_forgotten(it) == Some(true));
+    volumes.retain(|it| has_home_forgotten(draft, it));
     volumes
+}
+
+/// Whether the home has connected without the memory of becoming the home.
+pub(crate) fn has_home_forgotten(draft: &Draft<'_>, name: &VolumeName) -> bool {
+    let Some(home) = draft.state.home(name) else {
+        return false;
+    };
+    let holder = draft
+        .state
+        .volume(name)
+        .and_then(|it| it.holders.get(&home));
+    holder.is_some_and(|it| draft.reported.has_missed(home, it.since.at))
 }
 
 /// Removes a standby that no policy asks for, unless it may have more than its home.
