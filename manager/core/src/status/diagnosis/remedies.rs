@@ -534,11 +534,10 @@ impl Remedies<'_> {
         Some(self.update("reserve only what is free", &flags.join(" ")))
     }
 
-    /// Returns the number of tasks that do not run. It is at least 1, so callers can divide by it.
+    /// Returns the number of tasks without a node. It is at least 1, so callers can divide by it.
     fn missing(&self) -> u32 {
-        self.status
-            .desired
-            .saturating_sub(self.status.running)
-            .max(1)
+        let tasks = self.view.state.tasks_of(self.service.id);
+        let unplaced = tasks.filter(|it| it.is_live() && it.placement.node().is_none());
+        (unplaced.count() as u32).max(1)
     }
 }
