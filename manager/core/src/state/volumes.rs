@@ -378,6 +378,11 @@ impl State {
             .filter(|it| it.is_live());
         for task in tasks.cloned().collect::<Vec<_>>() {
             self.record_writer(&task);
+            if let Some(node) = task.placement.node()
+                && task.ran.is_some()
+            {
+                self.record_start(&task, node);
+            }
         }
         Ok(())
     }

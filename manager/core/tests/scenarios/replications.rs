@@ -198,3 +198,9 @@ fn a_home_that_has_forgotten_its_move_is_an_alarm_until_the_owner_chooses() {
     assert!(alarm("b old-image").contains("may have gone back to older data"));
     assert_eq!(alarm("b old-image\nplan\nuse-kept"), "");
 }
+
+#[test]
+fn data_that_was_forgotten_while_its_task_ran_still_becomes_a_kept_copy() {
+    let kept = output_after("", "forget-volume data\nset-home data b\nkept");
+    assert_eq!(kept, "a: HomeChanged, stays");
+}
