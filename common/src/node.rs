@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// How often an agent sends a heartbeat to the leader. Large clusters use a multiple.
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
-/// A machine that was refused as the clone of a node says so often that it is still on.
+/// How often a refused clone of a node contacts the leader, so that `skep status` can report it.
 pub const CLONE_HELLO_PERIOD: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 const REWRITTEN_FILES_MAX: u64 = 8;
 /// Below this size, it is usual that a state doubles.
 const SMALL_BYTES: u64 = 64 << 10;
-/// Less is no state, but a file with which a new database tests its folder.
+/// Growth from less than this is no loss: MariaDB writes a tiny test file before its first tables.
 const STATE_BYTES_MIN: u64 = 512;
 
 /// A count of the files in a volume. Folders do not count.

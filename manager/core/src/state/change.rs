@@ -294,8 +294,8 @@ pub enum VolumeChange {
     LeftBehind { task: TaskId, from: NodeId },
     /// A container outside the cluster writes to the kept copy, so that must not expire.
     UsedOutside { volume: VolumeName, node: NodeId },
-    /// The home may have started from an image of its card that is older than the last move. So no
-    /// copy from before must expire.
+    /// The home may have started from an image of its card that is older than the last move. So the
+    /// copies from before no longer expire.
     HomeForgotMove { volume: VolumeName },
 }
 

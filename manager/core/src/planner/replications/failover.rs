@@ -94,8 +94,8 @@ pub(crate) fn is_missing_at_home(draft: &Draft<'_>, group: &VolumeGroup) -> bool
     group.exists(draft.state) && group.volumes.iter().any(is_missing)
 }
 
-/// Whether the standby lacks a volume too that is missing on its home. Its syncs go on if that was
-/// only a folder inside another volume, of which it has made a kept copy.
+/// Whether a folder that was deleted on the home is gone from the standby too. For example, the
+/// standby of `/srv` makes a kept copy of a deleted `/srv/db`, and then syncs without it.
 pub(crate) fn has_followed_deletion(
     state: &State,
     standby: &Replication,

@@ -29,7 +29,7 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
                 .is_some_and(|first| group.volumes.contains(first))
     };
     for replication in group.replications(state).filter(is_regrouped) {
-        // The move of another of its groups may keep it in this plan.
+        // A move that ends in this plan turns the standby into a kept copy itself.
         let is_at_rest = replication
             .volumes
             .iter()
