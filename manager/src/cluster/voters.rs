@@ -139,6 +139,14 @@ pub(super) async fn register_as_learner(cluster: ClusterHandle, bootstrap_manage
         addresses.extend(bootstrap_managers.iter().cloned());
         addresses.append(&mut leaders);
 
+        // It may have been demoted or removed since.
+        let last_leader = *raft_node.last_leader.borrow();
+        if let Some((member, address)) = last_leader
+            && is_raft_peer(&cluster, &member)
+        {
+            addresses.insert(address.to_string());
+        }
+
         let answers = join_all(addresses.iter().map(|it| request_add_learner(&cluster, it))).await;
         leaders.extend(answers.into_iter().filter_map(|it| it.ok()?));
         tokio::time::sleep(ADD_LEARNER_RETRY).await;

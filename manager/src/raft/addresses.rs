@@ -73,6 +73,20 @@ impl Addresses {
 }
 
 impl ChannelPool {
+    /// Makes a request that names the address of this manager. The receiver may have started from
+    /// an image of its card that is older than all of today's managers.
+    pub(super) fn with_own_address<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+
+        let own = self.addresses.in_state(self.credentials.current().node);
+        if let Some(address) = own.and_then(|it| it.to_string().parse().ok()) {
+            request
+                .metadata_mut()
+                .insert(proto::metadata::LEADER, address);
+        }
+        request
+    }
+
     /// Searches for unreachable managers, on the local network and at the addresses in `hints`.
     pub(crate) async fn find_moved_managers(self, hints: Vec<String>) {
         let unreachable = &self.addresses.unreachable;

@@ -19,7 +19,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::net::SocketAddr;
+
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -313,21 +313,6 @@ impl RaftNode {
         }
     }
 
-    fn own_address(&self) -> Option<SocketAddr> {
-        let id = self.id();
-        let membership = self
-            .raft
-            .metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
-        Some(
-            self.channels
-                .addresses
-                .of(id.node, membership.get_node(&id)?.address),
-        )
-    }
-
     /// Sends heartbeats to one peer, until a response is late or the heartbeats end.
     fn open_stream(&self, tasks: &Scope, node: NodeId, peer: Peer, term: u64) -> HeartbeatStream {
         let ended = CancellationToken::new();
@@ -366,13 +351,9 @@ async fn exchange(
     let call = async {
         let mut client = raft_node.channels.raft(node, peer.address).await.ok()?;
 
-        // An old image of the peer's card may not have this manager in its state.
-        let mut request = tonic::Request::new(ReceiverStream::new(heartbeats));
-        let address = raft_node.own_address()?.to_string().parse().ok()?;
-        request
-            .metadata_mut()
-            .insert(proto::metadata::LEADER, address);
-
+        let request = raft_node
+            .channels
+            .with_own_address(ReceiverStream::new(heartbeats));
         let response = client.heartbeats(request).await;
         Some(response.ok()?.into_inner())
     };

@@ -80,7 +80,7 @@ impl Connection {
                 .raft(self.target.node, self.peer.address)
                 .await?;
             let answer = match kind {
-                RequestKind::Append => client.append(message).await,
+                RequestKind::Append => client.append(self.channels.with_own_address(message)).await,
                 RequestKind::PreVote => client.pre_vote(message).await,
                 RequestKind::Vote => client.vote(message).await,
                 RequestKind::TransferLeadership => client.transfer_leadership(message).await,

@@ -19,6 +19,7 @@ use openraft::{Config, ServerState, SnapshotPolicy};
 use proto::v1;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
+use runtime::tls::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
@@ -83,6 +84,8 @@ pub struct RaftNode {
     pub(super) acknowledgements: Acknowledgements,
     /// The nodes that seem to have a newer membership, and have not been asked yet.
     pub(super) witnesses: watch::Sender<BTreeSet<SocketAddr>>,
+    /// Who has last called as the leader. The state of an old image may lack that manager.
+    pub(crate) last_leader: watch::Sender<Option<(Member, SocketAddr)>>,
     /// The address of a manager that continues the cluster without this log.
     pub(super) outdated_by: watch::Sender<Option<String>>,
 }
@@ -147,6 +150,7 @@ impl RaftNode {
             clock,
             acknowledgements,
             witnesses: watch::Sender::default(),
+            last_leader: watch::Sender::default(),
             outdated_by: watch::Sender::default(),
         };
 

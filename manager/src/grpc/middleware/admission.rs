@@ -17,6 +17,7 @@ use proto::metadata::{CALLER, LEADER};
 use runtime::autolock;
 use runtime::net::{Client, user_name};
 use runtime::tls::{Caller, Member};
+use std::net::SocketAddr;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -97,15 +98,18 @@ pub(super) async fn admit(
     }
 
     let raft_node = cluster.raft_node();
+    if rule.access == Access::Managers
+        && let Caller::Member(member) = caller
+        && let Some(address) = leader_address(request.headers())
+    {
+        raft_node.last_leader.send_replace(Some((*member, address)));
+    }
+
     let leads = raft_node.leads();
     if leads && rule.access != Access::Unauthenticated && is_unknown_node(&state, caller) {
         // This manager may be an old image, from before the caller has joined.
         if has_manager_certificate(caller) {
-            let address = request
-                .headers()
-                .get(LEADER)
-                .and_then(|it| it.to_str().ok()?.parse().ok());
-            raft_node.suspect_newer_membership(address);
+            raft_node.suspect_newer_membership(leader_address(request.headers()));
         }
         return Err(Status::permission_denied(UNKNOWN_NODE));
     }
@@ -191,6 +195,11 @@ fn is_read_only(state: &State, caller: &Caller) -> bool {
         return false;
     };
     state.operator(*id).is_some_and(|(_, it)| it.is_read_only)
+}
+
+/// A leader names its address in its heartbeats and appends.
+fn leader_address(headers: &HeaderMap) -> Option<SocketAddr> {
+    headers.get(LEADER)?.to_str().ok()?.parse().ok()
 }
 
 fn has_manager_certificate(caller: &Caller) -> bool {

@@ -110,6 +110,21 @@ async fn one_of_two_managers_recovers_from_lost_entries() {
     owner.wait_until_whole().await;
 }
 
+#[tokio::test]
+async fn an_old_image_finds_the_cluster_although_it_knows_none_of_its_managers() {
+    let steps = [
+        Step::JoinAsManager(1),
+        Step::SaveImage(1),
+        Step::JoinAsManager(2),
+        Step::JoinAsManager(3),
+        Step::Demote(0),
+        // Another manager leads from here on, and notices the lost entries.
+        Step::Crash(1),
+        Step::OldImage(1),
+    ];
+    live(SnapshotThreshold::default(), &steps).await;
+}
+
 async fn replace_each_card(threshold: SnapshotThreshold) {
     let mut steps = GROWTH.to_vec();
     for board in 0..3 {
