@@ -69,9 +69,11 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
     let wait = wait_on(node, service, task)?;
 
     // A user has chosen how long the failover of a volume waits, or has given it another home.
+    // One plan can both stop a task for a move, and give that move up.
     let volumes = homes::volumes_of_task(after, task);
     let is_leaving = volumes.iter().any(|it| {
-        after.stopping_replication(&it.name).is_some()
+        before.stopping_replication(&it.name).is_some()
+            || after.stopping_replication(&it.name).is_some()
             || after
                 .home(&it.name)
                 .is_some_and(|home| it.tie == homes::Tie::Home && home != node.id)
