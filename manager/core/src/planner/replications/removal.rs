@@ -50,7 +50,7 @@ pub(crate) fn fate(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>)
     if all.iter().any(|it| copy.may_contain(it)) {
         return Fate::Stays;
     }
-    if copy.kept.reason == KeptReason::Emptied {
+    if copy.kept.reason == KeptReason::Emptied && is_replica(copy) {
         return fate_of_emptied(draft, all, copy);
     }
 
