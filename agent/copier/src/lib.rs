@@ -16,7 +16,7 @@ mod replica;
 mod sender;
 mod xattrs;
 
-pub use census::{Census, Recount};
+pub use census::{Census, FileTimes, Recount};
 pub use export::{ExportError, Exported, export, write_names};
 pub use format::FormatError;
 pub use format::connection::ConnectionError;

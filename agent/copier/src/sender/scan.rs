@@ -220,9 +220,8 @@ impl<'a> Scan<'a> {
         let Some(kind) = self.scan_content(found, stamp)? else {
             return Ok(None);
         };
-        if !matches!(kind, Kind::Folder(_)) {
-            self.recount
-                .add_file(files::stored_bytes(&status), source::created_nanos(&status));
+        if self.depth > 0 {
+            count(&mut self.recount, &status);
         }
 
         let entry = Entry {
@@ -404,5 +403,15 @@ impl Pass {
             Self::List | Self::Check | Self::Copy => true,
             Self::Paused { .. } | Self::Stopped => false,
         }
+    }
+}
+
+fn count(recount: &mut Recount, status: &Statx) {
+    let times = source::times(status);
+
+    if source::file_type(status) == FileType::Directory {
+        recount.add_folder(times.created_nanos);
+    } else {
+        recount.add_file(files::stored_bytes(status), times);
     }
 }

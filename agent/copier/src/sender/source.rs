@@ -5,6 +5,7 @@
 //! reading only once it is certain to be a regular one.
 
 use super::error::SendError;
+use crate::FileTimes;
 use crate::format::entry::{Origin, Timestamp};
 use crate::xattrs;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags};
@@ -189,11 +190,18 @@ pub(super) fn open_listed(
     opened.map(File::from)
 }
 
-pub(super) fn created_nanos(status: &Statx) -> i64 {
+pub(super) fn times(status: &Statx) -> FileTimes {
+    FileTimes {
+        created_nanos: nanos(created(status)),
+        modified_nanos: nanos(timestamp(&status.stx_mtime)),
+    }
+}
+
+fn nanos(time: Timestamp) -> i64 {
     let Timestamp {
         seconds,
         nanoseconds,
-    } = created(status);
+    } = time;
     seconds
         .saturating_mul(1_000_000_000)
         .saturating_add(nanoseconds.into())

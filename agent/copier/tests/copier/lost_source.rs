@@ -56,6 +56,43 @@ fn a_lost_volume_is_refused() {
 }
 
 #[test]
+fn a_new_database_of_the_same_size_is_refused_but_a_new_dump_is_not() {
+    const FILE: &str = "a/folder/state";
+
+    for (case, is_edited, is_folder_deleted, is_refused) in [
+        ("a dump of Redis", false, false, false),
+        ("a database that was in use", true, false, true),
+        ("a database with its folder", false, true, true),
+    ] {
+        let group = protected_group();
+        group.write(FILE, "old rows");
+        if is_edited {
+            let file = fs::File::open(group.path(FILE)).unwrap();
+            let created = file.metadata().unwrap().modified().unwrap();
+            file.set_modified(created + std::time::Duration::from_secs(60))
+                .unwrap();
+        }
+        let mut link = group.connect();
+        link.sync(&group);
+
+        wait_for_tick();
+        fs::remove_file(group.path(FILE)).unwrap();
+        if is_folder_deleted {
+            fs::remove_dir(group.path("a/folder")).unwrap();
+        }
+        group.write(FILE, "new rows");
+
+        let synced = link.try_sync();
+        assert_eq!(
+            matches!(synced, Err(SendError::Emptied(_))),
+            is_refused,
+            "{case}"
+        );
+        link.close().unwrap();
+    }
+}
+
+#[test]
 fn a_deletion_in_batches_does_not_wear_the_replica_down() {
     let group = protected_group();
     for number in 0..100 {

@@ -1,9 +1,8 @@
 //! Counts the files of a volume that is a folder inside another one.
 
-use super::files;
 use crate::Recount;
 use crate::format::entry::{Entry, InnerVolume, Kind, Root};
-use crate::sender::source::{self, Volume};
+use crate::sender::source::Volume;
 use rustix::fs::Statx;
 use serde_bytes::ByteBuf;
 use std::path::Path;
@@ -37,9 +36,8 @@ impl InnerCount {
                 name: ByteBuf::from(self.volume.name.as_bytes()),
                 ..entry.clone()
             });
-        } else if !is_folder && path.starts_with(&self.volume.path) {
-            self.recount
-                .add_file(files::stored_bytes(status), source::created_nanos(status));
+        } else if path.starts_with(&self.volume.path) {
+            super::count(&mut self.recount, status);
         }
     }
 

@@ -12,7 +12,7 @@ use common::volume::replication::{
 };
 use common::volume::{VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, WallTime};
-use copier::{Census, Recount};
+use copier::{Census, FileTimes, Recount};
 use manager_core::leader::{Input, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -78,7 +78,7 @@ fn recount(data: Option<&Data>, before: Census) -> Recount {
         for _ in 0..FILES {
             recount.add_file(
                 EMPTY_FILE_BYTES + data.rows.len() as u64,
-                data.created_at as i64,
+                FileTimes::at(data.created_at as i64),
             );
         }
     }
@@ -418,7 +418,8 @@ impl Life {
 
             if let Some(in_the_way) = places.remove(name) {
                 let aside = name.kept_as(order.id.of_set_aside());
-                places.insert(aside.clone(), in_the_way);
+                let earlier = places.insert(aside.clone(), in_the_way);
+                assert!(earlier.is_none(), "{aside} is from an earlier installation");
                 copy.installation.set_aside.insert(name.clone());
                 created.push(aside);
             }
