@@ -38,6 +38,7 @@ string_enum! {
         Emptied = "from before the volume was emptied or replaced",
         WentBack = "from before the home went back to older data",
         Found = "found on another node than the home",
+        Recovered = "found after a recovery of the cluster, and may be newer",
     }
 }
 

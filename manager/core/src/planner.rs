@@ -327,6 +327,7 @@ impl Planner {
             volumes::record_reported_volumes(&mut draft, node);
         }
         volumes::inspect_paths_of_former_members(&mut draft);
+        volumes::search_after_recovery(&mut draft);
 
         let mut waiting = scheduler::place(&mut draft, &replacements);
         self.homes_changed = draft.has_new_homes();

@@ -26,6 +26,7 @@ pub mod operators;
 pub mod outcome;
 pub(crate) mod ports;
 pub mod rebalancing;
+mod recovery;
 pub mod registries;
 pub mod replications;
 pub mod schedule;
@@ -103,6 +104,7 @@ pub struct Tables {
     pub(crate) accepted_writers: Arc<BTreeMap<Name, BTreeSet<String>>>,
     pub(crate) events: EventLog,
     pub(crate) milestones: Arc<BTreeSet<Timestamp>>,
+    pub(crate) recovery: Option<Arc<recovery::Recovery>>,
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
     /// The latest deployment of each stack.
     pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,

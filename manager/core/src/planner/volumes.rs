@@ -104,6 +104,35 @@ pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
     }
 }
 
+/// Records the volumes that may have moved to a node in the time that a recovered state lacks.
+pub(crate) fn search_after_recovery(draft: &mut Draft<'_>) {
+    let state = draft.state;
+
+    for node in state
+        .nodes_to_search()
+        .into_iter()
+        .filter(|it| state.is_up(*it))
+    {
+        let mut found = BTreeSet::new();
+        let mut has_reported_all = true;
+
+        for volume in state.volumes_to_search(node) {
+            draft.inspect(&volume);
+            match draft.reported.volume_state(node, &volume) {
+                Some(PathState::Content) => {
+                    found.insert(volume);
+                }
+                Some(PathState::Empty | PathState::Missing) => {}
+                None => has_reported_all = false,
+            }
+        }
+
+        if has_reported_all {
+            draft.push(Change::Volume(VolumeChange::Searched { node, found }));
+        }
+    }
+}
+
 /// Returns the named volumes that the node has and its tasks mount, but that the state does not
 /// show there.
 fn created_by_tasks(draft: &Draft<'_>, node: NodeId) -> BTreeSet<VolumeName> {

@@ -76,11 +76,13 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
 
     if state.volumes().any(|it| it.home.is_some()) {
         summary.push(
-            "A volume that has moved since starts on its former home, with older data. Give it its \
-             new home again with `skep volume update --home`.".to_owned(),);
+            "A volume that has moved since starts on its former home, with older data. `skep \
+             status` then names its copies on other nodes."
+                .to_owned(),
+        );
         summary.push(
-            "Copies that were kept since are no longer listed, but stay on their nodes: see `skep \
-             volume export` and `docker volume ls` there."
+            "Other copies that were kept since are no longer listed, but stay on their nodes: see \
+             `skep volume export` and `docker volume ls` there."
                 .to_owned(),
         );
     }
@@ -94,7 +96,7 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
     });
 
     let mut state = state.dry_run(changes)?;
-    state.keep_all_copies();
+    state.record_recovery();
 
     Ok(Recovered {
         state,

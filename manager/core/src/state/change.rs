@@ -297,6 +297,11 @@ pub enum VolumeChange {
     /// The home may have started from an image of its card that is older than the last move. So the
     /// copies from before no longer expire.
     HomeForgotMove { volume: VolumeName },
+    /// After a recovery of the cluster, the node has these volumes, whose homes are elsewhere.
+    Searched {
+        node: NodeId,
+        found: BTreeSet<VolumeName>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

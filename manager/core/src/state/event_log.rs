@@ -22,6 +22,7 @@ use common::service::update::{UpdateFailure, UpdateState};
 use common::service::{Mode, ServiceSpec};
 use common::task::Failure;
 use common::time::calendar::rfc3339;
+use common::volume::kept::KeptReason;
 use common::volume::replication::ReplicationStep;
 use common::volume::standby::StandbyPolicy;
 use common::{Name, NetworkId, NodeId, ServiceId, TaskId, Version};
@@ -366,6 +367,11 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
         }
         VolumeChange::HomeForgotMove { volume } => entry(ObjectKind::Volume, "keep", volume)
             .with("all copies, because the home may have started from an old image of its card"),
+        VolumeChange::Searched { node, found } => {
+            let node = lookup::node_name(state, *node);
+            entry(ObjectKind::Volume, "keep", found.first()?)
+                .with(format!("the copy on {node}, {}", KeptReason::Recovered))
+        }
         VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
     })
 }

@@ -191,24 +191,6 @@ impl State {
         self.keep_standbys(name, reason);
     }
 
-    /// Call this for a recovered state, which may be old. A volume may have moved since, so any
-    /// copy may be its newest data.
-    pub(crate) fn keep_all_copies(&mut self) {
-        let names: Vec<VolumeName> = self.volumes().map(|it| it.name.clone()).collect();
-
-        for name in &names {
-            self.start_timeline(name);
-
-            let holders = self
-                .volume_mut(name)
-                .into_iter()
-                .flat_map(|it| it.holders.values_mut());
-            for holder in holders.filter(|it| it.phase == VolumeHolderPhase::Leaving) {
-                holder.phase = VolumeHolderPhase::Kept;
-            }
-        }
-    }
-
     /// Records that the node has data in the volume's place, and whether that is a kept copy.
     pub(super) fn set_kept_in_place(
         &mut self,

@@ -228,6 +228,7 @@ impl State {
             }
             VolumeChange::UsedOutside { volume, node } => self.record_use(volume, *node),
             VolumeChange::HomeForgotMove { volume } => self.start_timeline(volume),
+            VolumeChange::Searched { node, found } => self.record_search(*node, found)?,
             VolumeChange::LeftBehind { .. } => {}
         }
 

@@ -83,6 +83,15 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let mut subjects = BTreeSet::new();
     let mut problems = Vec::new();
 
+    for copy in all
+        .iter()
+        .filter(|it| it.kept.reason == KeptReason::Recovered)
+    {
+        if subjects.insert(main_volume(&copy.volumes)) {
+            problems.push(found_after_recovery(view, copy));
+        }
+    }
+
     // After several losses in a row, the first copy is the one with the real data.
     for copy in &all {
         let Some(what) = describe_loss(view, &all, copy) else {
@@ -138,6 +147,26 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         });
     }
     problems
+}
+
+/// The problem lasts until a user has used or removed the copy.
+fn found_after_recovery(view: ClusterView<'_>, copy: &KeptCopy<'_>) -> Problem {
+    let name = main_volume(&copy.volumes);
+    let node = node_of(view.state, copy);
+    let id = copy.kept.id;
+
+    Problem {
+        kind: ProblemKind::DataLost,
+        subject: name.to_string(),
+        summary: format!(
+            "{name} may have old data since the recovery of the cluster, because {node} has it too"
+        ),
+        reason: Some(format!(
+            "if it was on {node} before the recovery, run `skep volume kept use {id}`. Otherwise \
+             check the data in use, and then run `skep volume kept rm {id}`"
+        )),
+        command: format!("skep volume kept ls {}", quoted(name)),
+    }
 }
 
 /// Returns `None` unless the copy has saved from a loss of which a user should know.

@@ -204,3 +204,19 @@ fn data_that_was_forgotten_while_its_task_ran_still_becomes_a_kept_copy() {
     let kept = output_after("", "forget-volume data\nset-home data b\nkept");
     assert_eq!(kept, "a: HomeChanged, stays");
 }
+
+#[test]
+fn a_volume_that_may_have_moved_before_a_recovery_is_a_problem_until_a_user_decides() {
+    let after =
+        |commands: &str| output_after("", &format!("backup setup\nrestore-cluster\n{commands}"));
+
+    assert_eq!(after("volumes b other\nplan\nlosses"), "");
+
+    let found = "volumes b data\nplan\nadvance 200h\nplan";
+    assert_eq!(after(&format!("{found}\nkept")), "b: Recovered, stays");
+    assert!(after(&format!("{found}\nlosses")).contains("because b has it too"));
+
+    let used = format!("{found}\nuse-kept\nplan");
+    assert_eq!(after(&format!("{used}\nkept")), "a: HomeChanged, stays");
+    assert_eq!(after(&format!("{used}\nlosses")), "");
+}

@@ -87,6 +87,10 @@ impl World {
             Change::Volume(
                 VolumeChange::UsedOutside { volume, .. } | VolumeChange::HomeForgotMove { volume },
             ) => format!("keep {volume}"),
+            Change::Volume(VolumeChange::Searched { node, found }) => {
+                let node = &self.state.node(*node).expect("a node").name;
+                format!("find {} volumes on {node}", found.len())
+            }
             Change::Volume(VolumeChange::LeftBehind { task, from }) => {
                 let from = &self.state.node(*from).expect("a node").name;
                 format!(

@@ -1,0 +1,124 @@
+//! What a recovered state does not know about the volumes.
+//!
+//! After `skep restore` or `skep init --force-new-cluster`, the state may be old. A volume may have
+//! moved since, so any copy may be its newest data, also one that the state does not list. So the
+//! copies of moves no longer expire, and each node is searched once for the volumes of the others.
+
+use super::State;
+use super::outcome::Conflict;
+use super::volume_groups;
+use common::node::Node;
+use common::volume::kept::{KEPT_FOR, KeptReason};
+use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::{NodeId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The last recovery of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Recovery {
+    at: Timestamp,
+    /// The volumes that had a home then.
+    volumes: BTreeSet<VolumeName>,
+    searched_nodes: BTreeSet<NodeId>,
+}
+
+impl Recovery {
+    /// A machine that joins soon afterwards may have been a node in the time that the state lacks.
+    fn must_search(&self, node: &Node) -> bool {
+        node.created.at < self.at + KEPT_FOR && !self.searched_nodes.contains(&node.id)
+    }
+}
+
+impl State {
+    pub(crate) fn nodes_to_search(&self) -> Vec<NodeId> {
+        let Some(recovery) = &self.tables.recovery else {
+            return Vec::new();
+        };
+        self.nodes()
+            .filter(|it| recovery.must_search(it))
+            .map(|it| it.id)
+            .collect()
+    }
+
+    /// Returns the volumes that may have moved to the node in the time that the state lacks.
+    pub(crate) fn volumes_to_search(&self, node: NodeId) -> BTreeSet<VolumeName> {
+        let Some(recovery) = &self.tables.recovery else {
+            return BTreeSet::new();
+        };
+        let is_in_doubt = |volume: &Volume| {
+            let holder = volume.holders.get(&node);
+            let is_recorded_since = holder.is_some_and(|it| it.since.at > recovery.at);
+            self.is_unused_beside_home(volume, node) && !is_recorded_since
+        };
+
+        let mut names = recovery.volumes.clone();
+        names.retain(|name| self.volume(name).is_some_and(|it| is_in_doubt(it)));
+        names
+    }
+}
+
+// Mutations: only `apply` and the recovery of a cluster call these methods.
+impl State {
+    pub(crate) fn record_recovery(&mut self) {
+        self.keep_all_copies();
+
+        let volumes: BTreeSet<VolumeName> = self
+            .volumes()
+            .filter(|it| it.home.is_some() && it.name.kind() != VolumeKind::Device)
+            .map(|it| it.name.clone())
+            .collect();
+        self.tables.recovery = (!volumes.is_empty()).then(|| {
+            Arc::new(Recovery {
+                at: self.clock().at,
+                volumes,
+                searched_nodes: BTreeSet::new(),
+            })
+        });
+    }
+
+    fn keep_all_copies(&mut self) {
+        let names: Vec<VolumeName> = self.volumes().map(|it| it.name.clone()).collect();
+
+        for name in &names {
+            self.start_timeline(name);
+
+            let holders = self
+                .volume_mut(name)
+                .into_iter()
+                .flat_map(|it| it.holders.values_mut());
+            for holder in holders.filter(|it| it.phase == VolumeHolderPhase::Leaving) {
+                holder.phase = VolumeHolderPhase::Kept;
+            }
+        }
+    }
+
+    /// Lists what was `found` on the node as kept copies.
+    pub(super) fn record_search(
+        &mut self,
+        node: NodeId,
+        found: &BTreeSet<VolumeName>,
+    ) -> Result<(), Conflict> {
+        if !self.nodes_to_search().contains(&node)
+            || !found.is_subset(&self.volumes_to_search(node))
+        {
+            return Err(Conflict::Outdated);
+        }
+
+        // The volumes of a group are one copy, so that one command puts all of them to use.
+        let groups = volume_groups::groups(self);
+        for name in found {
+            let group = groups.iter().find(|it| it.volumes.contains(name));
+            let main_volume = group.map_or(name, |it| it.name());
+
+            let kept = self.kept_of_home(main_volume, KeptReason::Recovered, node);
+            self.set_kept_in_place(name, node, Some(kept));
+        }
+
+        if let Some(recovery) = &mut self.tables.recovery {
+            Arc::make_mut(recovery).searched_nodes.insert(node);
+        }
+        Ok(())
+    }
+}
