@@ -359,3 +359,36 @@ fn the_data_of_a_node_with_a_new_card_comes_back_from_its_standby() {
     assert!(count_at_start(&lab, 2) > 0);
     assert_eq!(lab.host(3).shell(LIST_FILES).ok(), files);
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_restored_cluster_finds_the_data_that_has_moved_since_its_backup() {
+    let lab = cluster_with_counter("moved-since", "false");
+    let manager = lab.host(1);
+    manager.write_file("/root/key", runtime::clock::seed().to_string().as_bytes());
+    skep(&lab, "backup save --passphrase-file /root/key /root/backup").ok();
+
+    skep(&lab, "volume mv app_rows rasp3").ok();
+    count_at_start(&lab, 2);
+
+    super::recovery::wipe(&lab, manager);
+    skep(
+        &lab,
+        "restore /root/backup --passphrase-file /root/key --yes",
+    )
+    .ok();
+    count_at_start(&lab, 3);
+
+    let remedy = format!("volume kept use {}", kept_copy(&lab, "rasp3", "recovery"));
+    assert!(
+        skep(&lab, "status")
+            .stdout
+            .contains("app_rows may have old data")
+    );
+    let newest = count_on(lab.host(3));
+
+    skep(&lab, &format!("{remedy} --yes")).ok();
+    assert!(count_at_start(&lab, 4) >= newest);
+    assert_eq!(column(&lab, "Home"), "rasp3");
+    assert!(!skep(&lab, "status").stdout.contains("old data"));
+}
