@@ -39,6 +39,12 @@ impl Log {
         self.fails_until = until;
     }
 
+    /// Continues with a recovered state. No manager may run.
+    pub(crate) fn replace(&mut self, state: State) {
+        self.follower = State::from(state.tables().clone());
+        self.state = state;
+    }
+
     fn append(&mut self, batch: &Batch, now: u64) -> (Version, Applied) {
         let version = Version(self.state.version().0 + 1);
         let applied = self.state.apply(version, batch);

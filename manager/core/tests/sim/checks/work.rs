@@ -29,9 +29,13 @@ pub(crate) fn violations(
 }
 
 fn creates_unlisted(world: &World, node: NodeId, task: TaskId) -> Option<Violation> {
-    let why = match world.machine(node).agent.listed() {
+    // After a restore of the cluster, a node can get a task whose container it has just removed.
+    let machine = world.machine(node);
+    let exists = machine.engine.containers().any(|(it, _)| it == task);
+
+    let why = match machine.agent.listed() {
         None => "without a list",
-        Some(listed) if listed.contains(&task) => "but the list contains one",
+        Some(listed) if listed.contains(&task) && exists => "but the list contains one",
         Some(_) => return None,
     };
     let detail = format!("{node} creates a container of {task} {why}");

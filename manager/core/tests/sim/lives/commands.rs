@@ -18,7 +18,7 @@ pub(super) const PLAYED: &str = "stack deploy, stack cancel, stack rollback, sta
     stack start, stack rm, service rollback, service scale, service rm, restart, join, rejoin, \
     node update, node drain, node promote, node demote, node rm, volume create, volume mv, \
     volume failover, volume restore, volume kept use, volume kept rm, volume update, volume rm, \
-    backup run";
+    backup run, restore";
 
 /// Reasons, each with its commands.
 const LEFT_OUT: &[(&str, &str)] = &[
@@ -52,7 +52,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "it works on a daemon's own files, so only the tests on hosts have it",
-        "leave, upgrade, purge, restore",
+        "leave, upgrade, purge",
     ),
 ];
 

@@ -4,8 +4,11 @@ use super::Life;
 use super::cards::Data;
 use crate::checks::Rule;
 use common::NodeId;
+use common::cluster::alert::ProblemKind;
 use common::volume::replication::ReplicationStep;
 use common::volume::{VolumeHolderPhase, VolumeName};
+use manager_core::state::State;
+use manager_core::status;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
@@ -124,6 +127,65 @@ impl Life {
         let listed = self.listed_rows(Copies::Lasting);
         self.ledger.confirmed.retain(|it| listed[*it as usize]);
         self.ledger.may_go_back = true;
+    }
+
+    /// Continues with an older state. Its question says that later services and later kept copies
+    /// are no longer listed. But the data in use must be found again, wherever it has moved.
+    pub(super) fn go_back_to(&mut self, older: State) {
+        let mut in_use = BTreeSet::new();
+        for volume in older.volumes().filter(|it| it.home.is_some()) {
+            let home = self.world.log.state().home(&volume.name);
+            let data = home.and_then(|it| self.cards[&it].places.get(&volume.name));
+            in_use.extend(data.into_iter().flat_map(|it| &it.rows));
+        }
+        in_use.retain(|it| self.ledger.confirmed.contains(it));
+
+        // The older state has the replications that have set these aside, but not their reports.
+        for replication in older.replications() {
+            let places = &self.cards[&replication.target].places;
+            let asides = replication
+                .volumes
+                .iter()
+                .filter_map(|it| places.get(&it.kept_as(replication.id.of_set_aside())));
+            for row in asides.flat_map(|it| &it.rows) {
+                self.ledger.confirmed.remove(row);
+            }
+        }
+
+        self.world.log.replace(older);
+        self.excuse_what_is_gone();
+        self.ledger.confirmed.append(&mut in_use);
+    }
+
+    /// The status must not be quiet while tasks run on a former home. `before` is the state that a
+    /// restore has replaced.
+    pub(super) fn check_old_data_is_reported(&mut self, before: &State, restored: &State) {
+        let is_left_behind = |name: &VolumeName| {
+            let (Some(latest), Some(former)) = (before.home(name), restored.home(name)) else {
+                return false;
+            };
+            latest != former && self.cards[&latest].places.contains_key(name)
+        };
+        let Some(volume) = before.volumes().find(|it| is_left_behind(&it.name)) else {
+            return;
+        };
+
+        let quorum = status::Quorum {
+            reachable: 1,
+            voters: 1,
+            has_leader: true,
+        };
+        let problems = self
+            .view()
+            .map(|it| status::problems(it, quorum))
+            .unwrap_or_default();
+        if !problems.iter().any(|it| it.kind == ProblemKind::DataLost) {
+            let detail = format!(
+                "{} has old data, and the status does not say so",
+                volume.name
+            );
+            self.world.report_violation(Rule::StartsWithItsData, detail);
+        }
     }
 
     /// Returns for each row whether it is in one of these copies, or in use.

@@ -15,12 +15,14 @@ use crate::checks::Violation;
 use crate::world::World;
 use cards::{Card, Data};
 use common::backup::SnapshotId;
+use common::cluster::FEATURE_LEVEL;
 use common::volume::VolumeName;
 use common::volume::kept::KeptReason;
 use common::{IdGen, NodeId};
 use file::File;
 use ledger::Ledger;
 use manager_core::features::deployments;
+use manager_core::state::State;
 use manager_core::status::ClusterView;
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -36,6 +38,8 @@ struct Life {
     /// The last image that the owner has made of each card.
     images: BTreeMap<NodeId, Card>,
     snapshots: Vec<(SnapshotId, BTreeMap<VolumeName, Data>)>,
+    /// The state in the last backup.
+    saved_state: Option<State>,
     ledger: Ledger,
 }
 
@@ -89,8 +93,8 @@ fn no_life_loses_a_confirmed_write() {
     if seeds.count() as u64 >= LIVES {
         assert!(unplayed.is_empty(), "no life has {unplayed:?}");
 
-        use KeptReason::{Emptied, FailedOver, HomeChanged, Moved, Restored};
-        for reason in [Moved, FailedOver, Restored, HomeChanged, Emptied] {
+        use KeptReason::{Emptied, FailedOver, HomeChanged, Moved, Recovered, Restored};
+        for reason in [Moved, FailedOver, Restored, HomeChanged, Emptied, Recovered] {
             assert!(reasons.contains(&reason), "no life has a copy {reason}");
         }
     }
@@ -145,6 +149,7 @@ impl Life {
         world.trace_line(|| "a life begins".to_owned());
         for machine in world.machines.values_mut() {
             machine.engine.foreign = Some(Vec::new());
+            machine.feature_level = FEATURE_LEVEL;
         }
         world.run_for(10_000);
 
@@ -157,6 +162,7 @@ impl Life {
                 .collect(),
             images: BTreeMap::new(),
             snapshots: Vec::new(),
+            saved_state: None,
             ledger: Ledger::default(),
             world,
         };

@@ -9,7 +9,8 @@ use crate::checks::Rule;
 use crate::machine::{Machine, Membership};
 use crate::{agent, faults};
 use common::backup::{BackupRepository, BackupSettings, Snapshot};
-use common::node::Role;
+use common::cluster::FEATURE_LEVEL;
+use common::node::{Node, Role};
 use common::service::Service;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
@@ -19,7 +20,7 @@ use common::{Name, NodeId};
 use manager_core::features::backups as backup_runs;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
-use manager_core::requests::{volumes, writers};
+use manager_core::requests::{recovery, volumes, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
@@ -27,6 +28,8 @@ use manager_core::status;
 use std::collections::BTreeMap;
 
 const BOARDS_MAX: usize = 5;
+/// All nodes have reported their volumes so long after a blackout.
+const REPORT_SECONDS: u64 = 20;
 /// A node that has failed often gets new tasks only after 300 s.
 const RECOVERY_ROUNDS: u64 = 40;
 const RECOVERY_ROUND_SECONDS: u64 = 15;
@@ -58,7 +61,11 @@ impl Life {
             Step::Join(role) => self.join(role),
             Step::UseKept(position) => self.run_on_kept("use", rows, position),
             Step::RemoveKept(position) => self.run_on_kept("rm", rows, position),
-            Step::BackUp => self.back_up(),
+            Step::BackUp => {
+                self.back_up();
+                self.saved_state = Some(self.world.log.state().clone());
+            }
+            Step::RestoreCluster => self.restore_cluster(),
             Step::FollowRemedies => self.follow_remedies(),
 
             Step::ComposeUp(on) => self.compose_up(self.node(on)),
@@ -402,6 +409,38 @@ impl Life {
         }
     }
 
+    /// Does nothing if nodes have come or gone since the backup: those would have to join again.
+    fn restore_cluster(&mut self) {
+        let members = |state: &State| Vec::from_iter(state.nodes().map(|it| it.id));
+        let current = members(self.world.log.state());
+        let Some(saved) = self.saved_state.clone().filter(|it| members(it) == current) else {
+            return;
+        };
+
+        let machine = saved.nodes().next().expect("a cluster has a node");
+        let recovered = match recovery::recover(&saved, Node::clone(machine)) {
+            Ok(recovered) => recovered,
+            Err(refusal) => return self.tell(format!("skep restore    # refused: {refusal}")),
+        };
+
+        self.heal();
+        self.tell("skep restore    # after a blackout".to_owned());
+        for node in self.cards.keys() {
+            faults::lose_machine(&mut self.world, *node);
+        }
+        self.run_for(5);
+
+        let before = self.world.log.state().clone();
+        self.go_back_to(recovered.state);
+
+        // Tasks that have ended since the backup may start once more.
+        self.world.attempts.clear();
+        self.follow_membership();
+        faults::power_on(&mut self.world);
+        self.run_for(REPORT_SECONDS);
+        self.check_old_data_is_reported(&before, &saved);
+    }
+
     fn compose_up(&mut self, node: NodeId) {
         let has_services = self.world.log.state().services().next().is_some();
         let has_writers = self
@@ -493,7 +532,7 @@ impl Life {
         }
         self.tell(format!("skep join    # node{} as a {role}", id.0));
 
-        let mut machine = Machine::new(id, bootstrap::all_images(), bootstrap::NEWEST_LEVEL);
+        let mut machine = Machine::new(id, bootstrap::all_images(), FEATURE_LEVEL);
         machine.engine.foreign = Some(Vec::new());
         self.world.machines.insert(id, machine);
         self.cards.insert(id, Card::default());

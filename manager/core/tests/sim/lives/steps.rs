@@ -22,6 +22,8 @@ pub(super) enum Step {
     UseKept(usize),
     RemoveKept(usize),
     BackUp,
+    /// The cluster continues with its state from the last backup.
+    RestoreCluster,
     FollowRemedies,
 
     /// Docker Compose runs the database, while skep does not.
@@ -174,6 +176,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::UseKept(position)],
         vec![Step::RemoveKept(position)],
         vec![Step::BackUp, restore, restore],
+        vec![Step::BackUp, Step::RestoreCluster],
         vec![Step::FollowRemedies],
         vec![Step::EmptyVolume],
         vec![Step::SaveImages, Step::OldImage(node), Step::OldImage(node)],
