@@ -327,7 +327,6 @@ impl Planner {
             volumes::record_reported_volumes(&mut draft, node);
         }
         volumes::inspect_paths_of_former_members(&mut draft);
-        volumes::search_after_recovery(&mut draft);
 
         let mut waiting = scheduler::place(&mut draft, &replacements);
         self.homes_changed = draft.has_new_homes();
@@ -341,6 +340,7 @@ impl Planner {
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
 
         self.replicator.plan(&mut draft);
+        volumes::search_after_recovery(&mut draft);
 
         // Only services that this plan has reconciled may be rebalanced.
         if !unfinished {

@@ -104,7 +104,7 @@ pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
     }
 }
 
-/// Records the volumes that may have moved to a node in the time that a recovered state lacks.
+/// Records what the nodes have got in the time that a recovered state lacks.
 pub(crate) fn search_after_recovery(draft: &mut Draft<'_>) {
     let state = draft.state;
 
@@ -113,24 +113,36 @@ pub(crate) fn search_after_recovery(draft: &mut Draft<'_>) {
         .into_iter()
         .filter(|it| state.is_up(*it))
     {
-        let mut found = BTreeSet::new();
-        let mut has_reported_all = true;
-
         for volume in state.volumes_to_search(node) {
             draft.inspect(&volume);
-            match draft.reported.volume_state(node, &volume) {
-                Some(PathState::Content) => {
-                    found.insert(volume);
-                }
-                Some(PathState::Empty | PathState::Missing) => {}
-                None => has_reported_all = false,
-            }
         }
-
-        if has_reported_all {
-            draft.push(Change::Volume(VolumeChange::Searched { node, found }));
+        if let Some(result) = search_result(draft, node) {
+            draft.push(Change::Volume(result));
         }
     }
+}
+
+/// Returns `None` until the node has reported on all volumes and standbys.
+fn search_result(draft: &Draft<'_>, node: NodeId) -> Option<VolumeChange> {
+    let mut found = BTreeSet::new();
+    for volume in draft.state.volumes_to_search(node) {
+        if draft.reported.volume_state(node, &volume)? == PathState::Content {
+            found.insert(volume);
+        }
+    }
+
+    let mut used_up = BTreeSet::new();
+    for standby in draft.state.standbys_on(node) {
+        let report = draft.reported.replication_report(standby)?;
+        if report.is_empty || report.result.is_some() {
+            used_up.insert(standby.id);
+        }
+    }
+    Some(VolumeChange::Searched {
+        node,
+        found,
+        used_up,
+    })
 }
 
 /// Returns the named volumes that the node has and its tasks mount, but that the state does not

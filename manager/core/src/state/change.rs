@@ -22,7 +22,9 @@ use common::service::ServiceSpec;
 use common::service::update::{UpdateFailure, UpdateState};
 use common::task::{DesiredState, Observation, Task};
 use common::volume::{Home, VolumeName, VolumeOptions};
-use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
+use common::{
+    ConfigId, Name, NetworkId, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp, Version,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -297,10 +299,13 @@ pub enum VolumeChange {
     /// The home may have started from an image of its card that is older than the last move. So the
     /// copies from before no longer expire.
     HomeForgotMove { volume: VolumeName },
-    /// After a recovery of the cluster, the node has these volumes, whose homes are elsewhere.
+    /// The node has reported what it has, for the first time since a recovery of the cluster.
     Searched {
         node: NodeId,
+        /// The volumes whose homes are elsewhere.
         found: BTreeSet<VolumeName>,
+        /// The standbys that it has installed or deleted in the time that the state lacks.
+        used_up: BTreeSet<ReplicationId>,
     },
 }
 

@@ -3,14 +3,19 @@
 //! After `skep restore` or `skep init --force-new-cluster`, the state may be old. A volume may have
 //! moved since, so any copy may be its newest data, also one that the state does not list. So the
 //! copies of moves no longer expire, and each node is searched once for the volumes of the others.
+//!
+//! A replication in that state may have been installed since. It must not be installed again,
+//! because the data that it has set aside is named after it. So what was under way ends, and a
+//! standby syncs only once the search has shown that it is still one.
 
 use super::State;
 use super::outcome::Conflict;
 use super::volume_groups;
-use common::node::Node;
-use common::volume::kept::{KEPT_FOR, KeptReason};
+use common::volume::replication::Replication;
+
+use common::volume::kept::{KEPT_FOR, Kept, KeptReason};
 use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName};
-use common::{NodeId, Timestamp};
+use common::{NodeId, ReplicationId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,21 +29,34 @@ pub(crate) struct Recovery {
     searched_nodes: BTreeSet<NodeId>,
 }
 
-impl Recovery {
-    /// A machine that joins soon afterwards may have been a node in the time that the state lacks.
-    fn must_search(&self, node: &Node) -> bool {
-        node.created.at < self.at + KEPT_FOR && !self.searched_nodes.contains(&node.id)
-    }
-}
-
 impl State {
-    pub(crate) fn nodes_to_search(&self) -> Vec<NodeId> {
-        let Some(recovery) = &self.tables.recovery else {
-            return Vec::new();
+    /// A machine that joins soon afterwards may have been a node in the time that the state lacks.
+    pub(crate) fn awaits_search(&self, node: NodeId) -> bool {
+        let (Some(recovery), Some(node)) = (&self.tables.recovery, self.node(node)) else {
+            return false;
         };
+        node.created.at < recovery.at + KEPT_FOR && !recovery.searched_nodes.contains(&node.id)
+    }
+
+    /// Describes what a replication has installed although it was aborted. If a recovery has
+    /// aborted it, tasks may have run with that data for a long time.
+    pub(super) fn kept_after_abort(&self, replication: &Replication, kept: Kept) -> Kept {
+        let recovery = self.tables.recovery.as_ref();
+        if recovery.is_none_or(|it| it.at < replication.since.at) {
+            return kept;
+        }
+
+        let main_volume = volume_groups::main_volume(&replication.volumes);
+        self.kept_of_home(main_volume, KeptReason::Recovered, replication.target)
+    }
+
+    pub(crate) fn nodes_to_search(&self) -> Vec<NodeId> {
+        if self.tables.recovery.is_none() {
+            return Vec::new();
+        }
         self.nodes()
-            .filter(|it| recovery.must_search(it))
             .map(|it| it.id)
+            .filter(|it| self.awaits_search(*it))
             .collect()
     }
 
@@ -62,6 +80,7 @@ impl State {
 // Mutations: only `apply` and the recovery of a cluster call these methods.
 impl State {
     pub(crate) fn record_recovery(&mut self) {
+        self.interrupt_home_changes();
         self.keep_all_copies();
 
         let volumes: BTreeSet<VolumeName> = self
@@ -99,16 +118,15 @@ impl State {
         &mut self,
         node: NodeId,
         found: &BTreeSet<VolumeName>,
+        used_up: &BTreeSet<ReplicationId>,
     ) -> Result<(), Conflict> {
-        if !self.nodes_to_search().contains(&node)
-            || !found.is_subset(&self.volumes_to_search(node))
-        {
+        if !self.awaits_search(node) {
             return Err(Conflict::Outdated);
         }
 
         // The volumes of a group are one copy, so that one command puts all of them to use.
         let groups = volume_groups::groups(self);
-        for name in found {
+        for name in found.intersection(&self.volumes_to_search(node)) {
             let group = groups.iter().find(|it| it.volumes.contains(name));
             let main_volume = group.map_or(name, |it| it.name());
 
@@ -116,6 +134,7 @@ impl State {
             self.set_kept_in_place(name, node, Some(kept));
         }
 
+        self.resume_standbys(node, used_up);
         if let Some(recovery) = &mut self.tables.recovery {
             Arc::make_mut(recovery).searched_nodes.insert(node);
         }

@@ -149,6 +149,9 @@ pub fn orders(state: &State, node: NodeId) -> Vec<ReplicationOrder> {
 
 fn order(state: &State, replication: &Replication) -> ReplicationOrder {
     let work = match replication.step {
+        ReplicationStep::Standby if state.awaits_search(replication.target) => {
+            ReplicationWork::Keep
+        }
         ReplicationStep::Standby | ReplicationStep::Copying => ReplicationWork::Sync,
         ReplicationStep::Downloading => ReplicationWork::Download,
         ReplicationStep::Stopping | ReplicationStep::Fencing(_) | ReplicationStep::Kept => {
@@ -218,6 +221,11 @@ impl State {
         volume: &'a VolumeName,
     ) -> impl Iterator<Item = &'a Replication> {
         self.replications().filter(|it| it.volumes.contains(volume))
+    }
+
+    pub(crate) fn standbys_on(&self, node: NodeId) -> impl Iterator<Item = &Replication> {
+        self.replications()
+            .filter(move |it| it.step == ReplicationStep::Standby && it.target == node)
     }
 
     pub fn standby_default(&self) -> Option<StandbyPolicy> {
@@ -449,6 +457,7 @@ impl State {
         } = replication;
 
         let is_allowed = match (replication.step, next) {
+            (Standby, Copying) if self.awaits_search(replication.target) => false,
             (Standby, Copying) | (Standby | Kept, Fencing(_)) => {
                 volumes
                     .iter()
@@ -678,6 +687,7 @@ impl State {
         };
         let target = replication.target;
 
+        let kept = self.kept_after_abort(&replication, kept);
         self.record_set_aside(&replication, installation, KeptReason::HomeChanged);
         for name in &replication.volumes {
             self.start_timeline(name);
@@ -711,6 +721,7 @@ impl State {
             KeptReason::Interrupted,
             target,
         );
+        let kept = self.kept_after_abort(&replication, kept);
 
         for name in installation.installed.intersection(&replication.volumes) {
             let is_elsewhere = self.home(name).is_some_and(|it| it != target);
@@ -760,6 +771,33 @@ impl State {
             ..part_of(replication, &volumes, kept)
         };
         self.enter_step(copy, ReplicationStep::Kept);
+    }
+
+    /// Ends the moves, failovers and restores of a recovered state. They may be long finished.
+    pub(super) fn interrupt_home_changes(&mut self) {
+        let under_way = self.replications().filter(|it| it.step.changes_home());
+
+        for replication in under_way.cloned().collect::<Vec<_>>() {
+            if replication.standby.is_some() || replication.restore.is_some() {
+                self.abort(replication, "the cluster was recovered")
+                    .expect("it is under way");
+            } else {
+                // An abort would delete the copy, although its source may have failed since.
+                self.end_pending_drain(replication.source);
+                self.keep(replication, KeptReason::Interrupted);
+            }
+        }
+    }
+
+    /// Lets the node's standbys sync again after a recovery, except those that are `used_up`.
+    pub(super) fn resume_standbys(&mut self, node: NodeId, used_up: &BTreeSet<ReplicationId>) {
+        for standby in self.standbys_on(node).cloned().collect::<Vec<_>>() {
+            if used_up.contains(&standby.id) {
+                self.keep(standby, KeptReason::Recovered);
+            } else {
+                self.enter_step(standby, ReplicationStep::Standby);
+            }
+        }
     }
 
     /// Call this when the volume has got another home, or has lost it.

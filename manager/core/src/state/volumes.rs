@@ -228,7 +228,11 @@ impl State {
             }
             VolumeChange::UsedOutside { volume, node } => self.record_use(volume, *node),
             VolumeChange::HomeForgotMove { volume } => self.start_timeline(volume),
-            VolumeChange::Searched { node, found } => self.record_search(*node, found)?,
+            VolumeChange::Searched {
+                node,
+                found,
+                used_up,
+            } => self.record_search(*node, found, used_up)?,
             VolumeChange::LeftBehind { .. } => {}
         }
 

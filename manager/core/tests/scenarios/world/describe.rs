@@ -87,7 +87,7 @@ impl World {
             Change::Volume(
                 VolumeChange::UsedOutside { volume, .. } | VolumeChange::HomeForgotMove { volume },
             ) => format!("keep {volume}"),
-            Change::Volume(VolumeChange::Searched { node, found }) => {
+            Change::Volume(VolumeChange::Searched { node, found, .. }) => {
                 let node = &self.state.node(*node).expect("a node").name;
                 format!("find {} volumes on {node}", found.len())
             }
