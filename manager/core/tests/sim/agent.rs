@@ -94,7 +94,9 @@ pub(crate) struct Agent {
     volumes_to_remove: BTreeSet<String>,
     /// The containers of the last list. None while there is no valid list.
     listed: Option<BTreeSet<TaskId>>,
-    /// `crate::replications` carries them out.
+    /// The paths for which the leader has last asked.
+    inspected_paths: BTreeSet<String>,
+    /// `crate::lives` carries them out.
     pub(crate) replications: Vec<ReplicationOrder>,
     is_leaving: bool,
     /// Nodes that do not respond to this one.
@@ -128,6 +130,7 @@ impl Agent {
             volumes: None,
             volumes_to_remove: BTreeSet::new(),
             listed: None,
+            inspected_paths: BTreeSet::new(),
             replications: Vec::new(),
             is_leaving: false,
             unresponsive_since: BTreeMap::new(),
@@ -494,12 +497,8 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
         }
         AgentCommand::Replications(orders) => agent.replications = orders,
         AgentCommand::InspectPaths(paths) => {
-            let engine = &world.machine(node).engine;
-            let paths = paths
-                .into_iter()
-                .map(|it| (it.clone(), engine.path_state(&it)))
-                .collect();
-            world.send_to_leader(node, id, Input::Paths { session: id, paths });
+            agent.inspected_paths = paths;
+            report_paths(world, node);
         }
         AgentCommand::Welcome { .. }
         | AgentCommand::Membership(_)
@@ -509,6 +508,20 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
         AgentCommand::ScaledServices(_) => {}
     }
     report(world, node);
+}
+
+fn report_paths(world: &mut World, node: NodeId) {
+    let machine = world.machine(node);
+    let inspected = &machine.agent.inspected_paths;
+    let Some(session) = machine.agent.session().filter(|_| !inspected.is_empty()) else {
+        return;
+    };
+
+    let paths = inspected
+        .iter()
+        .map(|it| (it.clone(), machine.engine.path_state(it)))
+        .collect();
+    world.send_to_leader(node, session, Input::Paths { session, paths });
 }
 
 fn granted(world: &mut World, node: NodeId, sent: u64) {

@@ -443,7 +443,13 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
             {
                 return Outcome::Started(Err(failure));
             }
-            Outcome::Started(start(world, node, id).map(|()| Health::Unchecked))
+
+            let path_count = machine.engine.paths.len();
+            let started = start(world, node, id);
+            if world.machine(node).engine.paths.len() > path_count {
+                agent::images_changed(world, node);
+            }
+            Outcome::Started(started.map(|()| Health::Unchecked))
         }
         Operation::Stop(id) | Operation::StopQuickly(id) => Outcome::Stopped(stop(world, node, id)),
         Operation::Remove(id) => {

@@ -114,6 +114,7 @@ pub(super) fn report_images(world: &mut World, node: NodeId) {
     if !machine.engine.answers() {
         return soon(world, node, (1_000, 1_000), Event::Images);
     }
+    super::report_paths(world, node);
     report_volumes(world, node);
     let machine = world.machine_mut(node);
     let images = machine.engine.images().clone();
