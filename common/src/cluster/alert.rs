@@ -42,6 +42,8 @@ string_enum! {
         FailoverPossible = "volume-failover",
         /// The home has lost data, which a kept copy still has.
         DataLost = "volume-data-lost",
+        /// After a recovery of the cluster, another node may have newer data than the home.
+        OldData = "volume-old-data",
         /// A container outside the cluster writes to the data of a running task.
         SecondWriter = "volume-second-writer",
         /// Two machines have the identity of one node.
@@ -164,6 +166,7 @@ impl ProblemKind {
             }
             Kind::FailoverPossible
             | Kind::DataLost
+            | Kind::OldData
             | Kind::SecondWriter
             | Kind::Standby
             | Kind::Backup

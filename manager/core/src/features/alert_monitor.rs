@@ -87,7 +87,10 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),
         ProblemKind::Firewall => (30, 30),
         ProblemKind::FailoverPossible | ProblemKind::Address => (30, 10),
-        ProblemKind::DataLost | ProblemKind::SecondWriter | ProblemKind::NodeCloned => (0, 60),
+        ProblemKind::DataLost
+        | ProblemKind::OldData
+        | ProblemKind::SecondWriter
+        | ProblemKind::NodeCloned => (0, 60),
         ProblemKind::Standby | ProblemKind::Domain => (300, 60),
         ProblemKind::UnderVoltage => (0, 300),
         ProblemKind::Overloaded => (600, 120),

@@ -357,6 +357,7 @@ impl Comparison<'_> {
 
         if let Change::Volume(VolumeChange::SetHome { volume, home }) = change
             && home.reason == HomeReason::Command
+            && before.home(volume) != Some(home.node)
             && let Some(from) = self.home_before(volume)
         {
             let to = lookup::node_name(before, home.node);

@@ -77,7 +77,7 @@ pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, 
 pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
     let volume = find(state, given)?;
     let node = lookup::node(state, node)?.id;
-    if volume.home_node() == Some(node) {
+    if volume.home_node() == Some(node) && state.copies_in_doubt(&volume.name).is_empty() {
         return Ok(Vec::new());
     }
 

@@ -9,13 +9,15 @@
 //! standby syncs only once the search has shown that it is still one.
 
 use super::State;
+use super::homes::{self, Tie};
+use super::kept_copies::KeptCopy;
 use super::outcome::Conflict;
 use super::volume_groups;
 use common::volume::replication::Replication;
 
 use common::volume::kept::{KEPT_FOR, Kept, KeptReason};
 use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName};
-use common::{NodeId, ReplicationId, Timestamp};
+use common::{NodeId, ReplicationId, Timestamp, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +25,9 @@ use std::sync::Arc;
 /// The last recovery of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Recovery {
+    /// The time of the state with which the cluster has continued.
     at: Timestamp,
+    wall: WallTime,
     /// The volumes that had a home then.
     volumes: BTreeSet<VolumeName>,
     searched_nodes: BTreeSet<NodeId>,
@@ -68,12 +72,32 @@ impl State {
         let is_in_doubt = |volume: &Volume| {
             let holder = volume.holders.get(&node);
             let is_recorded_since = holder.is_some_and(|it| it.since.at > recovery.at);
-            self.is_unused_beside_home(volume, node) && !is_recorded_since
+            let is_beside_home = volume.home_node().is_some_and(|it| it != node);
+            is_beside_home && !is_recorded_since && !self.is_own_data_of(node, &volume.name)
         };
 
         let mut names = recovery.volumes.clone();
         names.retain(|name| self.volume(name).is_some_and(|it| is_in_doubt(it)));
         names
+    }
+
+    /// Whether a task writes to the volume on this node, such as a second replica.
+    fn is_own_data_of(&self, node: NodeId, name: &VolumeName) -> bool {
+        self.tasks_on(node)
+            .filter(|it| !it.status.state.is_terminal())
+            .flat_map(|it| homes::volumes_of_task(self, it))
+            .any(|it| it.name == *name && it.source.is_writable && it.tie != Tie::Home)
+    }
+
+    pub(crate) fn recovered_state_time(&self) -> Option<WallTime> {
+        self.tables.recovery.as_ref().map(|it| it.wall)
+    }
+
+    /// Returns the copies that may be newer than the data in use, until a user has decided.
+    pub(crate) fn copies_in_doubt(&self, name: &VolumeName) -> Vec<KeptCopy<'_>> {
+        let mut copies = self.kept_copies();
+        copies.retain(|it| it.kept.reason == KeptReason::Recovered && it.volumes.contains(name));
+        copies
     }
 }
 
@@ -91,6 +115,7 @@ impl State {
         self.tables.recovery = (!volumes.is_empty()).then(|| {
             Arc::new(Recovery {
                 at: self.clock().at,
+                wall: self.clock().wall,
                 volumes,
                 searched_nodes: BTreeSet::new(),
             })
@@ -113,6 +138,31 @@ impl State {
         }
     }
 
+    /// Call this when a user has chosen the data of the volume. Its other copies stay.
+    pub(super) fn end_doubt(&mut self, name: &VolumeName) {
+        let ids: BTreeSet<ReplicationId> = self
+            .copies_in_doubt(name)
+            .iter()
+            .map(|it| it.kept.id)
+            .collect();
+        if ids.is_empty() {
+            return;
+        }
+
+        let volumes = self.tables.volumes.values_mut().map(Arc::make_mut);
+        let in_place = volumes
+            .flat_map(|it| it.holders.values_mut())
+            .filter_map(|it| it.kept.as_mut());
+        let replications = Arc::make_mut(&mut self.tables.replications)
+            .by_id
+            .values_mut();
+        let elsewhere = replications.filter_map(|it| it.kept.as_mut());
+
+        for kept in in_place.chain(elsewhere).filter(|it| ids.contains(&it.id)) {
+            kept.reason = KeptReason::Found;
+        }
+    }
+
     /// Lists what was `found` on the node as kept copies.
     pub(super) fn record_search(
         &mut self,
@@ -130,7 +180,13 @@ impl State {
             let group = groups.iter().find(|it| it.volumes.contains(name));
             let main_volume = group.map_or(name, |it| it.name());
 
-            let kept = self.kept_of_home(main_volume, KeptReason::Recovered, node);
+            let mut kept = self.kept_of_home(main_volume, KeptReason::Recovered, node);
+
+            // Most likely it is still the copy that the state knows, which must not look new.
+            if let Some(known) = self.volume(name).and_then(|it| it.holders.get(&node)?.kept) {
+                kept.time = known.time;
+                kept.size_bytes = known.size_bytes;
+            }
             self.set_kept_in_place(name, node, Some(kept));
         }
 

@@ -28,7 +28,7 @@ const MOVE_SYNC_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Replications {
-    by_id: BTreeMap<ReplicationId, Replication>,
+    pub(super) by_id: BTreeMap<ReplicationId, Replication>,
     /// The policy of data for which no service and no volume has one.
     standby_default: Option<StandbyPolicy>,
     /// These nodes are drained once their volumes have moved. If a move fails, they are not.

@@ -268,6 +268,9 @@ impl State {
                 self.set_kept_in_place(name, former, Some(kept));
             }
         }
+        if home.reason == HomeReason::Command {
+            self.end_doubt(name);
+        }
         if self.is_former_home(name, home.node) {
             self.set_kept_in_place(name, home.node, None);
         }

@@ -13,7 +13,7 @@ use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::{NodeId, ReplicationId, WallTime};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// An emptied volume is a problem for this long. Its kept copy stays listed afterwards.
@@ -81,16 +81,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     view.with_draft(|draft| all.retain(|it| !is_gone(draft, it)));
 
     let mut subjects = BTreeSet::new();
-    let mut problems = Vec::new();
-
-    for copy in all
-        .iter()
-        .filter(|it| it.kept.reason == KeptReason::Recovered)
-    {
-        if subjects.insert(main_volume(&copy.volumes)) {
-            problems.push(found_after_recovery(view, copy));
-        }
-    }
+    let mut problems = doubts_after_recovery(view, &all);
 
     // After several losses in a row, the first copy is the one with the real data.
     for copy in &all {
@@ -149,24 +140,48 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     problems
 }
 
-/// The problem lasts until a user has used or removed the copy.
-fn found_after_recovery(view: ClusterView<'_>, copy: &KeptCopy<'_>) -> Problem {
-    let name = main_volume(&copy.volumes);
-    let node = node_of(view.state, copy);
-    let id = copy.kept.id;
+/// Returns a problem for each volume whose data a user has yet to choose after a recovery.
+fn doubts_after_recovery(view: ClusterView<'_>, all: &[KeptCopy<'_>]) -> Vec<Problem> {
+    let state = view.state;
+    let Some(time) = state.recovered_state_time() else {
+        return Vec::new();
+    };
 
-    Problem {
-        kind: ProblemKind::DataLost,
-        subject: name.to_string(),
-        summary: format!(
-            "{name} may have old data since the recovery of the cluster, because {node} has it too"
-        ),
-        reason: Some(format!(
-            "if it was on {node} before the recovery, run `skep volume kept use {id}`. Otherwise \
-             check the data in use, and then run `skep volume kept rm {id}`"
-        )),
-        command: format!("skep volume kept ls {}", quoted(name)),
+    let mut by_volume: BTreeMap<&VolumeName, Vec<String>> = BTreeMap::new();
+    for copy in all
+        .iter()
+        .filter(|it| it.kept.reason == KeptReason::Recovered)
+    {
+        let choice = format!(
+            "If it was last used on {}, run `skep volume kept use {}`.",
+            node_of(state, copy),
+            copy.kept.id
+        );
+        by_volume
+            .entry(main_volume(&copy.volumes))
+            .or_default()
+            .push(choice);
     }
+
+    let describe = |(name, choices): (&VolumeName, Vec<String>)| {
+        let home = state.holder_name(name, state.home(name)?);
+        Some(Problem {
+            kind: ProblemKind::OldData,
+            subject: name.to_string(),
+            summary: format!(
+                "{name} may have old data on {home}, if it has moved after {}",
+                rfc3339(time)
+            ),
+            reason: Some(format!(
+                "the cluster was recovered with its state of that time. {} If the data on {home} \
+                 is right, confirm that with `skep volume update --home {home} {}`",
+                choices.join(" "),
+                quoted(name)
+            )),
+            command: format!("skep volume kept ls {}", quoted(name)),
+        })
+    };
+    by_volume.into_iter().filter_map(describe).collect()
 }
 
 /// Returns `None` unless the copy has saved from a loss of which a user should know.

@@ -210,13 +210,17 @@ fn a_volume_that_may_have_moved_before_a_recovery_is_a_problem_until_a_user_deci
     let after =
         |commands: &str| output_after("", &format!("backup setup\nrestore-cluster\n{commands}"));
 
-    assert_eq!(after("volumes b other\nplan\nlosses"), "");
+    assert_eq!(after("volumes b other\nplan\ndoubts"), "");
 
     let found = "volumes b data\nplan\nadvance 200h\nplan";
     assert_eq!(after(&format!("{found}\nkept")), "b: Recovered, stays");
-    assert!(after(&format!("{found}\nlosses")).contains("because b has it too"));
+    assert!(after(&format!("{found}\ndoubts")).contains("may have old data on a"));
+
+    let confirmed = format!("{found}\nset-home data a");
+    assert_eq!(after(&format!("{confirmed}\nkept")), "b: Found, stays");
+    assert_eq!(after(&format!("{confirmed}\ndoubts")), "");
 
     let used = format!("{found}\nuse-kept\nplan");
     assert_eq!(after(&format!("{used}\nkept")), "a: HomeChanged, stays");
-    assert_eq!(after(&format!("{used}\nlosses")), "");
+    assert_eq!(after(&format!("{used}\ndoubts")), "");
 }

@@ -95,12 +95,15 @@ impl Facts<'_> {
                     .iter()
                     .any(|it| it.services.contains(subject) && has_home(it, down_node))
             }
-            Some(ProblemKind::FailoverPossible | ProblemKind::DataLost | ProblemKind::Standby) => {
-                self.volumes.iter().any(|volume| {
-                    let has_copy = volume.copies.iter().any(|it| it.node_name == down_node);
-                    volume.name == *subject && (has_home(volume, down_node) || has_copy)
-                })
-            }
+            Some(
+                ProblemKind::FailoverPossible
+                | ProblemKind::DataLost
+                | ProblemKind::OldData
+                | ProblemKind::Standby,
+            ) => self.volumes.iter().any(|volume| {
+                let has_copy = volume.copies.iter().any(|it| it.node_name == down_node);
+                volume.name == *subject && (has_home(volume, down_node) || has_copy)
+            }),
             Some(_) | None => false,
         }
     }
@@ -135,6 +138,7 @@ impl Card<'_> {
                 | ProblemKind::NodeWarning
                 | ProblemKind::Overloaded
                 | ProblemKind::DataLost
+                | ProblemKind::OldData
                 | ProblemKind::Standby
                 | ProblemKind::Versions,
             ) => Tone::Busy,

@@ -13,6 +13,7 @@
 //! kept                     prints the kept copies, and whether they expire
 //! use-kept                 continues with the oldest kept copy
 //! losses                   prints what the status says about lost data
+//! doubts                   prints what it says about data that may be old
 //! replications             prints the volumes, the target and the step of each
 //! ```
 
@@ -72,6 +73,7 @@ impl World {
                 self.commit(proposal.expect("it can be used").changes);
             }
             ["losses"] => self.show(&self.problems("volume-data-lost")),
+            ["doubts"] => self.show(&self.problems("volume-old-data")),
             ["kept"] => self.show_kept_copies(),
             ["replications"] => self.show_replications(),
             _ => return false,

@@ -179,7 +179,7 @@ impl Life {
             .view()
             .map(|it| status::problems(it, quorum))
             .unwrap_or_default();
-        if !problems.iter().any(|it| it.kind == ProblemKind::DataLost) {
+        if !problems.iter().any(|it| it.kind == ProblemKind::OldData) {
             let detail = format!(
                 "{} has old data, and the status does not say so",
                 volume.name
