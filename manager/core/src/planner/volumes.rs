@@ -134,6 +134,10 @@ fn search_result(draft: &Draft<'_>, node: NodeId) -> Option<VolumeChange> {
     let mut used_up = BTreeSet::new();
     for standby in draft.state.standbys_on(node) {
         let report = draft.reported.replication_report(standby)?;
+        // The report on a rescue does not say what is left of the standby.
+        if report.rescued.is_some() {
+            return None;
+        }
         if report.is_empty || report.result.is_some() {
             used_up.insert(standby.id);
         }

@@ -341,24 +341,24 @@ impl Life {
     }
 
     fn rescue(&mut self, order: &ReplicationOrder, rescue: &Rescue) -> Rescued {
-        let copy = self.copy(order);
-        let lost = copy
-            .volumes
-            .extract_if(.., |name, _| rescue.loss.volumes.contains(name));
-        let new = Copy {
-            volumes: lost.collect(),
-            point_at: copy.point_at,
-            ..Copy::default()
-        };
-        if rescue.loss.volumes.len() == order.volumes.len() {
-            *copy = Copy::default();
+        // As on a real disk, a repeated rescue leaves a later point alone.
+        if !self.card(order.target).copies.contains_key(&rescue.kept_as) {
+            let copy = self.copy(order);
+            let lost = copy
+                .volumes
+                .extract_if(.., |name, _| rescue.loss.volumes.contains(name));
+            let new = Copy {
+                volumes: lost.collect(),
+                point_at: copy.point_at,
+                ..Copy::default()
+            };
+            if rescue.loss.volumes.len() == order.volumes.len() {
+                *copy = Copy::default();
+            }
+            self.card(order.target).copies.insert(rescue.kept_as, new);
         }
 
-        let kept = self
-            .card(order.target)
-            .copies
-            .entry(rescue.kept_as)
-            .or_insert(new);
+        let kept = &self.cards[&order.target].copies[&rescue.kept_as];
         Rescued {
             time: WallTime(kept.point_at.unwrap_or(0)),
             size_bytes: kept.size_bytes(),
