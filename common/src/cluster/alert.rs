@@ -42,7 +42,7 @@ string_enum! {
         FailoverPossible = "volume-failover",
         /// The home has lost data, which a kept copy still has.
         DataLost = "volume-data-lost",
-        /// After a recovery of the cluster, another node may have newer data than the home.
+        /// A kept copy may be newer than the data in use, and only a user can tell.
         OldData = "volume-old-data",
         /// A container outside the cluster writes to the data of a running task.
         SecondWriter = "volume-second-writer",

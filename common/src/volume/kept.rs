@@ -39,10 +39,16 @@ string_enum! {
         WentBack = "from before the home went back to older data",
         Found = "found on another node than the home",
         Recovered = "found after a recovery of the cluster, and may be newer",
+        MoveForgotten = "from before a move that the home has forgotten, and may be newer",
     }
 }
 
 impl KeptReason {
+    /// Whether the status asks a user to choose between the copy and the data in use.
+    pub fn may_be_newer(self) -> bool {
+        matches!(self, Self::Recovered | Self::MoveForgotten)
+    }
+
     /// Whether the data in use had all content of the copy at the time when it was kept.
     pub fn continues_timeline(self) -> bool {
         matches!(self, Self::Moved | Self::Regrouped | Self::Interrupted)

@@ -12,6 +12,7 @@ use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, VolumeOptions};
 use common::{IdGen, NodeId, ReplicationId, Version};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 #[derive(Debug, Clone)]
 pub struct KeptCopy<'a> {
@@ -110,6 +111,13 @@ impl State {
         copies
     }
 
+    /// Returns the copies that may be newer than the data in use, until a user has decided.
+    pub(crate) fn copies_in_doubt(&self, name: &VolumeName) -> Vec<KeptCopy<'_>> {
+        let mut copies = self.kept_copies();
+        copies.retain(|it| it.kept.reason.may_be_newer() && it.volumes.contains(name));
+        copies
+    }
+
     /// Returns `None` unless what the node has in the volume's place is a kept copy.
     pub fn kept_in_place(&self, volume: &Volume, node: NodeId) -> Option<Kept> {
         let holder = volume.holders.get(&node)?;
@@ -189,6 +197,47 @@ impl State {
     pub(super) fn replace_data(&mut self, name: &VolumeName, reason: KeptReason) {
         self.start_timeline(name);
         self.keep_standbys(name, reason);
+    }
+
+    /// Call this when the home may have started from an image that is older than the last move.
+    pub(super) fn doubt_last_move(&mut self, name: &VolumeName) {
+        self.start_timeline(name);
+
+        let holders = self
+            .volume_mut(name)
+            .into_iter()
+            .flat_map(|it| it.holders.values_mut());
+        let last = holders
+            .filter_map(|it| it.kept.as_mut())
+            .max_by_key(|it| it.version);
+        if let Some(kept) = last.filter(|it| it.reason == KeptReason::Moved) {
+            kept.reason = KeptReason::MoveForgotten;
+        }
+    }
+
+    /// Call this when a user has chosen the data of the volume. Its other copies stay.
+    pub(super) fn end_doubt(&mut self, name: &VolumeName) {
+        let ids: BTreeSet<ReplicationId> = self
+            .copies_in_doubt(name)
+            .iter()
+            .map(|it| it.kept.id)
+            .collect();
+        if ids.is_empty() {
+            return;
+        }
+
+        let volumes = self.tables.volumes.values_mut().map(Arc::make_mut);
+        let in_place = volumes
+            .flat_map(|it| it.holders.values_mut())
+            .filter_map(|it| it.kept.as_mut());
+        let replications = Arc::make_mut(&mut self.tables.replications)
+            .by_id
+            .values_mut();
+        let elsewhere = replications.filter_map(|it| it.kept.as_mut());
+
+        for kept in in_place.chain(elsewhere).filter(|it| ids.contains(&it.id)) {
+            kept.reason = KeptReason::Found;
+        }
     }
 
     /// Records that the node has data in the volume's place, and whether that is a kept copy.

@@ -10,14 +10,14 @@
 
 use super::State;
 use super::homes::{self, Tie};
-use super::kept_copies::KeptCopy;
+
 use super::outcome::Conflict;
 use super::volume_groups;
 use common::volume::replication::Replication;
 
 use common::volume::kept::{KEPT_FOR, Kept, KeptReason};
 use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName};
-use common::{NodeId, ReplicationId, Timestamp, WallTime};
+use common::{NodeId, ReplicationId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 pub(crate) struct Recovery {
     /// The time of the state with which the cluster has continued.
     at: Timestamp,
-    wall: WallTime,
+
     /// The volumes that had a home then.
     volumes: BTreeSet<VolumeName>,
     searched_nodes: BTreeSet<NodeId>,
@@ -88,17 +88,6 @@ impl State {
             .flat_map(|it| homes::volumes_of_task(self, it))
             .any(|it| it.name == *name && it.source.is_writable && it.tie != Tie::Home)
     }
-
-    pub(crate) fn recovered_state_time(&self) -> Option<WallTime> {
-        self.tables.recovery.as_ref().map(|it| it.wall)
-    }
-
-    /// Returns the copies that may be newer than the data in use, until a user has decided.
-    pub(crate) fn copies_in_doubt(&self, name: &VolumeName) -> Vec<KeptCopy<'_>> {
-        let mut copies = self.kept_copies();
-        copies.retain(|it| it.kept.reason == KeptReason::Recovered && it.volumes.contains(name));
-        copies
-    }
 }
 
 // Mutations: only `apply` and the recovery of a cluster call these methods.
@@ -115,7 +104,7 @@ impl State {
         self.tables.recovery = (!volumes.is_empty()).then(|| {
             Arc::new(Recovery {
                 at: self.clock().at,
-                wall: self.clock().wall,
+
                 volumes,
                 searched_nodes: BTreeSet::new(),
             })
@@ -135,31 +124,6 @@ impl State {
             for holder in holders.filter(|it| it.phase == VolumeHolderPhase::Leaving) {
                 holder.phase = VolumeHolderPhase::Kept;
             }
-        }
-    }
-
-    /// Call this when a user has chosen the data of the volume. Its other copies stay.
-    pub(super) fn end_doubt(&mut self, name: &VolumeName) {
-        let ids: BTreeSet<ReplicationId> = self
-            .copies_in_doubt(name)
-            .iter()
-            .map(|it| it.kept.id)
-            .collect();
-        if ids.is_empty() {
-            return;
-        }
-
-        let volumes = self.tables.volumes.values_mut().map(Arc::make_mut);
-        let in_place = volumes
-            .flat_map(|it| it.holders.values_mut())
-            .filter_map(|it| it.kept.as_mut());
-        let replications = Arc::make_mut(&mut self.tables.replications)
-            .by_id
-            .values_mut();
-        let elsewhere = replications.filter_map(|it| it.kept.as_mut());
-
-        for kept in in_place.chain(elsewhere).filter(|it| ids.contains(&it.id)) {
-            kept.reason = KeptReason::Found;
         }
     }
 

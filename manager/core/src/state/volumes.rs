@@ -227,7 +227,7 @@ impl State {
                     .insert(container.clone());
             }
             VolumeChange::UsedOutside { volume, node } => self.record_use(volume, *node),
-            VolumeChange::HomeForgotMove { volume } => self.start_timeline(volume),
+            VolumeChange::HomeForgotMove { volume } => self.doubt_last_move(volume),
             VolumeChange::Searched {
                 node,
                 found,

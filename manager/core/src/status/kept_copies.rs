@@ -81,7 +81,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     view.with_draft(|draft| all.retain(|it| !is_gone(draft, it)));
 
     let mut subjects = BTreeSet::new();
-    let mut problems = doubts_after_recovery(view, &all);
+    let mut problems = doubts(view, &all);
 
     // After several losses in a row, the first copy is the one with the real data.
     for copy in &all {
@@ -140,48 +140,57 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     problems
 }
 
-/// Returns a problem for each volume whose data a user has yet to choose after a recovery.
-fn doubts_after_recovery(view: ClusterView<'_>, all: &[KeptCopy<'_>]) -> Vec<Problem> {
-    let state = view.state;
-    let Some(time) = state.recovered_state_time() else {
-        return Vec::new();
-    };
+/// Returns a problem for each volume with a copy that may be newer than the data in use.
+fn doubts(view: ClusterView<'_>, all: &[KeptCopy<'_>]) -> Vec<Problem> {
+    let mut by_volume: BTreeMap<&VolumeName, Vec<&KeptCopy<'_>>> = BTreeMap::new();
 
-    let mut by_volume: BTreeMap<&VolumeName, Vec<String>> = BTreeMap::new();
-    for copy in all
-        .iter()
-        .filter(|it| it.kept.reason == KeptReason::Recovered)
-    {
-        let choice = format!(
-            "If it was last used on {}, run `skep volume kept use {}`.",
-            node_of(state, copy),
-            copy.kept.id
-        );
-        by_volume
-            .entry(main_volume(&copy.volumes))
-            .or_default()
-            .push(choice);
+    for copy in all.iter().filter(|it| it.kept.reason.may_be_newer()) {
+        let mut names = std::iter::once(main_volume(&copy.volumes)).chain(&copy.volumes);
+        if let Some(name) = names.find(|it| view.state.home(it).is_some()) {
+            by_volume.entry(name).or_default().push(copy);
+        }
     }
+    by_volume
+        .iter()
+        .filter_map(|(name, copies)| doubt(view, name, copies))
+        .collect()
+}
 
-    let describe = |(name, choices): (&VolumeName, Vec<String>)| {
-        let home = state.holder_name(name, state.home(name)?);
-        Some(Problem {
-            kind: ProblemKind::OldData,
-            subject: name.to_string(),
-            summary: format!(
-                "{name} may have old data on {home}, if it has moved after {}",
-                rfc3339(time)
-            ),
-            reason: Some(format!(
-                "the cluster was recovered with its state of that time. {} If the data on {home} \
-                 is right, confirm that with `skep volume update --home {home} {}`",
-                choices.join(" "),
-                quoted(name)
-            )),
-            command: format!("skep volume kept ls {}", quoted(name)),
-        })
+fn doubt(view: ClusterView<'_>, name: &VolumeName, copies: &[&KeptCopy<'_>]) -> Option<Problem> {
+    let home = view.state.holder_name(name, view.state.home(name)?);
+    let cause = if copies.last()?.kept.reason == KeptReason::MoveForgotten {
+        "which does not remember the last move, as after a start from an old image of a card"
+    } else {
+        "because a recovery of the cluster forgets later moves and failovers"
     };
-    by_volume.into_iter().filter_map(describe).collect()
+
+    let describe = |copy: &&KeptCopy<'_>| {
+        let node = node_of(view.state, copy);
+        let content = if removal::is_replica(copy) {
+            let time = view.with_draft(|draft| time(draft, copy));
+            format!("a standby of {} on {node}", rfc3339(time))
+        } else {
+            format!("what was last used on {node}")
+        };
+        format!(
+            "`skep volume kept use {}` continues with {content}.",
+            copy.kept.id
+        )
+    };
+    let choices: Vec<String> = copies.iter().map(describe).collect();
+
+    Some(Problem {
+        kind: ProblemKind::OldData,
+        subject: name.to_string(),
+        summary: format!("{name} may have old data on {home}, {cause}"),
+        reason: Some(format!(
+            "check whether the application has your last changes. If so, confirm that with `skep \
+             volume update --home {home} {}`. If not, {}",
+            quoted(name),
+            choices.join(" ")
+        )),
+        command: format!("skep volume kept ls {}", quoted(name)),
+    })
 }
 
 /// Returns `None` unless the copy has saved from a loss of which a user should know.
@@ -193,12 +202,6 @@ fn describe_loss(
     let kept = copy.kept;
     if kept.reason == KeptReason::WentBack {
         return Some("has gone back to older data, as after a start from an old image of a card");
-    }
-
-    if may_be_newer_than_home(view, all, copy) {
-        return Some(
-            "may have gone back to older data, as its home does not remember the last move",
-        );
     }
 
     // The user has chosen other data since.
@@ -230,21 +233,4 @@ fn describe_loss(
     };
     let is_news = view.now.at < kept.since + EMPTIED_SHOWN_FOR && !all.iter().any(is_precedent);
     (kept.reason == KeptReason::Emptied && is_news).then_some("was emptied or mostly replaced")
-}
-
-/// Whether the copy is what the last move has left, and the home may be from before that move. A
-/// later copy is better evidence.
-fn may_be_newer_than_home(
-    view: ClusterView<'_>,
-    all: &[KeptCopy<'_>],
-    copy: &KeptCopy<'_>,
-) -> bool {
-    let name = main_volume(&copy.volumes);
-    let is_later =
-        |it: &KeptCopy<'_>| it.volumes.contains(name) && it.kept.version > copy.kept.version;
-
-    copy.kept.reason == KeptReason::Moved
-        && copy.replication.is_none()
-        && !all.iter().any(is_later)
-        && view.with_draft(|it| removal::has_home_forgotten(it, name))
 }

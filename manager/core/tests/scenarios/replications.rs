@@ -106,7 +106,7 @@ fn the_copy_from_a_move_expires_only_while_its_timeline_goes_on() {
 
     assert_eq!(kept(""), "a: Moved, expires");
     assert_eq!(kept("advance 200h"), "");
-    assert_eq!(kept("b old-image\nadvance 200h"), "a: Moved, stays");
+    assert_eq!(kept("b old-image\nadvance 200h"), "a: MoveForgotten, stays");
     assert_eq!(kept("down b\nadvance 200h"), "a: Moved, expires");
     assert_eq!(
         kept("a docker-run data\nplan\nadvance 200h"),
@@ -192,10 +192,10 @@ fn the_standby_of_a_dead_home_cannot_be_removed() {
 
 #[test]
 fn a_home_that_has_forgotten_its_move_is_an_alarm_until_the_owner_chooses() {
-    let alarm = |commands| output_after("", &format!("{MOVED}\n{commands}\nplan\nlosses"));
+    let alarm = |commands| output_after("", &format!("{MOVED}\n{commands}\nplan\ndoubts"));
 
     assert_eq!(alarm(""), "");
-    assert!(alarm("b old-image").contains("may have gone back to older data"));
+    assert!(alarm("b old-image").contains("does not remember the last move"));
     assert_eq!(alarm("b old-image\nplan\nuse-kept"), "");
 }
 
