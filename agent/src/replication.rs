@@ -3,11 +3,12 @@
 //!
 //! The [`target`] of a replication does the work: it decides when to sync, stores the copy, puts
 //! the volumes in their places and reports to the leader. The [`source`] only answers its requests.
-//! Without an order, nothing here runs.
+//! A copy without an order is only reported ([`unlisted`]).
 
 mod backups;
 mod source;
 mod target;
+mod unlisted;
 
 pub(crate) use backups::Backup;
 pub(crate) use source::run_if_requested;
@@ -25,7 +26,7 @@ use common::{NodeId, ReplicationId, TaskId};
 use copier::InstallError;
 use runtime::files::if_exists;
 use runtime::supervisor::{OnFailure, Scope};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,7 +41,19 @@ const COPIES: &str = ".skep-copies";
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
 type Orders = BTreeMap<ReplicationId, ReplicationOrder>;
-pub(crate) type Reports = BTreeMap<ReplicationId, Report>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Reports {
+    of_orders: BTreeMap<ReplicationId, Report>,
+    /// The volumes of each copy without an order.
+    unlisted: BTreeMap<ReplicationId, BTreeSet<VolumeName>>,
+}
+
+impl Reports {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.of_orders.is_empty() && self.unlisted.is_empty()
+    }
+}
 
 /// A report whose point gets its age when it is sent.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -68,6 +81,8 @@ pub(crate) struct Replications {
     /// Each order whose target this node is has a task, which ends when its sender is dropped.
     to_receive: BTreeMap<ReplicationId, watch::Sender<ReplicationOrder>>,
     reports: watch::Sender<Reports>,
+    /// The keys of `to_receive`, for [`unlisted::report`].
+    listed: watch::Sender<BTreeSet<ReplicationId>>,
     /// An aborted replication may still be installing. It must not do so after a later one.
     installing: Arc<Mutex<()>>,
 }
@@ -78,7 +93,13 @@ impl Replications {
         context: Context,
         reports: watch::Sender<Reports>,
     ) -> Replications {
+        let listed = watch::Sender::default();
+        let links = context.data_dir.join(runtime::command_line::COPY_LINKS);
+        let search = unlisted::report(links, listed.subscribe(), reports.clone());
+        scope.spawn_until_cancelled("unlisted copies", OnFailure::Log, search);
+
         Replications {
+            listed,
             scope,
             node: context.peers.credentials().current().node,
             context,
@@ -107,6 +128,8 @@ impl Replications {
             .partition(|(_, it)| it.target == self.node);
 
         send_if_new(&self.to_send, to_send);
+        self.listed
+            .send_replace(to_receive.keys().copied().collect());
         self.to_receive.retain(|id, _| to_receive.contains_key(id));
 
         for (id, order) in to_receive {
@@ -153,7 +176,15 @@ pub(crate) fn with_ages(reports: &Reports) -> BTreeMap<ReplicationId, Replicatio
         }
         (*id, report)
     };
-    reports.iter().map(with_age).collect()
+    let mut all: BTreeMap<_, _> = reports.of_orders.iter().map(with_age).collect();
+
+    for (id, volumes) in &reports.unlisted {
+        all.entry(*id).or_insert_with(|| ReplicationReport {
+            unlisted_volumes: volumes.clone(),
+            ..ReplicationReport::default()
+        });
+    }
+    all
 }
 
 /// The name that the volume with this position in the order has in the copy.

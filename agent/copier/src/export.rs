@@ -41,10 +41,12 @@ pub struct Exported {
     pub paths: Vec<PathBuf>,
 }
 
-struct Found {
-    id: String,
+#[derive(Debug)]
+pub struct FoundReplica {
+    pub id: String,
     folder: PathBuf,
-    names: Vec<String>,
+    /// The names of its volumes.
+    pub names: Vec<String>,
 }
 
 /// Stores the names of the volumes with the replica in this folder, unless it has them.
@@ -84,7 +86,8 @@ pub fn export(replicas: &Path, wanted: &str, to: &Path) -> Result<Exported, Expo
     Ok(Exported { point, paths })
 }
 
-fn find(replicas: &Path, wanted: &str) -> Result<Found, ExportError> {
+/// Returns the replicas that have an entry in this folder.
+pub fn list_replicas(replicas: &Path) -> Result<Vec<FoundReplica>, ExportError> {
     let entries = match fs::read_dir(replicas) {
         Ok(entries) => Some(entries),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
@@ -101,7 +104,7 @@ fn find(replicas: &Path, wanted: &str) -> Result<Found, ExportError> {
         if let Ok(folder) = fs::canonicalize(entry.path())
             && let Ok(names) = fs::read_to_string(folder.join(NAMES))
         {
-            all.push(Found {
+            all.push(FoundReplica {
                 id: entry.file_name().display().to_string(),
                 names: names.lines().map(str::to_owned).collect(),
                 folder,
@@ -109,7 +112,11 @@ fn find(replicas: &Path, wanted: &str) -> Result<Found, ExportError> {
         }
     }
 
-    let (mut matching, others): (Vec<Found>, Vec<Found>) = all
+    Ok(all)
+}
+
+fn find(replicas: &Path, wanted: &str) -> Result<FoundReplica, ExportError> {
+    let (mut matching, others): (Vec<FoundReplica>, Vec<FoundReplica>) = list_replicas(replicas)?
         .into_iter()
         .partition(|it| it.id == wanted || it.names.iter().any(|name| name == wanted));
 
@@ -128,7 +135,7 @@ fn find(replicas: &Path, wanted: &str) -> Result<Found, ExportError> {
 }
 
 /// Its age shows which of several copies is the standby.
-fn describe(found: &Found) -> String {
+fn describe(found: &FoundReplica) -> String {
     let mut facts = found.names.clone();
 
     let written_at = fs::metadata(found.folder.join(layout::POINT)).and_then(|it| it.modified());

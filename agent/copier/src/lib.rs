@@ -17,7 +17,7 @@ mod sender;
 mod xattrs;
 
 pub use census::{Census, FileTimes, Recount};
-pub use export::{ExportError, Exported, export, write_names};
+pub use export::{ExportError, Exported, FoundReplica, export, list_replicas, write_names};
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
 pub use format::entry::Point;

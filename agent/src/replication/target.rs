@@ -160,7 +160,8 @@ impl Target {
             }
         }
 
-        self.reports.send_modify(|all| drop(all.remove(&id)));
+        self.reports
+            .send_modify(|all| drop(all.of_orders.remove(&id)));
     }
 
     async fn work(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
@@ -387,7 +388,7 @@ impl Target {
     fn publish(&self) {
         let id = self.orders.borrow().id;
         self.reports.send_if_modified(|all| {
-            let previous = all.insert(id, self.report.clone());
+            let previous = all.of_orders.insert(id, self.report.clone());
             previous.as_ref() != Some(&self.report)
         });
     }

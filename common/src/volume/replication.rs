@@ -176,6 +176,8 @@ pub struct ReplicationReport {
     pub loss: Option<Loss>,
     /// It is set once the rescue is done.
     pub rescued: Option<Rescued>,
+    /// The volumes of a copy for which the node has no order. Such a report has nothing else.
+    pub unlisted_volumes: BTreeSet<VolumeName>,
 }
 
 /// The kept copy that a [`Rescue`] has made.
