@@ -392,3 +392,42 @@ fn a_restored_cluster_finds_the_data_that_has_moved_since_its_backup() {
     assert_eq!(column(&lab, "Home"), "rasp3");
     assert!(!skep(&lab, "status").stdout.contains("old data"));
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_restored_cluster_finds_a_later_standby_whose_home_has_died() {
+    let lab = cluster_with_counter("later-standby", "{every: 2s}");
+    let manager = lab.host(1);
+    wait_synced(&lab);
+    manager.write_file("/root/key", runtime::clock::seed().to_string().as_bytes());
+    skep(&lab, "backup save --passphrase-file /root/key /root/backup").ok();
+
+    skep(&lab, "volume mv app_rows rasp3").ok();
+    count_at_start(&lab, 2);
+    lab.host(3).write_file("/var/lib/app/files/later", b"new");
+    wait_synced(&lab);
+
+    lab.power_off(3);
+    super::recovery::wipe(&lab, manager);
+    skep(
+        &lab,
+        "restore /root/backup --passphrase-file /root/key --yes",
+    )
+    .ok();
+    count_at_start(&lab, 3);
+
+    let id = kept_copy(&lab, "rasp2", "recovery");
+    assert!(
+        skep(&lab, "status")
+            .stdout
+            .contains("app_rows may have old data")
+    );
+
+    skep(&lab, &format!("volume kept use {id} --yes")).ok();
+    count_at_start(&lab, 4);
+    assert_eq!(
+        lab.host(2).shell("cat /var/lib/app/files/later").ok(),
+        "new"
+    );
+    assert!(!skep(&lab, "status").stdout.contains("old data"));
+}

@@ -55,6 +55,8 @@ pub struct ReportedState {
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
     replications: BTreeMap<ReplicationId, replications::Received>,
+    /// The volumes of the copies that a node has, but a recovered state lacks.
+    unlisted_copies: BTreeMap<(NodeId, ReplicationId), BTreeSet<VolumeName>>,
 }
 
 /// Why the leader gives a machine no session. Only a user can correct these.

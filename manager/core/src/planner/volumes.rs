@@ -120,6 +120,19 @@ pub(crate) fn search_after_recovery(draft: &mut Draft<'_>) {
             draft.push(Change::Volume(result));
         }
     }
+
+    // One in each plan, because each counts towards the limit of its node.
+    let mut unlisted = draft.reported.unlisted_copies().iter();
+    let next = unlisted
+        .find(|((node, id), volumes)| state.may_list_copy(*node, *id, volumes, draft.now.at));
+    if let Some((&(node, id), volumes)) = next {
+        let volumes = volumes.clone();
+        draft.push(Change::Volume(VolumeChange::CopyFound {
+            id,
+            node,
+            volumes,
+        }));
+    }
 }
 
 /// Returns `None` until the node has reported on all volumes and standbys.

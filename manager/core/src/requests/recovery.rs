@@ -77,12 +77,12 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
     if state.volumes().any(|it| it.home.is_some()) {
         summary.push(
             "A volume that has moved since starts on its former home, with older data. `skep \
-             status` then names its copies on other nodes."
+             status` then names its other copies."
                 .to_owned(),
         );
         summary.push(
-            "Other copies that were kept since are no longer listed, but stay on their nodes: see \
-             `skep volume export` and `docker volume ls` there."
+            "Data that was set aside since is no longer listed, but stays on its node, with \
+             `-kept-` in its name."
                 .to_owned(),
         );
     }

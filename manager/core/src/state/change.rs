@@ -307,6 +307,12 @@ pub enum VolumeChange {
         /// The standbys that it has installed or deleted in the time that the state lacks.
         used_up: BTreeSet<ReplicationId>,
     },
+    /// The node has a standby, or a former one, from the time that a recovered state lacks.
+    CopyFound {
+        id: ReplicationId,
+        node: NodeId,
+        volumes: BTreeSet<VolumeName>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

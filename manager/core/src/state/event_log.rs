@@ -367,7 +367,12 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
         }
         VolumeChange::HomeForgotMove { volume } => entry(ObjectKind::Volume, "keep", volume)
             .with("all copies, because the home may have started from an old image of its card"),
-        VolumeChange::Searched { node, found, .. } => {
+        VolumeChange::Searched { node, found, .. }
+        | VolumeChange::CopyFound {
+            node,
+            volumes: found,
+            ..
+        } => {
             let node = lookup::node_name(state, *node);
             entry(ObjectKind::Volume, "keep", found.first()?)
                 .with(format!("the copy on {node}, {}", KeptReason::Recovered))

@@ -10,17 +10,24 @@
 
 use super::State;
 use super::homes::{self, Tie};
+use std::time::Duration;
 
 use super::outcome::Conflict;
 use super::volume_groups;
-use common::volume::replication::Replication;
+use common::volume::replication::{Replication, ReplicationStep};
 
 use common::volume::kept::{KEPT_FOR, Kept, KeptReason};
-use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, VolumeOptions};
 use common::{NodeId, ReplicationId, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// A node reports its unlisted copies by itself, and may do so until this long after its search.
+const REPORT_LIMIT: Duration = Duration::from_secs(3_600);
+/// These two keep a hostile node from filling the state.
+const COPIES_PER_NODE_MAX: usize = 128;
+const NAME_BYTES_PER_COPY_MAX: usize = 4_096;
 
 /// The last recovery of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +37,7 @@ pub(crate) struct Recovery {
 
     /// The volumes that had a home then.
     volumes: BTreeSet<VolumeName>,
-    searched_nodes: BTreeSet<NodeId>,
+    searched_at: BTreeMap<NodeId, Timestamp>,
 }
 
 impl State {
@@ -39,7 +46,40 @@ impl State {
         let (Some(recovery), Some(node)) = (&self.tables.recovery, self.node(node)) else {
             return false;
         };
-        node.created.at < recovery.at + KEPT_FOR && !recovery.searched_nodes.contains(&node.id)
+        node.created.at < recovery.at + KEPT_FOR && !recovery.searched_at.contains_key(&node.id)
+    }
+
+    /// Whether a copy that the node has without an order may be from the time that the state lacks.
+    pub(crate) fn may_list_copy(
+        &self,
+        node: NodeId,
+        id: ReplicationId,
+        volumes: &BTreeSet<VolumeName>,
+        now: Timestamp,
+    ) -> bool {
+        let Some(recovery) = &self.tables.recovery else {
+            return false;
+        };
+
+        let is_in_time = match recovery.searched_at.get(&node) {
+            Some(at) => self.node(node).is_some() && now < *at + REPORT_LIMIT,
+            None => self.awaits_search(node),
+        };
+        let is_known = self.replications().any(|it| {
+            it.id == id
+                || it
+                    .rescue
+                    .as_ref()
+                    .is_some_and(|rescue| rescue.kept_as == id)
+        });
+
+        let names: String = volumes.iter().map(VolumeName::as_str).collect();
+        let copy_count = self.replications().filter(|it| it.target == node).count();
+        let is_harmless = copy_count < COPIES_PER_NODE_MAX
+            && names.len() <= NAME_BYTES_PER_COPY_MAX
+            && !names.contains(char::is_control);
+
+        is_in_time && !is_known && is_harmless && !volumes.is_disjoint(&recovery.volumes)
     }
 
     /// Describes what a replication has installed although it was aborted. If a recovery has
@@ -106,7 +146,7 @@ impl State {
                 at: self.clock().at,
 
                 volumes,
-                searched_nodes: BTreeSet::new(),
+                searched_at: BTreeMap::new(),
             })
         });
     }
@@ -125,6 +165,50 @@ impl State {
                 holder.phase = VolumeHolderPhase::Kept;
             }
         }
+    }
+
+    /// Makes a kept copy of what the node has without an order. It names only `outer` volumes.
+    pub(super) fn list_copy(
+        &mut self,
+        node: NodeId,
+        id: ReplicationId,
+        outer: &BTreeSet<VolumeName>,
+    ) -> Result<(), Conflict> {
+        if !self.may_list_copy(node, id, outer, self.clock().at) {
+            return Err(Conflict::Outdated);
+        }
+
+        // A volume may have been added to the group in the time that the state lacks.
+        for name in outer {
+            self.add_record(name, &VolumeOptions::default());
+        }
+
+        let mut volumes = outer.clone();
+        for group in volume_groups::groups(self)
+            .into_iter()
+            .filter(|it| !it.volumes.is_disjoint(outer))
+        {
+            let is_inside =
+                |name: &VolumeName| outer.iter().any(|it| homes::contains_path(it, name));
+            volumes.extend(group.volumes.into_iter().filter(is_inside));
+        }
+
+        let copy = Replication {
+            id,
+            volumes,
+            source: outer.iter().find_map(|it| self.home(it)).unwrap_or(node),
+            target: node,
+            standby: None,
+            restore: None,
+            kept: Some(self.kept_now(id, KeptReason::Recovered, node)),
+            is_set_aside: false,
+            rescue: None,
+            step: ReplicationStep::Kept,
+            since: self.clock(),
+            version: self.version(),
+        };
+        self.enter_step(copy, ReplicationStep::Kept);
+        Ok(())
     }
 
     /// Lists what was `found` on the node as kept copies.
@@ -155,8 +239,10 @@ impl State {
         }
 
         self.resume_standbys(node, used_up);
+
+        let now = self.clock().at;
         if let Some(recovery) = &mut self.tables.recovery {
-            Arc::make_mut(recovery).searched_nodes.insert(node);
+            Arc::make_mut(recovery).searched_at.insert(node, now);
         }
         Ok(())
     }

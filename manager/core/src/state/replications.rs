@@ -481,7 +481,7 @@ impl State {
         }
     }
 
-    fn enter_step(&mut self, mut replication: Replication, step: ReplicationStep) {
+    pub(super) fn enter_step(&mut self, mut replication: Replication, step: ReplicationStep) {
         if step.changes_home() {
             self.set_move_failure(&replication, None);
         }

@@ -233,6 +233,7 @@ impl State {
                 found,
                 used_up,
             } => self.record_search(*node, found, used_up)?,
+            VolumeChange::CopyFound { id, node, volumes } => self.list_copy(*node, *id, volumes)?,
             VolumeChange::LeftBehind { .. } => {}
         }
 
@@ -634,7 +635,7 @@ impl State {
         self.tables.volumes.get_mut(name).map(Arc::make_mut)
     }
 
-    fn add_record(&mut self, name: &VolumeName, options: &VolumeOptions) -> &mut Volume {
+    pub(super) fn add_record(&mut self, name: &VolumeName, options: &VolumeOptions) -> &mut Volume {
         let now = self.clock();
         let new = || Arc::new(Volume::new(name.clone(), options.clone(), now));
         Arc::make_mut(self.tables.volumes.entry(name.clone()).or_insert_with(new))

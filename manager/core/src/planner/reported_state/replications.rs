@@ -3,9 +3,10 @@
 use super::ReportedState;
 use crate::state::State;
 use common::time::millis;
+use common::volume::VolumeName;
 use common::volume::replication::{Installation, PointTime, Replication, ReplicationReport};
 use common::{NodeId, ReplicationId, Stamp, Timestamp, WallTime};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A report may have been on its way for this long. A point must never seem newer than it is.
@@ -62,7 +63,18 @@ impl ReportedState {
         self.replications
             .retain(|id, _| state.replication(*id).is_some());
 
+        self.unlisted_copies
+            .retain(|(holder, _), _| *holder != node);
+
         for (id, mut report) in reports {
+            if !report.unlisted_volumes.is_empty() {
+                if state.may_list_copy(node, id, &report.unlisted_volumes, now.at) {
+                    self.unlisted_copies
+                        .insert((node, id), report.unlisted_volumes);
+                }
+                continue;
+            }
+
             let Some(replication) = state.replication(id).filter(|it| it.target == node) else {
                 continue;
             };
@@ -98,6 +110,12 @@ impl ReportedState {
             };
             self.replications.insert(id, received);
         }
+    }
+
+    pub(crate) fn unlisted_copies(
+        &self,
+    ) -> &BTreeMap<(NodeId, ReplicationId), BTreeSet<VolumeName>> {
+        &self.unlisted_copies
     }
 
     /// Returns the report about the replication's current step.

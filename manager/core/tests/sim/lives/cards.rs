@@ -152,6 +152,16 @@ impl Life {
         }
         self.card(node).targets = targets;
 
+        // The agent looks for these when it gets orders, which it does in each session.
+        for (id, copy) in &self.cards[&node].copies {
+            if !copy.volumes.is_empty() {
+                reports.entry(*id).or_insert_with(|| ReplicationReport {
+                    unlisted_volumes: copy.volumes.keys().cloned().collect(),
+                    ..ReplicationReport::default()
+                });
+            }
+        }
+
         if let Some(session) = session
             && has_news
         {

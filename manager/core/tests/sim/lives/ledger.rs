@@ -129,14 +129,21 @@ impl Life {
         self.ledger.may_go_back = true;
     }
 
-    /// Continues with an older state. Its question says that later services and later kept copies
-    /// are no longer listed. But the data in use must be found again, wherever it has moved.
+    /// Continues with an older state. Its question says that later services, and data that was set
+    /// aside since, are no longer listed. But the data in use and its standbys must be found again.
     pub(super) fn go_back_to(&mut self, older: State) {
         let mut in_use = BTreeSet::new();
         for volume in older.volumes().filter(|it| it.home.is_some()) {
             let home = self.world.log.state().home(&volume.name);
             let data = home.and_then(|it| self.cards[&it].places.get(&volume.name));
             in_use.extend(data.into_iter().flat_map(|it| &it.rows));
+
+            let replications = self.world.log.state().replications_of(&volume.name);
+            for standby in replications.filter(|it| it.step == ReplicationStep::Standby) {
+                let copy = self.cards[&standby.target].copies.get(&standby.id);
+                let data = copy.and_then(|it| it.volumes.get(&volume.name));
+                in_use.extend(data.into_iter().flat_map(|it| &it.rows));
+            }
         }
         in_use.retain(|it| self.ledger.confirmed.contains(it));
 

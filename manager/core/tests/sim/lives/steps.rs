@@ -176,7 +176,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::UseKept(position)],
         vec![Step::RemoveKept(position)],
         vec![Step::BackUp, restore, restore],
-        vec![Step::BackUp, Step::RestoreCluster],
+        vec![Step::BackUp, Step::RestoreCluster, Step::RestoreCluster],
         vec![Step::FollowRemedies],
         vec![Step::EmptyVolume],
         vec![Step::SaveImages, Step::OldImage(node), Step::OldImage(node)],
