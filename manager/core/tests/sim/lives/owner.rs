@@ -12,10 +12,10 @@ use common::backup::{BackupRepository, BackupSettings, Snapshot};
 use common::cluster::FEATURE_LEVEL;
 use common::node::{Node, Role};
 use common::service::Service;
-use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
 use common::volume::standby::FailoverMode;
 use common::volume::writers::{RunningWriter, WritableMount};
+use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId};
 use manager_core::features::backups as backup_runs;
 use manager_core::requests::risks::{self, Risk};
@@ -298,7 +298,9 @@ impl Life {
         };
         let node = node.id;
 
-        if volume.move_failure.as_deref() == Some(OCCUPIED) && !volume.holders.contains_key(&node) {
+        if volume.move_failure.as_deref() == Some(OCCUPIED)
+            && volume.phase_on(node) != Some(VolumeHolderPhase::Kept)
+        {
             self.tell(format!("# on node{}: rm -r {name}/*", node.0));
             self.card(node).places.remove(name);
         }
