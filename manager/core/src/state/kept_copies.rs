@@ -215,7 +215,9 @@ impl State {
         }
     }
 
-    /// Call this when a user has chosen the data of the volume. Its other copies stay.
+    /// Call this when a user has confirmed the data in use. The other copies stay.
+    ///
+    /// To put one copy to use is no confirmation: users try them, and another may be newer.
     pub(super) fn end_doubt(&mut self, name: &VolumeName) {
         let ids: BTreeSet<ReplicationId> = self
             .copies_in_doubt(name)

@@ -601,10 +601,6 @@ impl State {
                 self.set_kept_in_place(name, former, Some(kept));
             }
 
-            if replication.kept.is_some() {
-                self.end_doubt(name);
-            }
-
             self.set_kept_in_place(name, replication.target, None);
             if let Some(volume) = self.volume_mut(name) {
                 volume.home = Some(Home {

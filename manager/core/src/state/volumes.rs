@@ -252,6 +252,9 @@ impl State {
         if is_moved && home.reason != HomeReason::Command {
             return Err(Conflict::Outdated);
         }
+        if self.home(name) == Some(home.node) && home.reason == HomeReason::Command {
+            self.end_doubt(name);
+        }
         if self.home(name) != Some(home.node) {
             self.check_not_moving(name)?;
             self.replace_data(name, KeptReason::HomeChanged);
@@ -269,9 +272,7 @@ impl State {
                 self.set_kept_in_place(name, former, Some(kept));
             }
         }
-        if home.reason == HomeReason::Command {
-            self.end_doubt(name);
-        }
+
         if self.is_former_home(name, home.node) {
             self.set_kept_in_place(name, home.node, None);
         }

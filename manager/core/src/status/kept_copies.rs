@@ -13,6 +13,7 @@ use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::{NodeId, ReplicationId, WallTime};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -144,7 +145,22 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
 fn doubts(view: ClusterView<'_>, all: &[KeptCopy<'_>]) -> Vec<Problem> {
     let mut by_volume: BTreeMap<&VolumeName, Vec<&KeptCopy<'_>>> = BTreeMap::new();
 
-    for copy in all.iter().filter(|it| it.kept.reason.may_be_newer()) {
+    // What a standby has saved from the old image is newer than the move, and has its own problem.
+    let is_outdone = |copy: &KeptCopy<'_>| {
+        let mut later = all.iter().filter(|it| {
+            it.kept.version > copy.kept.version && copy.volumes.is_subset(&it.volumes)
+        });
+        copy.kept.reason == KeptReason::MoveForgotten
+            && later.any(|it| describe_loss(view, all, it).is_some())
+    };
+
+    let mut newest_first = Vec::from_iter(
+        all.iter()
+            .filter(|it| it.kept.reason.may_be_newer() && !is_outdone(it)),
+    );
+    newest_first.sort_by_cached_key(|it| Reverse(view.with_draft(|draft| time(draft, it))));
+
+    for copy in newest_first {
         let mut names = std::iter::once(main_volume(&copy.volumes)).chain(&copy.volumes);
         if let Some(name) = names.find(|it| view.state.home(it).is_some()) {
             by_volume.entry(name).or_default().push(copy);
@@ -158,7 +174,7 @@ fn doubts(view: ClusterView<'_>, all: &[KeptCopy<'_>]) -> Vec<Problem> {
 
 fn doubt(view: ClusterView<'_>, name: &VolumeName, copies: &[&KeptCopy<'_>]) -> Option<Problem> {
     let home = view.state.holder_name(name, view.state.home(name)?);
-    let cause = if copies.last()?.kept.reason == KeptReason::MoveForgotten {
+    let cause = if copies.first()?.kept.reason == KeptReason::MoveForgotten {
         "which does not remember the last move, as after a start from an old image of a card"
     } else {
         "because a recovery of the cluster forgets later moves and failovers"
@@ -170,7 +186,7 @@ fn doubt(view: ClusterView<'_>, name: &VolumeName, copies: &[&KeptCopy<'_>]) -> 
             let time = view.with_draft(|draft| time(draft, copy));
             format!("a standby of {} on {node}", rfc3339(time))
         } else {
-            format!("what was last used on {node}")
+            format!("the files on {node}")
         };
         format!(
             "`skep volume kept use {}` continues with {content}.",

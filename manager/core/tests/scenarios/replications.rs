@@ -224,3 +224,10 @@ fn a_volume_that_may_have_moved_before_a_recovery_is_a_problem_until_a_user_deci
     assert_eq!(after(&format!("{used}\nkept")), "a: HomeChanged, stays");
     assert_eq!(after(&format!("{used}\ndoubts")), "");
 }
+
+#[test]
+fn trying_one_copy_does_not_end_the_doubt_about_another() {
+    let commands = "node c\nbackup setup\nrestore-cluster\nvolumes b data\nvolumes c data\nplan
+        use-kept\nplan\ndoubts";
+    assert_eq!(output_after("", commands).matches("kept use").count(), 1);
+}
