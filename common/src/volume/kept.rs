@@ -39,7 +39,7 @@ string_enum! {
         WentBack = "from before the home went back to older data",
         Found = "found on another node than the home",
         Recovered = "found after a recovery of the cluster, and may be newer",
-        MoveForgotten = "from before a move that the home has forgotten, and may be newer",
+        MoveForgotten = "may be newer, because a home has forgotten a move",
     }
 }
 

@@ -279,6 +279,14 @@ pub(crate) fn of_replication(replication: &Replication) -> Option<KeptCopy<'_>> 
     })
 }
 
+/// Returns the reason for which the standbys stay in doubt when the `chosen` copy is put to use. If
+/// that is from before a forgotten move, they may have synced after it.
+pub(super) fn inherited_doubt(chosen: Option<Kept>) -> Option<KeptReason> {
+    chosen
+        .map(|it| it.reason)
+        .filter(|it| *it == KeptReason::MoveForgotten)
+}
+
 /// Other data in the same place gets another ID, so that a repeated command cannot remove it.
 fn id_in_place(volume: &VolumeName, node: NodeId, moment: u64) -> ReplicationId {
     let words = volume

@@ -8,6 +8,7 @@
 //! - The target installs no volume that it has been asked to remove, and is not asked meanwhile.
 
 use crate::state::change::Change;
+use crate::state::kept_copies::inherited_doubt;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{State, homes, volume_groups};
 use common::volume::kept::{Kept, KeptReason};
@@ -613,7 +614,8 @@ impl State {
                 // The planner has kept the standbys that equal the home. Others may have more.
                 self.keep_standbys(name, KeptReason::HomeChanged);
             } else {
-                self.replace_data(name, kept_reason);
+                let doubt = inherited_doubt(replication.kept);
+                self.replace_data(name, doubt.unwrap_or(kept_reason));
             }
         }
 

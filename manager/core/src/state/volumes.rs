@@ -7,6 +7,7 @@
 use crate::state::State;
 use crate::state::change::VolumeChange;
 use crate::state::homes::{self, TaskVolume, Tie};
+use crate::state::kept_copies::inherited_doubt;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
@@ -257,7 +258,12 @@ impl State {
         }
         if self.home(name) != Some(home.node) {
             self.check_not_moving(name)?;
-            self.replace_data(name, KeptReason::HomeChanged);
+
+            let chosen = self
+                .volume(name)
+                .and_then(|it| it.holders.get(&home.node)?.kept);
+            let reason_of_standbys = inherited_doubt(chosen).unwrap_or(KeptReason::HomeChanged);
+            self.replace_data(name, reason_of_standbys);
 
             if let Some(former) = self.home(name)
                 && self.phase_on(name, former) == Some(VolumeHolderPhase::Kept)

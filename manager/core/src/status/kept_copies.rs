@@ -175,7 +175,7 @@ fn doubts(view: ClusterView<'_>, all: &[KeptCopy<'_>]) -> Vec<Problem> {
 fn doubt(view: ClusterView<'_>, name: &VolumeName, copies: &[&KeptCopy<'_>]) -> Option<Problem> {
     let home = view.state.holder_name(name, view.state.home(name)?);
     let cause = if copies.first()?.kept.reason == KeptReason::MoveForgotten {
-        "which does not remember the last move, as after a start from an old image of a card"
+        "because a home has forgotten a move, as after a start from an old image of a card"
     } else {
         "because a recovery of the cluster forgets later moves and failovers"
     };

@@ -192,11 +192,19 @@ fn the_standby_of_a_dead_home_cannot_be_removed() {
 
 #[test]
 fn a_home_that_has_forgotten_its_move_is_an_alarm_until_the_owner_chooses() {
-    let alarm = |commands| output_after("", &format!("{MOVED}\n{commands}\nplan\ndoubts"));
+    let alarm = |commands: &str| output_after("", &format!("{MOVED}\n{commands}\nplan\ndoubts"));
 
     assert_eq!(alarm(""), "");
-    assert!(alarm("b old-image").contains("does not remember the last move"));
+    assert!(alarm("b old-image").contains("has forgotten a move"));
     assert_eq!(alarm("b old-image\nplan\nuse-kept"), "");
+
+    let with_standby = "standby data manual\nplan\na synced\nplan\nb old-image\nplan\nuse-kept";
+    assert!(alarm(with_standby).contains("continues with a standby"));
+
+    // A copy that has to be installed passes the doubt on too.
+    let installed =
+        format!("{with_standby}\nsettle\nb synced\nplan\nuse-kept\nsettle\na installed");
+    assert!(alarm(&installed).contains("may have old data"));
 }
 
 #[test]
