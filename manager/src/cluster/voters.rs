@@ -139,7 +139,8 @@ pub(super) async fn register_as_learner(cluster: ClusterHandle, bootstrap_manage
         addresses.extend(bootstrap_managers.iter().cloned());
         addresses.append(&mut leaders);
 
-        // It may have been demoted or removed since.
+        // An old image may know no current manager. So it also asks the leader that has last
+        // called it, unless that one has been demoted or removed since.
         let last_leader = *raft_node.last_leader.borrow();
         if let Some((member, address)) = last_leader
             && is_raft_peer(&cluster, &member)

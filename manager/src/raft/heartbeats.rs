@@ -19,7 +19,6 @@ use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;

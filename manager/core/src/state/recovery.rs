@@ -10,18 +10,16 @@
 
 use super::State;
 use super::homes::{self, Tie};
-use std::time::Duration;
-
 use super::outcome::Conflict;
 use super::volume_groups;
-use common::volume::replication::{Replication, ReplicationStep};
-
 use common::volume::kept::{KEPT_FOR, Kept, KeptReason};
+use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, VolumeOptions};
 use common::{NodeId, ReplicationId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A node reports its unlisted copies by itself, and may do so until this long after its search.
 const REPORT_LIMIT: Duration = Duration::from_secs(3_600);
@@ -41,7 +39,8 @@ pub(crate) struct Recovery {
 }
 
 impl State {
-    /// A machine that joins soon afterwards may have been a node in the time that the state lacks.
+    /// Whether the node has yet to report its volumes after a recovery. That includes a machine
+    /// that joins within a week, because it may have been a member after the backup.
     pub(crate) fn awaits_search(&self, node: NodeId) -> bool {
         let (Some(recovery), Some(node)) = (&self.tables.recovery, self.node(node)) else {
             return false;
@@ -144,7 +143,6 @@ impl State {
         self.tables.recovery = (!volumes.is_empty()).then(|| {
             Arc::new(Recovery {
                 at: self.clock().at,
-
                 volumes,
                 searched_at: BTreeMap::new(),
             })
