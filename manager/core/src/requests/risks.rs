@@ -219,20 +219,6 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
     risks
 }
 
-/// Any copy counts: the home may have lost its data since the last sync.
-fn of_removed_copies(state: &State, node: NodeId) -> Vec<Risk> {
-    let copies = state
-        .replications()
-        .filter(|it| it.target == node && it.step != ReplicationStep::Removing);
-    let volumes: BTreeSet<&VolumeName> = copies.map(|it| main_volume(&it.volumes)).collect();
-
-    let risk = |volume: &VolumeName| Risk::CopyRemoved {
-        volume: volume.clone(),
-        node: lookup::node_name(state, node),
-    };
-    volumes.into_iter().map(risk).collect()
-}
-
 fn of_stop(state: &State, id: ServiceId) -> Vec<Risk> {
     let Some(service) = state.service(id) else {
         return Vec::new();
@@ -341,7 +327,7 @@ impl Comparison<'_> {
         let before = self.before;
         if let Change::RemoveNode { node, .. } = change {
             let homed = before.volumes().filter(|it| it.home_node() == Some(*node));
-            let mut risks = of_removed_copies(before, *node);
+            let mut risks = self.of_removed_copies(*node);
 
             let node = lookup::node_name(before, *node);
             let risk = |volume: &VolumeName| Risk::HomeRemoved {
@@ -377,6 +363,36 @@ impl Comparison<'_> {
             return risks;
         }
         Vec::new()
+    }
+
+    /// The copies that are no longer listed without the node. Any of them counts, because the home
+    /// may have lost its data since the last sync.
+    fn of_removed_copies(&self, node: NodeId) -> Vec<Risk> {
+        let replications = self
+            .before
+            .replications()
+            .filter(|it| it.target == node && it.step != ReplicationStep::Removing);
+        let mut volumes: BTreeSet<&VolumeName> =
+            replications.map(|it| main_volume(&it.volumes)).collect();
+
+        // What each node has for itself, such as a cache, is no copy of a service's data.
+        for volume in self.before.volumes() {
+            let name = &volume.name;
+            let is_copy = name.kind() != VolumeKind::Device
+                && (!volume.owners.is_empty() || self.before.is_former_home(name, node));
+            let is_dropped = volume.phase_on(node) == Some(VolumeHolderPhase::Kept)
+                && self.after.phase_on(name, node).is_none();
+
+            if is_copy && is_dropped {
+                volumes.insert(name);
+            }
+        }
+
+        let risk = |volume: &VolumeName| Risk::CopyRemoved {
+            volume: volume.clone(),
+            node: lookup::node_name(self.before, node),
+        };
+        volumes.into_iter().map(risk).collect()
     }
 
     /// The name of the volume's home before the changes.

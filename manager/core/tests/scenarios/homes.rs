@@ -398,6 +398,34 @@ fn a_machine_that_joins_again_gets_its_data_recognized() {
 }
 
 #[test]
+fn removing_a_node_names_its_copy_of_a_volume_without_a_home() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=/srv/db
+         settle
+         remove db
+         settle
+         set-home /srv/db b
+         remove-volume /srv/db b
+         down a
+         asks remove-node a",
+        expect![[r#"
+            db.1 new
+            db.1 on a placed
+            --
+            --
+            db.1 on a remove
+            --
+            db.1 removed
+            service db dropped
+            --
+            asks: a has a copy of bind mount /srv/db that may have data that is nowhere else, and that skep no longer lists afterwards (see `skep volume inspect /srv/db`)
+        "#]],
+    );
+}
+
+#[test]
 fn a_task_does_not_start_beside_one_that_is_still_stopping() {
     check(
         "node a
