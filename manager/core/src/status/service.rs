@@ -188,14 +188,20 @@ impl<'a> Slots<'a> {
     }
 
     /// Returns the task to show for each slot, and whether the slot has converged. A replacement
-    /// explains more than the running task.
+    /// explains more than the running task, and than one that had ended before it was created.
     fn shown(&self) -> Vec<(&'a Task, bool)> {
         let mut replacements = self.replacements.clone();
         let mut shown = Vec::new();
         for (task, state) in &self.current {
             let is_converged = matches!(state, SlotState::Converged | SlotState::JustStarted);
+            let has_ended_before = |other: &Task| {
+                task.status.state.is_terminal() && task.status.since.at < other.created.at
+            };
+
             match replacements.remove(&task.slot) {
-                Some(replacement) if is_converged => shown.push((replacement, false)),
+                Some(replacement) if is_converged || has_ended_before(replacement) => {
+                    shown.push((replacement, false))
+                }
                 Some(_) | None => shown.push((*task, is_converged)),
             }
         }

@@ -227,3 +227,25 @@ fn a_failed_update_is_a_failure_of_its_command_only() {
         "#]],
     );
 }
+
+#[test]
+fn an_old_failure_does_not_hide_the_task_of_an_update() {
+    check(
+        "node a
+         service web replicas=1
+         settle
+         web.1 failed
+         advance 1m
+         settle
+         advance 1m
+         update web image=web:2
+         plan
+         web.1 ready
+         plan
+         status web",
+        expect![[r#"
+            0 of 1, 1 stopping, progressing: web.1: ready on a
+              web.1: ready on a ()
+        "#]],
+    );
+}
