@@ -247,7 +247,13 @@ impl Life {
                 .get(&replication.id)
                 .is_some_and(|it| it.is_promoted)
             {
-                found.extend(names().filter_map(|it| card.places.get(it)));
+                let is_leaving = |name| {
+                    state
+                        .volume(name)
+                        .is_some_and(|it| it.is_leaving(replication.target))
+                };
+                let staying = names().filter(|it| !is_leaving(it));
+                found.extend(staying.filter_map(|it| card.places.get(it)));
             }
 
             let rescued = replication.rescue.as_ref().map(|it| it.kept_as);
