@@ -64,6 +64,8 @@ pub(crate) struct World {
     pub(crate) broken: BTreeSet<SessionId>,
     /// The last start of every task.
     pub(crate) attempts: BTreeMap<TaskId, Attempt>,
+    /// The tasks that a restore of the cluster has set back to before their placement.
+    pub(crate) unplaced_by_restore: BTreeSet<TaskId>,
     /// The service name and slot of at-most-one tasks.
     pub(crate) at_most_one: BTreeMap<TaskId, (String, Slot)>,
     pub(crate) ledger: Ledger,
@@ -201,6 +203,7 @@ impl World {
             sessions: 0,
             broken: BTreeSet::new(),
             attempts: BTreeMap::new(),
+            unplaced_by_restore: BTreeSet::new(),
             at_most_one: BTreeMap::new(),
             ledger: Ledger::default(),
             schedules: Schedules::default(),

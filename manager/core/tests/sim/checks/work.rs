@@ -22,6 +22,7 @@ pub(crate) fn violations(
         Operation::Create(assignment) => {
             creates_unlisted(world, node, task).or_else(|| has_wrong_image(world, assignment))
         }
+        Operation::Remove(_) if is_from_before_restore(world, task) => None,
         Operation::Stop(_) | Operation::Remove(_) => stops_needed_task(world, node, task),
         Operation::StopQuickly(_) => kills_with_lease(world, node, task),
         Operation::Pull(_) | Operation::Start(_) => None,
@@ -58,6 +59,12 @@ fn has_wrong_image(world: &World, assignment: &Assignment) -> Option<Violation> 
             detail,
         }
     })
+}
+
+/// Whether the task's container is from the time that a restore has undone. Its node may remove it
+/// just when the task is placed a second time.
+fn is_from_before_restore(world: &World, task: TaskId) -> bool {
+    world.unplaced_by_restore.contains(&task) && !world.attempts.contains_key(&task)
 }
 
 /// An agent must not stop a task that should run. The desired state of a task only advances towards

@@ -437,6 +437,9 @@ impl Life {
 
         // Tasks that have ended since the backup may start once more.
         self.world.attempts.clear();
+        let unplaced = saved.tasks().filter(|it| it.placement.node().is_none());
+        self.world.unplaced_by_restore = unplaced.map(|it| it.id).collect();
+
         self.follow_membership();
         faults::power_on(&mut self.world);
         self.run_for(REPORT_SECONDS);
