@@ -21,7 +21,8 @@ use std::time::Duration;
 const FILES: u64 = 20;
 const EMPTY_FILE_BYTES: u64 = 10_000;
 
-pub(super) const OCCUPIED: &str = "the new node has other data (move it away)";
+/// The start of a failure's text. The name of a volume follows.
+pub(super) const OCCUPIED: &str = "the new node has other data at ";
 
 /// The content of a volume.
 #[derive(Debug, Clone)]
@@ -68,7 +69,7 @@ struct Target {
 enum Failure {
     Temporary,
     Unsuitable,
-    Occupied,
+    Occupied(VolumeName),
     Loss(Loss),
 }
 
@@ -206,15 +207,15 @@ impl Life {
             Ok(()) => {}
             Err(Failure::Loss(loss)) => report.loss = Some(loss),
             Err(failure) => {
-                let text = if matches!(failure, Failure::Occupied) {
-                    OCCUPIED
+                let text = if let Failure::Occupied(name) = &failure {
+                    format!("{OCCUPIED}{name}")
                 } else {
-                    "the copy has failed"
+                    "the copy has failed".to_owned()
                 };
 
                 target.due_at = self.world.now + 2_000;
                 report.failure = Some(ReplicationFailure {
-                    text: text.to_owned(),
+                    text,
                     attempts: previous.map_or(0, |it| it.attempts) + 1,
                     is_target_unsuitable: !matches!(failure, Failure::Temporary),
                 });
@@ -292,12 +293,12 @@ impl Life {
     /// sync. So the rules show whether the managers alone would prevent that.
     fn sync(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
         let places = &self.cards[&order.target].places;
-        if order
+        if let Some(blocked) = order
             .volumes
             .iter()
-            .any(|it| replication::is_blocked(it, places.contains_key(&it.name)))
+            .find(|it| replication::is_blocked(it, places.contains_key(&it.name)))
         {
-            return Err(Failure::Occupied);
+            return Err(Failure::Occupied(blocked.name.clone()));
         }
 
         let source = self.world.machine(order.source);

@@ -298,11 +298,15 @@ impl Life {
         };
         let node = node.id;
 
-        if volume.move_failure.as_deref() == Some(OCCUPIED)
-            && volume.phase_on(node) != Some(VolumeHolderPhase::Kept)
-        {
-            self.tell(format!("# on node{}: rm -r {name}/*", node.0));
-            self.card(node).places.remove(name);
+        let failure = volume.move_failure.as_deref().unwrap_or_default();
+        let Some(occupied) = failure.strip_prefix(OCCUPIED).map(VolumeName::new) else {
+            return;
+        };
+
+        let phase = state.volume(&occupied).and_then(|it| it.phase_on(node));
+        if phase != Some(VolumeHolderPhase::Kept) {
+            self.tell(format!("# on node{}: rm -r {occupied}/*", node.0));
+            self.card(node).places.remove(&occupied);
         }
     }
 
