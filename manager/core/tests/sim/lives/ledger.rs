@@ -135,7 +135,8 @@ impl Life {
         let mut in_use = BTreeSet::new();
         for volume in older.volumes().filter(|it| it.home.is_some()) {
             let home = self.world.log.state().home(&volume.name);
-            let data = home.and_then(|it| self.cards[&it].places.get(&volume.name));
+            let member = home.filter(|it| older.node(*it).is_some());
+            let data = member.and_then(|it| self.cards[&it].places.get(&volume.name));
             in_use.extend(data.into_iter().flat_map(|it| &it.rows));
 
             let replications = self.world.log.state().replications_of(&volume.name);
@@ -171,7 +172,10 @@ impl Life {
             let (Some(latest), Some(former)) = (before.home(name), restored.home(name)) else {
                 return false;
             };
-            latest != former && self.cards[&latest].places.contains_key(name)
+
+            // Nothing can report the data of a node that is gone, and that the backup lacks.
+            let is_member = restored.node(latest).is_some();
+            is_member && latest != former && self.cards[&latest].places.contains_key(name)
         };
         let Some(volume) = before.volumes().find(|it| is_left_behind(&it.name)) else {
             return;
