@@ -20,7 +20,7 @@ pub use census::{Census, FileTimes, Recount};
 pub use export::{ExportError, Exported, FoundReplica, export, list_replicas, write_names};
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
-pub use format::entry::Point;
+pub use format::entry::{Generation, Point};
 pub use install::{
     InstallError, Place, delete, install, is_installed, is_occupied, mount_point, promote_files,
     swap_in,

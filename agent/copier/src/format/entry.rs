@@ -24,9 +24,34 @@ pub struct Point {
     pub time_ms: u64,
 }
 
-/// How many commits the source had recorded on its own disk at a point.
+/// What the source had recorded on its own disk at a point: the ID of a history in the upper 32
+/// bits, and the number of commits in that history in the lower ones. The default means nothing.
+///
+/// A count alone would not do. If a node runs from an old image for a day and then gets its first
+/// card back, that card has the higher count, but lacks the writes of that day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Generation(pub(crate) u64);
+pub struct Generation(pub(crate) u64);
+
+impl Generation {
+    /// Whether a source at this generation has all commits of the replica.
+    pub fn descends_from(self, of_replica: Generation) -> bool {
+        let is_same_history = self.0 >> u32::BITS == of_replica.0 >> u32::BITS;
+        is_same_history && self >= of_replica
+    }
+
+    /// Returns the generation of the source's next commit. A replica without a generation begins
+    /// the history `new_history`, which must be random.
+    pub fn next(self, of_replica: Generation, new_history: u32) -> Generation {
+        let last = if of_replica == Generation::default() {
+            u64::from(new_history) << u32::BITS
+        } else if self.descends_from(of_replica) {
+            self.0
+        } else {
+            of_replica.0
+        };
+        Generation(last.saturating_add(1))
+    }
+}
 
 /// A point, with the entries from which all its objects can be reached.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -12,12 +12,13 @@ use crate::xattrs::proc_path;
 use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use std::fs::{DirBuilder, File};
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 
-/// Whether one of the files has counted fewer commits than the replica.
+/// Whether one of the files lacks a commit of the replica.
 pub(super) fn is_behind(files: &[PathBuf], of_replica: Generation) -> Result<bool, SendError> {
     // No commit was counted, so the files may be out of reach.
     if of_replica == Generation::default() {
@@ -34,7 +35,7 @@ pub(super) fn is_behind(files: &[PathBuf], of_replica: Generation) -> Result<boo
             source,
         })?;
 
-        if counted < of_replica {
+        if !counted.descends_from(of_replica) {
             return Ok(true);
         }
     }
@@ -46,13 +47,15 @@ pub(super) fn is_behind(files: &[PathBuf], of_replica: Generation) -> Result<boo
 /// A failure does not stop the copy: a failing card becomes read-only, and then its data needs the
 /// copy most.
 pub(super) fn advance(files: &[PathBuf], of_replica: Generation) -> Generation {
+    let new_history = RandomState::new().hash_one(files) as u32;
+
     let advanced = files
         .iter()
-        .map(|it| advance_file(it, of_replica).unwrap_or(of_replica));
+        .map(|it| advance_file(it, of_replica, new_history).unwrap_or(of_replica));
     advanced.min().unwrap_or(of_replica)
 }
 
-fn advance_file(path: &Path, of_replica: Generation) -> io::Result<Generation> {
+fn advance_file(path: &Path, of_replica: Generation, new_history: u32) -> io::Result<Generation> {
     let file = match open(path, OFlags::RDWR) {
         Err(error) if error.kind() == ErrorKind::NotFound => create(path)?,
         opened => opened?,
@@ -60,12 +63,12 @@ fn advance_file(path: &Path, of_replica: Generation) -> io::Result<Generation> {
 
     // The sender of a broken connection may still run, and must not turn the count back.
     file.try_lock()?;
-    let next = read(&file)?.max(of_replica).0.saturating_add(1);
+    let next = read(&file)?.next(of_replica, new_history);
 
     // A write in place needs no free space, and a power cut does not tear one sector.
-    file.write_all_at(&next.to_le_bytes(), 0)?;
+    file.write_all_at(&next.0.to_le_bytes(), 0)?;
     file.sync_data()?;
-    Ok(Generation(next))
+    Ok(next)
 }
 
 /// A power cut or a full disk can leave a new file empty.

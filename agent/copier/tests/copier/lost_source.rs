@@ -166,12 +166,37 @@ fn a_source_from_an_old_image_is_refused() {
 }
 
 #[test]
+fn a_card_that_comes_back_after_an_old_image_is_refused() {
+    let group = protected_group();
+    let file = group.outside(GENERATION_FILE);
+
+    copy(&group, "first");
+    let in_image = fs::read(&file).unwrap();
+    for content in ["second", "third", "fourth"] {
+        copy(&group, content);
+    }
+    let on_card = fs::read(&file).unwrap();
+
+    // The replica becomes a kept copy, and a new one follows the image.
+    fs::write(&file, in_image).unwrap();
+    fs::rename(&group.replica, group.outside("kept")).unwrap();
+    copy(&group, "only on the image");
+
+    group.write("a/file", "fourth");
+    fs::write(&file, on_card).unwrap();
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+}
+
+#[test]
 fn a_replica_that_is_behind_is_brought_up_to_date() {
     let group = protected_group();
     copy(&group, "first");
 
     // The source has recorded commits that the replica has lost, or never got.
-    fs::write(group.outside(GENERATION_FILE), 9_u64.to_le_bytes()).unwrap();
+    let file = group.outside(GENERATION_FILE);
+    let recorded = u64::from_le_bytes(fs::read(&file).unwrap().try_into().unwrap());
+    fs::write(&file, (recorded + 8).to_le_bytes()).unwrap();
+
     copy(&group, "second");
     copy(&group, "third");
 }

@@ -12,7 +12,7 @@ use common::volume::replication::{
 };
 use common::volume::{VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, WallTime};
-use copier::{Census, FileTimes, Recount};
+use copier::{Census, FileTimes, Generation, Recount};
 use manager_core::leader::{Input, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub(super) struct Card {
     /// The paths that the engine does not see while the disk is missing.
     pub(super) unmounted: BTreeSet<String>,
     /// How often the node has sent to each copy.
-    generations: BTreeMap<ReplicationId, u64>,
+    generations: BTreeMap<ReplicationId, Generation>,
     /// What is only in the memory of the agent, and the run of the agent that it belongs to.
     targets: BTreeMap<ReplicationId, Target>,
     agent_life: u64,
@@ -54,7 +54,7 @@ pub(super) struct Card {
 pub(super) struct Copy {
     pub(super) volumes: BTreeMap<VolumeName, Data>,
     point_at: Option<u64>,
-    generation: u64,
+    generation: Generation,
     pub(super) is_promoted: bool,
     installation: Installation,
 }
@@ -325,7 +325,7 @@ impl Life {
 
         let now = self.world.now;
         let copy = self.copy(order);
-        let has_gone_back = generation < copy.generation && !copy.volumes.is_empty();
+        let has_gone_back = !generation.descends_from(copy.generation) && !copy.volumes.is_empty();
         let is_lost = |name: &VolumeName| {
             has_gone_back || recount(volumes.get(name), census(copy.volumes.get(name))).shows_loss()
         };
@@ -343,7 +343,7 @@ impl Life {
             return Err(Failure::Loss(loss));
         }
 
-        let next = generation.max(copy.generation) + 1;
+        let next = generation.next(copy.generation, now as u32);
         copy.volumes = volumes;
         copy.point_at = Some(now);
         copy.generation = next;
