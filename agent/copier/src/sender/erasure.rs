@@ -4,7 +4,7 @@
 //! have created new files. [`crate::census`] notices a mistaken `rm`.
 
 use super::error::SendError;
-use super::generation;
+use super::generation::{self, Descent};
 use super::source::Source;
 use crate::format::entry::{Manifest, Root};
 use std::path::PathBuf;
@@ -31,11 +31,16 @@ pub(super) fn check_not_older(
     generation_files: &[PathBuf],
 ) -> Result<(), SendError> {
     let has_files = replica.roots.iter().any(|it| it.census.files > 0);
-    if !has_files || !generation::is_behind(generation_files, replica.generation)? {
+    if !has_files {
         return Ok(());
     }
 
-    // A disk that is not mounted lacks the generation too, and has another remedy.
-    check_origins(&replica.roots, sources)?;
+    match generation::descent(generation_files, replica.generation)? {
+        Descent::Complete => return Ok(()),
+        // The volumes on the other disks have lost nothing.
+        Descent::DiskMissing => check_origins(&replica.roots, sources)?,
+        // A card that was cloned file by file has other folders, but is an old image all the same.
+        Descent::Broken => {}
+    }
     Err(SendError::OlderThanReplica)
 }

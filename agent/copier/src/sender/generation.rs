@@ -18,28 +18,41 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 
-/// Whether one of the files lacks a commit of the replica.
-pub(super) fn is_behind(files: &[PathBuf], of_replica: Generation) -> Result<bool, SendError> {
+/// How the source's disks relate to the replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Descent {
+    /// Each of them has all commits of the replica.
+    Complete,
+    /// Some have them, and the others have no file, like a disk that is not mounted.
+    DiskMissing,
+    /// The source has gone back in time, or is from another history.
+    Broken,
+}
+
+pub(super) fn descent(files: &[PathBuf], of_replica: Generation) -> Result<Descent, SendError> {
     // No commit was counted, so the files may be out of reach.
     if of_replica == Generation::default() {
-        return Ok(false);
+        return Ok(Descent::Complete);
     }
 
+    let mut missing_count = 0;
     for path in files {
-        let counted = match open(path, OFlags::RDONLY) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Generation::default()),
-            opened => opened.and_then(|it| read(&it)),
-        };
-        let counted = counted.map_err(|source| SendError::Source {
-            path: path.clone(),
-            source,
-        })?;
-
-        if !counted.descends_from(of_replica) {
-            return Ok(true);
+        match open(path, OFlags::RDONLY).and_then(|it| read(&it)) {
+            Ok(counted) if counted.descends_from(of_replica) => {}
+            Ok(_) => return Ok(Descent::Broken),
+            Err(error) if error.kind() == ErrorKind::NotFound => missing_count += 1,
+            Err(source) => {
+                let path = path.clone();
+                return Err(SendError::Source { path, source });
+            }
         }
     }
-    Ok(false)
+
+    Ok(match missing_count {
+        0 => Descent::Complete,
+        count if count < files.len() => Descent::DiskMissing,
+        _ => Descent::Broken,
+    })
 }
 
 /// Counts a commit, and returns a generation that all files have reached on their disks.

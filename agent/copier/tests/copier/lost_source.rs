@@ -182,6 +182,8 @@ fn a_card_that_comes_back_after_an_old_image_is_refused() {
     fs::rename(&group.replica, group.outside("kept")).unwrap();
     copy(&group, "only on the image");
 
+    // It is a clone that was made file by file, so the volume is another folder.
+    fs::rename(group.path("a"), group.outside("away")).unwrap();
     group.write("a/file", "fourth");
     fs::write(&file, on_card).unwrap();
     assert!(matches!(group.refusal(), SendError::OlderThanReplica));
