@@ -100,7 +100,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
 
         // skep cannot tell which of several copies has the data that matters.
         let later = all.iter().filter(|it| {
-            it.kept.reason == KeptReason::Emptied
+            matches!(it.kept.reason, KeptReason::Emptied | KeptReason::WentBack)
                 && it.volumes == copy.volumes
                 && it.kept.version > copy.kept.version
         });
@@ -108,6 +108,11 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
             0 => format!(
                 "`skep volume kept use {id}` goes back to that, and `skep volume kept rm {id}` \
                  gives it up"
+            ),
+            count if copy.kept.reason == KeptReason::WentBack => format!(
+                "there are {} such copies, and each may have writes that the others lack: `skep \
+                 volume kept use` continues with one, and `skep volume kept rm` gives one up",
+                count + 1
             ),
             count => format!(
                 "there are {} such copies: choose one for `skep volume kept use` before it expires",
@@ -217,7 +222,7 @@ fn describe_loss(
 ) -> Option<&'static str> {
     let kept = copy.kept;
     if kept.reason == KeptReason::WentBack {
-        return Some("has gone back to older data, as after a start from an old image of a card");
+        return Some("has gone back to older data, as with an old image of a card or another disk");
     }
 
     // The user has chosen other data since.
