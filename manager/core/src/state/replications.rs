@@ -614,7 +614,8 @@ impl State {
                 // The planner has kept the standbys that equal the home. Others may have more.
                 self.keep_standbys(name, KeptReason::HomeChanged);
             } else {
-                let doubt = inherited_doubt(replication.kept);
+                // A former standby passes no doubt on, or each copy that is tried would add one.
+                let doubt = inherited_doubt(replication.kept).filter(|_| replication.is_set_aside);
                 self.replace_data(name, doubt.unwrap_or(kept_reason));
             }
         }

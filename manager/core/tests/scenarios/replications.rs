@@ -201,10 +201,10 @@ fn a_home_that_has_forgotten_its_move_is_an_alarm_until_the_owner_chooses() {
     let with_standby = "standby data manual\nplan\na synced\nplan\nb old-image\nplan\nuse-kept";
     assert!(alarm(with_standby).contains("continues with a standby"));
 
-    // A copy that has to be installed passes the doubt on too.
+    // Once that standby is in use, the advice does not lead back to the rejected data.
     let installed =
         format!("{with_standby}\nsettle\nb synced\nplan\nuse-kept\nsettle\na installed");
-    assert!(alarm(&installed).contains("may have old data"));
+    assert_eq!(alarm(&installed), "");
 }
 
 #[test]
