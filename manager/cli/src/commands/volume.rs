@@ -299,9 +299,17 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
         return Ok(());
     }
 
-    client
+    let removed = client
         .remove_volumes(&names, &VolumeRemoval::default(), Risks::Refuse)
-        .await?;
+        .await;
+    if let Err(client::Error::Unconfirmed { risks }) = &removed {
+        out::warnings(risks);
+        return Err(CliError::failed(
+            "nothing was pruned: first give these copies up with `skep volume kept rm`",
+        ));
+    }
+    removed?;
+
     wait_for_removal(client, &names).await?;
     out::lines(&names)
 }

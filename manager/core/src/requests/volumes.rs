@@ -1,5 +1,6 @@
 //! Requests for volumes: validated against the state and converted to changes.
 
+use crate::requests::kept_copies::node_of;
 use crate::requests::risks::Risk;
 use crate::requests::{Answer, conflict};
 use crate::state::State;
@@ -138,15 +139,16 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
 
 /// Returns what the `changes` of a removal give up beside the data in use.
 ///
-/// Like Docker, skep does not ask before it removes a whole volume. But users remove single copies
-/// and forget volumes in an emergency, when another copy may be all that is left.
+/// Like Docker, skep does not ask before it removes a whole volume, unless a kept copy has other
+/// writes. Users remove single copies and forget volumes in an emergency, when any other copy may
+/// be all that is left.
 pub fn risks_of_removal(state: &State, removal: &VolumeRemoval, changes: &[Change]) -> Vec<Risk> {
-    if removal.nodes.is_empty() && !removal.forget {
-        return Vec::new();
-    }
     let Ok(after) = state.dry_run(changes.to_vec()) else {
         return Vec::new();
     };
+    if removal.nodes.is_empty() && !removal.forget {
+        return removed_histories(state, &after);
+    }
 
     let mut risks = Vec::new();
     for record in removal.volumes.iter().filter_map(|it| find(state, it).ok()) {
@@ -177,6 +179,26 @@ pub fn risks_of_removal(state: &State, removal: &VolumeRemoval, changes: &[Chang
         }
     }
     risks
+}
+
+/// Returns a risk for each removed copy from which the data in use does not descend.
+fn removed_histories(before: &State, after: &State) -> Vec<Risk> {
+    let remaining = after.kept_copies();
+    let mut removed = before.kept_copies();
+    removed.retain(|copy| {
+        !remaining
+            .iter()
+            .any(|it| it.kept.id == copy.kept.id && it.volumes == copy.volumes)
+    });
+
+    removed
+        .iter()
+        .filter(|it| !it.is_ancestor(before))
+        .map(|it| Risk::KeptCopyRemoved {
+            kept: it.kept,
+            node: node_of(before, it),
+        })
+        .collect()
 }
 
 /// Returns the changes that remove the node's standbys, if it has nothing else of the volume.
