@@ -163,6 +163,14 @@ impl Planner {
                 self.volumes_due.insert(node);
                 self.dirty.extend(state.services_on(node));
                 self.dirty.extend(orchestrator::global_services(state));
+
+                // The node may now match the constraints of a task that waits on a down one.
+                if state.is_up(node) {
+                    let constrained = state
+                        .services()
+                        .filter(|it| !it.spec.task.constraints.is_empty());
+                    self.dirty.extend(constrained.map(|it| it.id));
+                }
             }
             Event::Resync => {
                 self.unused_due = true;

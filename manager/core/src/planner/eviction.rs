@@ -92,6 +92,11 @@ pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: 
         return Failover::Now;
     }
 
+    // The task may still run, and its replacement could only start on the same node.
+    if !reason.is_orderly() && !service.spec.mode.is_job() && is_only_match(draft, service, node) {
+        return Failover::Never;
+    }
+
     if service.spec.mode.is_job()
         && let Some(until) = job_waits_until(draft, node)
     {
@@ -105,6 +110,13 @@ pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: 
         | DownReason::Left
         | DownReason::EngineUnavailable { .. } => Failover::Now,
     }
+}
+
+/// Whether the service's constraints allow this node and no other.
+fn is_only_match(draft: &Draft<'_>, service: &Service, node: &Node) -> bool {
+    let spec = &service.spec.task;
+    let allowed = draft.state.nodes().filter(|it| spec.allows(it));
+    !spec.constraints.is_empty() && allowed.map(|it| it.id).eq([node.id])
 }
 
 /// Returns until when jobs wait for the node. `None` means that it is up, or that they do not wait.

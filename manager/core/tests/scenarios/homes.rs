@@ -909,3 +909,26 @@ fn giving_up_data_is_advised_only_after_a_long_time() {
     assert!(!remedies_after("14s").contains("--forget"));
     assert!(remedies_after("3600s").contains("skep volume rm --forget data"));
 }
+
+#[test]
+fn a_task_stays_on_a_silent_node_until_another_one_matches_its_constraints() {
+    check(
+        "node a label=zone=west
+         node b
+         service web replicas=1 constraint=node.labels.zone==west
+         settle
+         down a
+         plan
+         node c label=zone=west
+         plan",
+        expect![[r#"
+            web.1 on a new
+            --
+            --
+            --
+            next plan in 86399998 ms
+            web.1 on a shutdown
+            web.1 on c new
+        "#]],
+    );
+}
