@@ -13,11 +13,13 @@ pub mod tunnel;
 pub use availability::ServiceAvailability;
 pub use common::network::BRIDGE_PREFIX;
 
+use crate::peers::PeerObservations;
 use common::network::map::{MappedService, MappedTask, NetworkMap};
 use common::network::{Protocol, ports};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 /// Port of the agent's DNS server.
 pub const DNS_PORT: u16 = ports::DNS;
@@ -53,6 +55,23 @@ pub struct LocalView {
 pub struct MacAddress(pub [u8; 6]);
 
 impl LocalView {
+    /// Without a leader, the map may be from before a blackout, and no update corrects it. So the
+    /// heartbeats alone show which nodes are back, and which of their tasks serve.
+    pub fn correct_old_map(&mut self, observed: &PeerObservations) {
+        let silent = observed.watched.iter().filter(|(_, responds)| !**responds);
+        self.unresponsive.extend(silent.map(|(node, _)| *node));
+
+        let is_outdated = |task: &MappedTask| !task.serves && observed.restarted.contains(&task.id);
+        for service in self.map.services.values_mut() {
+            if !service.tasks.iter().any(is_outdated) {
+                continue;
+            }
+            for task in &mut Arc::make_mut(service).tasks {
+                task.serves |= is_outdated(task);
+            }
+        }
+    }
+
     /// Networks on which this node has tasks or may have external containers.
     pub fn needed_networks(&self) -> BTreeSet<NetworkId> {
         let tasks = self.map.services.values().flat_map(|it| &it.tasks);

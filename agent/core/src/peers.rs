@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A node that is reported as failed sends heartbeats to all nodes for this time. So false reports
-/// cannot keep its tasks out of load balancing.
-const REFUTE_FOR: Duration = Duration::from_secs(30);
+/// cannot keep its tasks out of load balancing. A node that has restarted a task does the same.
+const HEARTBEATS_TO_ALL_FOR: Duration = Duration::from_secs(30);
 
 /// This node's observations, which correct the map.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -37,6 +37,8 @@ pub struct PeerObservations {
     pub witnessed: BTreeSet<NodeId>,
     /// Tasks that have ended, on this node or on others.
     pub ended: BTreeSet<TaskId>,
+    /// Tasks that their nodes have restarted without a leader, and that serve again.
+    pub restarted: BTreeSet<TaskId>,
     /// Nodes that this one watches, and whether they respond.
     pub watched: BTreeMap<NodeId, bool>,
 }
@@ -50,8 +52,10 @@ pub struct Peers {
     has_networks: bool,
     peers: BTreeMap<NodeId, PeerState>,
     ended_tasks: EndedTasks,
+    /// The restarted tasks of this node. Each heartbeat repeats them, so no node misses one.
+    restarted: Vec<TaskId>,
     failure_reports: FailureReports,
-    refute_until: BootTime,
+    heartbeats_to_all_until: BootTime,
     heartbeats: HeartbeatSchedule,
     observations: PeerObservations,
 }
@@ -69,8 +73,9 @@ impl Peers {
             has_networks: false,
             peers: BTreeMap::new(),
             ended_tasks: EndedTasks::default(),
+            restarted: Vec::new(),
             failure_reports: FailureReports::default(),
-            refute_until: BootTime(0),
+            heartbeats_to_all_until: BootTime(0),
             heartbeats: HeartbeatSchedule::default(),
             observations: PeerObservations::default(),
         }
@@ -144,16 +149,18 @@ impl Peers {
 
         let reports = &datagram.failure_reports;
         if reports.iter().any(|it| it.node == self.own_number) {
-            self.refute_until = now + REFUTE_FOR;
+            self.heartbeats_to_all_until = now + HEARTBEATS_TO_ALL_FOR;
         }
 
         peer.acknowledge(&datagram.acknowledged);
 
-        // A task never restarts, so a replayed announcement of its end is still true.
+        // A replayed end is still true, or the next heartbeat corrects it.
         let mut ended = datagram.ended.clone();
         ended.retain(|it| self.ended_tasks.may_announce(datagram.from, *it));
         peer.to_acknowledge.extend(&ended);
         self.note_ended(&ended, Some(datagram.from), now);
+        self.ended_tasks
+            .note_restarted(datagram.from, &datagram.restarted);
 
         match freshness {
             Freshness::Verified => {
@@ -177,6 +184,7 @@ impl Peers {
             return;
         }
 
+        self.restarted.retain(|it| !tasks.contains(it));
         self.note_ended(tasks, None, now);
         for task in tasks {
             self.ended_tasks.waiting.insert(*task, now);
@@ -184,6 +192,21 @@ impl Peers {
         for peer in self.peers.values_mut() {
             peer.queue_ended(tasks);
         }
+    }
+
+    /// Sets the tasks of this node that were restarted without a leader, and serve again.
+    pub fn set_restarted(&mut self, tasks: Vec<TaskId>, now: BootTime) {
+        if tasks.iter().any(|it| !self.restarted.contains(it)) {
+            self.heartbeats_to_all_until = now + HEARTBEATS_TO_ALL_FOR;
+        }
+
+        // Their ends need not be announced any more.
+        for peer in self.peers.values_mut() {
+            peer.acknowledge(&tasks);
+        }
+
+        self.ended_tasks.note_restarted(self.own, &tasks);
+        self.restarted = tasks;
     }
 
     fn note_ended(&mut self, tasks: &[TaskId], announced_by: Option<NodeId>, now: BootTime) {
@@ -273,8 +296,7 @@ impl Peers {
     fn gets_heartbeats(&self, id: NodeId, peer: &PeerState, now: BootTime) -> bool {
         // A node must get the reports about it, so that it can refute them.
         let is_reported = self.observations.unresponsive.contains(&id);
-        let is_refuting = now < self.refute_until;
-        peer.is_watched || is_reported || is_refuting
+        peer.is_watched || is_reported || now < self.heartbeats_to_all_until
     }
 
     /// Whether an announcement or an acknowledgement is due. They do not wait for a heartbeat.
@@ -354,6 +376,7 @@ impl Peers {
         let mut observations = PeerObservations {
             version: self.observations.version,
             ended: self.ended_tasks.ended.keys().copied().collect(),
+            restarted: self.ended_tasks.restarted.clone(),
             ..PeerObservations::default()
         };
 
@@ -419,6 +442,7 @@ impl Peers {
         if let Some(peer) = self.peers.get_mut(&to) {
             datagram.echoed = peer.nonces_to_echo();
             datagram.ended = peer.ended_to_send(now);
+            datagram.restarted = peer.restarted_to_send(&self.restarted, datagram.ended.len());
             datagram.acknowledged =
                 peer.acknowledgements_to_send(|task| self.ended_tasks.is_applied(task));
             datagram.failure_reports = self.failure_reports.to_send(peer.number, now);

@@ -44,6 +44,9 @@ pub struct Datagram {
     /// Ended tasks of the receiver that the sender has removed from load balancing.
     pub acknowledged: Vec<TaskId>,
     pub failure_reports: Vec<FailureReport>,
+    /// Tasks that the sender has restarted without a leader, and that serve again. They share
+    /// their room in the datagram with `ended`.
+    pub restarted: Vec<TaskId>,
 }
 
 impl Datagram {
@@ -67,6 +70,7 @@ impl Datagram {
             FAILURE_REPORTS_MAX,
             write_failure_report,
         );
+        write_list(&mut bytes, &self.restarted, TASKS_MAX, write_task);
         bytes
     }
 
@@ -88,6 +92,7 @@ impl Datagram {
             ended: read_list(bytes, read_task)?,
             acknowledged: read_list(bytes, read_task)?,
             failure_reports: read_list(bytes, read_failure_report)?,
+            restarted: read_list(bytes, read_task)?,
         })
     }
 }
@@ -179,6 +184,7 @@ mod tests {
             ended: tasks(100),
             acknowledged: tasks(200),
             failure_reports: (0..FAILURE_REPORTS_MAX as u16).map(report).collect(),
+            restarted: Vec::new(),
         }
     }
 
@@ -237,9 +243,10 @@ mod tests {
             ended,
             acknowledged,
             failure_reports,
+            restarted: vec![TaskId(12)],
         };
         let long = |it: u8| [0, 0, 0, 0, 0, 0, 0, it];
-        let parts: [&[u8]; 10] = [
+        let parts: [&[u8]; 12] = [
             &[1, 1],
             &[1, 2, 3, 4].map(long).concat(),
             &[1],
@@ -250,6 +257,8 @@ mod tests {
             &long(6),
             &[1],
             &[0, 7, 0, 8, 0, 9],
+            &[1],
+            &long(12),
         ];
         assert_eq!(datagram.write(), parts.concat());
     }

@@ -1,4 +1,4 @@
-//! Ended tasks that the map may still list as serving.
+//! Ended tasks that the map may still list as serving, and those that were restarted since.
 
 use crate::lease::BootTime;
 use common::network::map::NetworkMap;
@@ -16,6 +16,8 @@ const UNKNOWN_MAX: usize = 1_024;
 #[derive(Debug, Default)]
 pub(super) struct EndedTasks {
     pub(super) ended: BTreeMap<TaskId, Ended>,
+    /// A task is either here or in `ended`, whichever its node has announced last.
+    pub(super) restarted: BTreeSet<TaskId>,
     /// Tasks of this node that wait for acknowledgements, and since when.
     pub(super) waiting: BTreeMap<TaskId, BootTime>,
     /// This node's kernel has applied all observations up to this version.
@@ -41,11 +43,22 @@ impl EndedTasks {
         now: BootTime,
     ) {
         for task in tasks {
+            self.restarted.remove(task);
             self.ended.entry(*task).or_insert(Ended {
                 announced_by,
                 received_at: now,
                 version,
             });
+        }
+    }
+
+    /// Records that tasks of the node serve again. It cannot say that of the tasks of others.
+    pub(super) fn note_restarted(&mut self, node: NodeId, tasks: &[TaskId]) {
+        for task in tasks {
+            if self.nodes.get(task) == Some(&node) {
+                self.ended.remove(task);
+                self.restarted.insert(*task);
+            }
         }
     }
 
@@ -63,6 +76,7 @@ impl EndedTasks {
         self.nodes = tasks.clone().map(|it| (it.id, it.node)).collect();
         let serving: BTreeSet<TaskId> = tasks.filter(|it| it.serves).map(|it| it.id).collect();
 
+        self.restarted.retain(|it| self.nodes.contains_key(it));
         self.ended.retain(|task, ended| {
             // The task may have been announced before the map showed its node.
             let is_forged = match (ended.announced_by, self.nodes.get(task)) {

@@ -62,6 +62,8 @@ pub(super) struct PeerState {
     attempts: u8,
     /// Ended tasks of the other node that this node still has to acknowledge.
     pub(super) to_acknowledge: BTreeSet<TaskId>,
+    /// The position of the restarted task with which the next datagram begins.
+    next_restarted: usize,
 }
 
 impl PeerState {
@@ -264,6 +266,24 @@ impl PeerState {
             self.attempts = 0;
         }
         tasks
+    }
+
+    /// Returns as many restarted tasks as fit beside `ended_count` others. They take turns.
+    pub(super) fn restarted_to_send(&mut self, all: &[TaskId], ended_count: usize) -> Vec<TaskId> {
+        if all.is_empty() {
+            return Vec::new();
+        }
+
+        let first = self.next_restarted % all.len();
+        let count = all.len().min(TASKS_MAX - ended_count);
+        self.next_restarted = first + count;
+
+        all.iter()
+            .cycle()
+            .skip(first)
+            .take(count)
+            .copied()
+            .collect()
     }
 
     pub(super) fn has_acknowledgement(&self, is_applied: impl Fn(TaskId) -> bool) -> bool {

@@ -315,3 +315,18 @@ fn idle_nodes_rarely_wake_up() {
     "#]]
     .assert_eq(&table);
 }
+
+#[test]
+fn only_its_own_node_brings_an_ended_task_back() {
+    let mut world = World::new(12, 1);
+    world.play("serving 7; end 1 7; run 1000");
+
+    let forged = world.play("restarted 2 7; run 1000");
+    assert!(!forged.contains("cleared"), "{forged}");
+
+    let announced = world.play("restarted 1 7; run 1000");
+    assert!(
+        announced.contains("7 has ended, cleared: 1 2 3 4 5 6 7 8 9 10 11 12"),
+        "{announced}"
+    );
+}

@@ -184,6 +184,12 @@ impl World {
                 state.stopping.extend(tasks.iter().map(|it| (*it, now)));
                 self.wake(*node);
             }
+            ("restarted", [node, tasks @ ..]) => {
+                let now = at(self.now);
+                let tasks = tasks.iter().copied().map(TaskId).collect();
+                self.node(*node).peers.set_restarted(tasks, now);
+                self.wake(*node);
+            }
             ("serving", tasks) => {
                 self.map = map(self.map.peers.len() as u64, tasks);
                 let map = self.map.clone();
