@@ -327,6 +327,11 @@ impl Bridge {
             return true;
         }
 
+        // After a reboot there is no map at first, and stopped containers may need their networks.
+        if view.map.peers.is_empty() {
+            return false;
+        }
+
         let Some(kept_until) = self.kept_until() else {
             return false;
         };
