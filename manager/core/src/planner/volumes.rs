@@ -1,6 +1,7 @@
 //! Updates the records of volumes from the reports of nodes.
 
 use crate::planner::draft::Draft;
+use crate::planner::replications::removal::has_home_forgotten;
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, Tie};
@@ -57,6 +58,9 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
             changes.push(VolumeChange::UsedOutside { volume, node });
         }
     }
+    for volume in maybe_written_offline(draft, node) {
+        changes.push(VolumeChange::UsedOutside { volume, node });
+    }
     if let Some(previous) = earlier_membership(draft, member) {
         changes.push(VolumeChange::NodeReturned { previous, node });
     }
@@ -64,6 +68,24 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     for change in changes {
         draft.push(Change::Volume(change));
     }
+}
+
+/// Returns the volumes that have moved away from the node without it knowing, as after a start from
+/// an old image of its card. Without a leader, it may have run their tasks again.
+fn maybe_written_offline(draft: &Draft<'_>, node: NodeId) -> Vec<VolumeName> {
+    let has_missed_move = |volume: &Volume| {
+        let holder = volume.holders.get(&node);
+        holder.is_some_and(|it| draft.reported.has_missed(node, it.since.at))
+    };
+
+    // If the new home has forgotten the move too, the copy stays for that reason.
+    draft
+        .state
+        .volumes()
+        .filter(|it| draft.state.may_expire_on(&it.name, node) && has_missed_move(it))
+        .filter(|it| !has_home_forgotten(draft, &it.name))
+        .map(|it| it.name.clone())
+        .collect()
 }
 
 /// Returns the nodes that have yet to remove a volume. Every plan checks them, because a new task

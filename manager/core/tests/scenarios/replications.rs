@@ -208,6 +208,15 @@ fn a_home_that_has_forgotten_its_move_is_an_alarm_until_the_owner_chooses() {
 }
 
 #[test]
+fn the_copy_on_a_former_home_that_has_forgotten_the_move_stays() {
+    let kept = output_after(
+        "",
+        &format!("{MOVED}\na old-image\nvolumes a data\nplan\nkept"),
+    );
+    assert_eq!(kept, "a: Found, stays");
+}
+
+#[test]
 fn data_that_was_forgotten_while_its_task_ran_still_becomes_a_kept_copy() {
     let kept = output_after("", "forget-volume data\nset-home data b\nkept");
     assert_eq!(kept, "a: HomeChanged, stays");

@@ -154,7 +154,7 @@ fn forgotten_moves(draft: &Draft<'_>, all: &[KeptCopy<'_>]) -> BTreeSet<VolumeNa
 }
 
 /// Whether the home has connected without the memory of becoming the home.
-fn has_home_forgotten(draft: &Draft<'_>, name: &VolumeName) -> bool {
+pub(crate) fn has_home_forgotten(draft: &Draft<'_>, name: &VolumeName) -> bool {
     let Some(home) = draft.state.home(name) else {
         return false;
     };
