@@ -4,6 +4,7 @@
 pub(crate) mod configs;
 mod handle;
 pub(crate) mod logs;
+pub(crate) mod offline;
 pub(crate) mod operations;
 mod paths;
 pub(crate) mod session;
@@ -16,6 +17,7 @@ pub use crate::membership::Membership;
 pub use handle::{AgentHandle, DisconnectReason};
 pub use settings::AgentConfig;
 
+use crate::agent::offline::{Offline, OfflineEvent};
 use crate::agent::session::{NodeReports, SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
 use crate::agent::task_io::TaskIo;
@@ -32,12 +34,14 @@ use crate::replication::{self, Replications};
 use crate::transfer::{Bandwidth, Peers};
 use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
+use agent_core::container::Operation;
 use agent_core::doctor::facts::Daemon;
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
 use common::doctor::Check;
 use common::task::assignment::AssignmentSet;
 use common::volume::replication::ReplicationOrder;
+use futures_util::future::OptionFuture;
 use handle::Done;
 use proto::{v1, v1::open_stream::Request};
 use runtime::supervisor::{OnFailure, Scope};
@@ -120,6 +124,11 @@ pub fn start<C: ContainerEngine>(
         Replications::new(scope.clone(), context, replication_reports)
     });
 
+    let (status, offline_status) = watch::channel(None);
+    let offline = containers
+        .docker()
+        .map(|_| Offline::start(scope, &config, &networks, &peers, status));
+
     let images = containers.docker().map(|docker| {
         let images = Images::new(
             docker.clone(),
@@ -133,6 +142,9 @@ pub fn start<C: ContainerEngine>(
         let mut routes = images.routes(scope, bandwidth);
         if let Some(replications) = &replications {
             routes = replications.add_routes(routes);
+        }
+        if let Some(offline) = &offline {
+            routes = offline.add_routes(routes);
         }
         peers.serve(scope, config.address.ip(), routes);
         scope.spawn_until_cancelled(
@@ -155,6 +167,7 @@ pub fn start<C: ContainerEngine>(
         images,
         task_io,
         replications,
+        offline,
         executor: TaskExecutor::new(
             &containers,
             extras,
@@ -191,6 +204,7 @@ pub fn start<C: ContainerEngine>(
         membership: agent.membership.subscribe(),
         engine: agent.engine.health.clone(),
         is_removed: agent.is_removed.subscribe(),
+        offline: offline_status,
         stops,
         disconnects,
     };
@@ -236,6 +250,7 @@ fn watch_firewall(
 enum Event {
     Engine(EngineWatchEvent),
     Session(SessionEvent),
+    Offline(OfflineEvent),
     /// The results of operations and probes. The list is empty if only the lease has changed.
     Tasks(Vec<Input>),
     StopAll(Done),
@@ -255,10 +270,11 @@ struct Agent<C> {
     networks: Networks,
     streams: Streams,
     containers: Arc<C>,
-    /// A fake engine has none of these three.
+    /// A fake engine has none of these four.
     images: Option<Images>,
     task_io: Option<TaskIo>,
     replications: Option<Replications>,
+    offline: Option<Offline>,
     engine: EngineWatchHandle,
     session: SessionHandle,
     stops: mpsc::Receiver<Done>,
@@ -289,9 +305,12 @@ impl<C: ContainerEngine> Agent<C> {
     }
 
     async fn next(&mut self) -> Event {
+        let offline = OptionFuture::from(self.offline.as_mut().map(Offline::next));
+
         tokio::select! {
             Some(event) = self.engine.events.recv() => Event::Engine(event),
             Some(event) = self.session.events.recv() => Event::Session(event),
+            Some(event) = offline => Event::Offline(event),
             results = self.executor.next(&self.worker) => Event::Tasks(results),
             Some(done) = self.stops.recv() => Event::StopAll(done),
         }
@@ -304,6 +323,7 @@ impl<C: ContainerEngine> Agent<C> {
         match event {
             Event::Engine(event) => self.on_engine(event),
             Event::Session(event) => self.on_session(event),
+            Event::Offline(event) => self.on_offline(event),
             Event::Tasks(results) => {
                 for input in results {
                     self.decide(input);
@@ -313,6 +333,8 @@ impl<C: ContainerEngine> Agent<C> {
         }
 
         self.executor.retain(&self.worker);
+        self.networks
+            .set_restarted(self.worker.restarted().collect());
 
         if self.worker.is_empty()
             && let Some(waiting) = &mut self.leaving
@@ -332,11 +354,11 @@ impl<C: ContainerEngine> Agent<C> {
                 self.decide(Input::Container(event));
             }
             EngineWatchEvent::Listed(seen) => {
-                let ended = seen
+                let mut ended: Vec<_> = seen
                     .iter()
                     .filter(|it| it.phase.has_ended())
-                    .map(|it| it.task);
-                self.networks.tasks_ended(ended);
+                    .map(|it| it.task)
+                    .collect();
 
                 let running = seen
                     .iter()
@@ -348,6 +370,10 @@ impl<C: ContainerEngine> Agent<C> {
                 self.decide(Input::Listed(seen));
                 self.mark_boot();
 
+                // The listing may be older than a restart.
+                ended.retain(|task| self.worker.restarted().all(|it| it != *task));
+                self.networks.tasks_ended(ended);
+
                 for request in self.streams.take_postponed() {
                     self.open_stream(request);
                 }
@@ -357,7 +383,10 @@ impl<C: ContainerEngine> Agent<C> {
 
     fn on_session(&mut self, event: SessionEvent) {
         match event {
+            SessionEvent::Lost => self.update_offline(Offline::session_lost),
+            SessionEvent::Refused => self.update_offline(Offline::leader_answered),
             SessionEvent::Opened => {
+                self.update_offline(Offline::leader_answered);
                 self.outbox.resync(self.worker.task_reports());
                 self.sampled.send_modify(|it| it.scaled.clear());
 
@@ -382,6 +411,7 @@ impl<C: ContainerEngine> Agent<C> {
             }
             SessionEvent::Membership(membership) => {
                 send_if_new(&self.membership, membership);
+                self.save_tasks();
             }
             SessionEvent::StreamRequested(request) => self.open_stream(request),
             SessionEvent::NodeRemoved => {
@@ -391,7 +421,53 @@ impl<C: ContainerEngine> Agent<C> {
         }
     }
 
+    fn on_offline(&mut self, event: OfflineEvent) {
+        let Some(offline) = &mut self.offline else {
+            return;
+        };
+
+        match event {
+            OfflineEvent::PollDue => {
+                for input in offline.poll(&self.worker, &mut self.executor.configs) {
+                    self.decide(input);
+                }
+            }
+            OfflineEvent::TasksOfOtherNode(tasks) => {
+                if let Some(set) = offline.give_way(&tasks) {
+                    self.apply_assignments(set);
+                }
+            }
+        }
+    }
+
+    fn update_offline(&mut self, change: impl FnOnce(&mut Offline)) {
+        if let Some(offline) = &mut self.offline {
+            change(offline);
+        }
+    }
+
+    fn save_tasks(&self) {
+        if let Some(offline) = &self.offline {
+            offline.save(&self.membership.borrow(), &self.executor.configs);
+        }
+    }
+
+    fn node_name(&self) -> String {
+        let membership = self.membership.borrow();
+        match &self.offline {
+            Some(offline) if !membership.is_from_manager() => offline.stored_node_name(),
+            Some(_) | None => membership.node_name.clone(),
+        }
+    }
+
     fn assign(&mut self, set: AssignmentSet) {
+        self.update_offline(|it| it.assign(&set));
+        self.apply_assignments(set);
+    }
+
+    fn apply_assignments(&mut self, set: AssignmentSet) {
+        self.save_tasks();
+
         self.decide(Input::Assignments(set));
         for result in self.executor.withdraw_launches(&self.worker) {
             self.decide(result);
@@ -415,7 +491,11 @@ impl<C: ContainerEngine> Agent<C> {
     fn act(&mut self, action: Action) {
         match action {
             Action::Begin { task, operation } => {
-                let node_name = self.membership.borrow().node_name.clone();
+                if matches!(operation, Operation::Restart(_)) {
+                    self.outbox.retract(task);
+                }
+
+                let node_name = self.node_name();
                 self.executor
                     .begin(&self.worker, node_name, task, operation);
             }

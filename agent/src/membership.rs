@@ -23,6 +23,7 @@ pub struct Membership {
     pub first_serial: u64,
     /// Only managers get the key, and only if autolock is on.
     pub unlock_key: Option<Secret>,
+    pub is_autolock_on: bool,
 }
 
 impl Membership {

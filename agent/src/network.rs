@@ -133,6 +133,8 @@ pub(crate) fn start(
         map: networks.map.subscribe(),
         unresponsive_peers: unresponsive_peers.clone(),
         ended: networks.ended.subscribe(),
+        restarted: networks.restarted.subscribe(),
+        is_offline: networks.is_offline.subscribe(),
         requests,
         withdrawals: Withdrawals::new(peers.clone(), networks.withdrawn.clone()),
         observations: peers.observations(),
@@ -173,7 +175,7 @@ enum Timer {
 enum Event {
     MapChanged,
     PeersChanged,
-    TasksEnded,
+    OwnTasksChanged,
     TasksWithdrawn,
     ProxyPortsChanged,
     ProcessExited(TaskId),
@@ -187,6 +189,8 @@ struct NetworkController {
     view: LocalView,
     map: watch::Receiver<NetworkMap>,
     ended: watch::Receiver<BTreeSet<TaskId>>,
+    restarted: watch::Receiver<BTreeSet<TaskId>>,
+    is_offline: watch::Receiver<bool>,
     requests: mpsc::Receiver<Request>,
     peers: Peers,
     observations: watch::Receiver<Arc<PeerObservations>>,
@@ -234,7 +238,9 @@ impl NetworkController {
         tokio::select! {
             Ok(()) = self.map.changed() => Event::MapChanged,
             Ok(()) = self.observations.changed() => Event::PeersChanged,
-            Ok(()) = self.ended.changed() => Event::TasksEnded,
+            Ok(()) = self.ended.changed() => Event::OwnTasksChanged,
+            Ok(()) = self.restarted.changed() => Event::OwnTasksChanged,
+            Ok(()) = self.is_offline.changed() => Event::PeersChanged,
             () = self.withdrawals.next() => Event::TasksWithdrawn,
             Ok(()) = self.proxy.foreign_ports.changed() => Event::ProxyPortsChanged,
             task = self.process_watches.next() => Event::ProcessExited(task),
@@ -264,7 +270,7 @@ impl NetworkController {
             }
             Event::PeersChanged => self.apply_observations(),
             Event::ProxyPortsChanged => self.reserve_ports(),
-            Event::TasksEnded => self.withdraw_ended(),
+            Event::OwnTasksChanged => self.announce_own_tasks(),
             Event::Engine(outcome) => self.bridges.finished(outcome, host::boot_time()),
             Event::Request(Request::Attachments { addresses, reply }) => {
                 self.bridges.request(addresses, reply, host::boot_time());
@@ -306,7 +312,7 @@ impl NetworkController {
 
         self.reserve_ports();
         self.bridges.map_changed();
-        self.withdraw_ended();
+        self.announce_own_tasks();
     }
 
     /// Reserves the published ports. This also runs without a change of the map, because another
@@ -331,11 +337,18 @@ impl NetworkController {
         self.view.unresponsive.clone_from(&observed.unresponsive);
         self.view.ended = &*self.ended.borrow() | &observed.ended;
         send_if_new(&self.unresponsive_peers, observed.witnessed.clone());
+
+        if *self.is_offline.borrow() {
+            self.view.correct_old_map(&observed);
+        }
     }
 
-    fn withdraw_ended(&mut self) {
-        self.withdrawals
-            .withdraw_ended(&self.ended.borrow_and_update(), &self.view);
+    fn announce_own_tasks(&mut self) {
+        let ended = self.ended.borrow_and_update().clone();
+        let restarted = &*self.restarted.borrow_and_update() - &ended;
+
+        self.peers.set_restarted(restarted.into_iter().collect());
+        self.withdrawals.withdraw_ended(&ended, &self.view);
         self.apply_observations();
     }
 

@@ -86,12 +86,26 @@ pub enum Operation {
     Pull(ImageRequest),
     Create(Arc<Assignment>),
     Start(ContainerId),
+    /// Starts a container that has run before. The result is [`Outcome::Started`].
+    Restart(ContainerId),
     /// Stops the container with its own stop timeout.
     Stop(ContainerId),
     /// Stops it with a very short timeout, because the lease is about to expire.
     StopQuickly(ContainerId),
     /// Removes the container and its anonymous volumes.
     Remove(ContainerId),
+}
+
+impl Operation {
+    pub fn failed(&self, failure: OperationFailure) -> Outcome {
+        match self {
+            Operation::Pull(_) => Outcome::Pulled(Err(failure)),
+            Operation::Create(_) => Outcome::Created(Err(failure)),
+            Operation::Start(_) | Operation::Restart(_) => Outcome::Started(Err(failure)),
+            Operation::Stop(_) | Operation::StopQuickly(_) => Outcome::Stopped(Err(failure)),
+            Operation::Remove(_) => Outcome::Removed(Err(failure)),
+        }
+    }
 }
 
 /// An image and its platform.

@@ -14,6 +14,7 @@ pub mod lease;
 pub mod leased_state;
 pub mod manager_selector;
 pub mod network;
+pub mod offline;
 pub mod pace;
 pub mod peers;
 pub mod proxy;

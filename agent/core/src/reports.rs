@@ -51,6 +51,11 @@ impl Outbox {
         self.queue.insert(task, unsent);
     }
 
+    /// Takes back the end of a task whose container is restarted.
+    pub fn retract(&mut self, task: TaskId) {
+        self.queue.remove(&task);
+    }
+
     /// Returns as many unsent reports as fit into one message, or `None` if there are none.
     pub fn next_batch(&mut self) -> Option<ReportBatch> {
         let number = self.last_number + 1;

@@ -52,6 +52,8 @@ pub enum EndReason {
     },
     /// The agent stopped it because another program had started it too early.
     StartedExternally,
+    /// The agent stopped a sidecar, because the task whose network it has is restarted.
+    NetworkOwnerEnded,
     /// The node's lease expired.
     LeaseExpired,
 }
@@ -207,6 +209,9 @@ fn observe_end(end: &EndReason) -> Observation {
                 detail: detail.to_owned(),
             }
         }
+        EndReason::NetworkOwnerEnded => Failure::EngineRefused {
+            detail: "the task whose network it uses has ended".to_owned(),
+        },
         EndReason::LeaseExpired => Failure::CutOff,
     };
     Observation::failed(TaskState::Failed, failure)

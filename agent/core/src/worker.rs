@@ -1,5 +1,5 @@
 //! Reconciles a node's tasks: compares assignments with containers and returns ordered actions. The
-//! containers are the only persistent state: their labels name their tasks.
+//! worker keeps nothing on the disk: the labels of the containers name their tasks.
 //!
 //! Each input takes two steps. First it updates what is cached about the tasks that it concerns.
 //! Then each of these tasks reports its state if that has changed, and begins its next operation
@@ -14,7 +14,8 @@ use crate::health::{Health, Probe};
 use crate::lease::LeaseStatus;
 use crate::reports::TaskReport;
 use crate::task_machine::{
-    self, EndReason, OperationKind, TaskGoal, next_operation, observe, stopping_message,
+    self, ContainerStatus, EndReason, OperationKind, TaskGoal, next_operation, observe,
+    stopping_message,
 };
 use common::TaskId;
 use common::network::ListeningPorts;
@@ -46,6 +47,10 @@ pub enum Input {
     /// The connection to the engine is lost, so events may be missing.
     EngineLost,
     Container(ContainerEvent),
+    /// The task's container must start again. Only [`crate::offline`] decides this.
+    Restart(TaskId),
+    /// The sidecar must stop, because the task whose network it has is about to be restarted.
+    NetworkOwnerEnded(TaskId),
     /// The pull of the task's image has made progress.
     Progress {
         task: TaskId,
@@ -151,6 +156,10 @@ impl Worker {
                 let interrupted = self.interrupted;
                 self.update(event.task, |it| it.handle_event(event, interrupted))
             }
+            Input::Restart(task) => self.update(task, |it| actions.extend(it.restart())),
+            Input::NetworkOwnerEnded(task) => {
+                self.update(task, |it| actions.extend(it.stop_as_sidecar()))
+            }
             Input::Progress { task, message } => {
                 self.update(task, |it| actions.extend(progress(it, message)));
                 BTreeSet::new()
@@ -193,6 +202,37 @@ impl Worker {
     pub fn running(&self) -> impl Iterator<Item = (&Arc<Assignment>, &ContainerId)> {
         let running = self.tasks.values().filter(|it| it.is_running());
         running.filter_map(|it| Some((it.assignment.as_ref()?, it.container.id()?)))
+    }
+
+    /// Returns the tasks that were restarted without a leader, and are ready for connections.
+    pub fn restarted(&self) -> impl Iterator<Item = TaskId> {
+        self.tasks
+            .values()
+            .filter(|it| it.serves_after_restart())
+            .map(|it| it.task)
+    }
+
+    /// Returns why the last restart of the task could not be carried out.
+    pub fn restart_failure(&self, task: TaskId) -> Option<&OperationFailure> {
+        self.tasks.get(&task)?.restart_failure.as_ref()
+    }
+
+    pub fn is_running(&self, task: TaskId) -> bool {
+        self.tasks.get(&task).is_some_and(Entry::is_running)
+    }
+
+    pub fn has_exited(&self, task: TaskId) -> bool {
+        matches!(
+            self.settled_container(task),
+            Some(ContainerStatus::Ended(..))
+        )
+    }
+
+    /// Returns the status of the task's container, unless it is uncertain or about to change.
+    pub(crate) fn settled_container(&self, task: TaskId) -> Option<&ContainerStatus> {
+        let entry = self.tasks.get(&task)?;
+        let is_settled = self.is_listed && !entry.is_uncertain && entry.busy.is_none();
+        is_settled.then_some(&entry.container)
     }
 
     pub fn is_listed(&self) -> bool {
@@ -435,7 +475,7 @@ fn report_state(entry: &mut Entry, goal: TaskGoal, lease: LeaseStatus, actions: 
 }
 
 fn begin_towards_goal(entry: &mut Entry, goal: TaskGoal, lease: LeaseStatus) -> Option<Operation> {
-    // A task is a single attempt: it never starts again after it has ended.
+    // A task is a single attempt: after its end, only `Input::Restart` starts it again.
     let is_over = is_desired(goal) && entry.has_ended();
     let next_goal = if is_over {
         Some(DesiredState::Shutdown)

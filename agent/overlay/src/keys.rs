@@ -11,8 +11,8 @@ use std::time::Duration;
 const KEY_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3_600);
 const PRIVATE_BYTES: usize = 32;
 
-/// The private keys, stored on a tmpfs so that they never reach a disk. The newest comes first. The
-/// previous one stays in use until the managers have sent the new public key to all nodes.
+/// The private keys, in one file. The newest comes first. The previous one stays in use until the
+/// managers have sent the new public key to all nodes.
 #[derive(Debug, Clone)]
 pub struct WireGuardKeys {
     path: PathBuf,
@@ -43,6 +43,24 @@ impl WireGuardKeys {
             }
         }
         Ok(public(&all[0]))
+    }
+
+    /// Makes one of these keys the only one of `other`, unless that has it already.
+    pub fn copy_to(&self, other: &WireGuardKeys, key: PublicKey) -> io::Result<()> {
+        match (self.private_key(key)?, other.private_key(key)?) {
+            (Some(private_key), None) => other.write(&[private_key]),
+            (None, _) | (_, Some(_)) => Ok(()),
+        }
+    }
+
+    /// Takes a key of `other` as the previous one, such as the key from before a reboot.
+    pub fn add_previous(&self, other: &WireGuardKeys, key: PublicKey) -> io::Result<()> {
+        let Some(previous) = other.private_key(key)? else {
+            return Ok(());
+        };
+
+        let newest = self.private_key(self.current_public_key()?)?;
+        self.write(&Vec::from_iter(newest.into_iter().chain([previous])))
     }
 
     fn write(&self, all: &[x25519::StaticSecret]) -> io::Result<()> {

@@ -5,7 +5,7 @@ mod folder;
 mod initial_data;
 
 use crate::engine::OperationResult;
-use agent_core::container::{Operation, OperationFailure};
+use agent_core::container::OperationFailure;
 use common::config::{ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Extent};
 use common::container::{Access, BindMount, Mount, MountSource};
 use common::file_tree::FileTree;
@@ -67,11 +67,17 @@ impl ConfigStore {
         }
     }
 
-    /// Returns the files to write if the operation creates a container with configs or secrets.
-    pub(crate) fn mounts_for(&mut self, operation: &Operation) -> Option<ConfigMounts> {
-        let Operation::Create(assignment) = operation else {
-            return None;
-        };
+    /// Returns all that the managers have sent. The secrets are still encrypted.
+    pub(crate) fn delivered(&self) -> ConfigSet {
+        ConfigSet {
+            extent: Extent::Complete,
+            key: self.key.clone(),
+            put: self.held.values().cloned().collect(),
+        }
+    }
+
+    /// Returns the files to write for a task with configs or secrets.
+    pub(crate) fn mounts_for(&mut self, assignment: &Assignment) -> Option<ConfigMounts> {
         let config_refs = &assignment.spec.container.config_refs;
         if config_refs.is_empty() {
             return None;
@@ -138,7 +144,7 @@ pub(crate) struct ConfigMounts {
 
 #[derive(Debug, thiserror::Error)]
 enum ConfigWriteError {
-    #[error("no manager has sent it: it may have been removed meanwhile")]
+    #[error("no manager has sent it: it may have been removed, or autolock keeps it off the disk")]
     NotSent,
     #[error("no manager has sent the key that decrypts it")]
     NoKey,

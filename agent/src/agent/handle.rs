@@ -18,6 +18,8 @@ pub struct AgentHandle {
     pub engine: watch::Receiver<String>,
     /// True once a manager has removed this node. Its containers are being stopped then.
     pub is_removed: watch::Receiver<bool>,
+    /// It is `Some` while the node has no leader, and keeps its tasks running by itself.
+    pub(crate) offline: watch::Receiver<Option<proto::v1::OfflineStatus>>,
     pub(super) stops: mpsc::Sender<Done>,
     pub(super) disconnects: mpsc::Sender<Disconnect>,
 }

@@ -2,6 +2,7 @@
 //! do not wait for hanging starts, and neither of them waits for an image registry. The limits of
 //! most lanes follow the engine's [`Pace`].
 
+use crate::agent::paths;
 use crate::agent::task_io::TaskIo;
 use crate::engine::{
     ContainerEngine, NetworkAttachment, NetworkAttachments, OperationResult, Owner, PullProgress,
@@ -17,6 +18,7 @@ use common::image::platform::Platform;
 use common::node::overload::Overload;
 use common::service::placeholder::PlaceholderContext;
 use common::task::assignment::Assignment;
+use common::volume::writers::data_paths;
 use common::{NetworkId, TaskId, container::ImageShare};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::{net::IpAddr, num::NonZero, sync::Arc, time::Duration};
@@ -52,6 +54,8 @@ const LANES: [Lane; 5] = [
 pub(crate) struct Job {
     pub(crate) task: TaskId,
     pub(crate) operation: Operation,
+    /// The assignment of the task, if the operation is a restart.
+    pub(crate) restarted: Option<Arc<Assignment>>,
     pub(crate) config_mounts: Option<ConfigMounts>,
     /// Only at-most-one tasks have a guard.
     pub(crate) guard: Option<LeaseGuard>,
@@ -186,11 +190,7 @@ impl<C: ContainerEngine> Operations<C> {
                 return true;
             }
 
-            let outcome = if matches!(job.operation, Operation::Create(_)) {
-                Outcome::Created(Err(OperationFailure::Withdrawn))
-            } else {
-                Outcome::Started(Err(OperationFailure::Withdrawn))
-            };
+            let outcome = job.operation.failed(OperationFailure::Withdrawn);
             results.push(Input::Finished {
                 task: job.task,
                 outcome,
@@ -344,10 +344,17 @@ impl NetworkWaits {
 }
 
 impl Job {
+    fn expand_placeholders(&self, assignment: &Assignment) -> OperationResult<Assignment> {
+        let expanded = assignment.expand_placeholders(&self.placeholder_context);
+        expanded.map_err(|it| OperationFailure::Refused {
+            detail: it.to_string(),
+        })
+    }
+
     fn lane(&self) -> Lane {
         match self.operation {
             Operation::Start(_) if self.is_one_off => Lane::OneOff,
-            Operation::Create(_) | Operation::Start(_) => Lane::Launch,
+            Operation::Create(_) | Operation::Start(_) | Operation::Restart(_) => Lane::Launch,
             Operation::Stop(_) | Operation::StopQuickly(_) => Lane::Stop,
             Operation::Remove(_) => Lane::Remove,
             Operation::Pull(_) => Lane::Pull,
@@ -359,7 +366,7 @@ impl Job {
         match self.operation {
             Operation::Create(_) => Some(Work::Create),
             Operation::Start(_) if self.is_one_off => None,
-            Operation::Start(_) => Some(Work::Start),
+            Operation::Start(_) | Operation::Restart(_) => Some(Work::Start),
             Operation::Remove(_) => Some(Work::Remove),
             Operation::Stop(_) | Operation::StopQuickly(_) | Operation::Pull(_) => None,
         }
@@ -397,6 +404,7 @@ impl<C: ContainerEngine> Executor<C> {
             }
             Operation::Create(assignment) => Outcome::Created(self.create(assignment, job).await),
             Operation::Start(id) => Outcome::Started(self.start(id, job).await),
+            Operation::Restart(id) => Outcome::Started(Box::pin(self.restart(id, job)).await),
             Operation::Stop(id) => {
                 self.networks.remove_from_load_balancing(job.task).await;
                 Outcome::Stopped(self.stop(id, None, job).await)
@@ -412,10 +420,7 @@ impl<C: ContainerEngine> Executor<C> {
     async fn create(&self, assignment: &Assignment, job: &Job) -> OperationResult<ContainerId> {
         let attachments = self.attachments(job).await?;
 
-        let expanded = assignment.expand_placeholders(&job.placeholder_context);
-        let mut assignment = expanded.map_err(|it| OperationFailure::Refused {
-            detail: it.to_string(),
-        })?;
+        let mut assignment = job.expand_placeholders(assignment)?;
         if let Some(config_mounts) = &job.config_mounts {
             assignment = config_mounts.write_files(&assignment)?;
         }
@@ -455,13 +460,7 @@ impl<C: ContainerEngine> Executor<C> {
                 })?;
         }
 
-        if let (Some(check), Some(docker)) = (&job.start_check, self.containers.docker()) {
-            let running = Box::pin(docker.running_writers(self.owner.node)).await;
-            let running = running.map_err(|error| OperationFailure::OtherWriter {
-                detail: format!("cannot see what else writes to its data: {error}"),
-            })?;
-            check.check(&running)?;
-        }
+        self.check_writers(job).await?;
 
         let started = match &job.guard {
             Some(guard) => guard.start(&*self.containers, id).await,
@@ -471,6 +470,44 @@ impl<C: ContainerEngine> Executor<C> {
             self.networks.tasks_started(vec![(job.task, id.clone())]);
         }
         started
+    }
+
+    async fn restart(&self, id: &ContainerId, job: &Job) -> OperationResult<Health> {
+        let (Some(assignment), Some(docker)) = (&job.restarted, self.containers.docker()) else {
+            return Err(OperationFailure::Withdrawn);
+        };
+        let assignment = job.expand_placeholders(assignment)?;
+
+        // Without its disk, Docker would create an empty directory, and a database in it.
+        for path in data_paths(&assignment.spec) {
+            if paths::is_missing(path.clone()).await {
+                return Err(OperationFailure::BindSourceMissing { path });
+            }
+        }
+
+        // The container is still connected to its networks, but they must be ready.
+        self.attachments(job).await?;
+        if let Some(config_mounts) = &job.config_mounts {
+            config_mounts.write_files(&assignment)?;
+        }
+        self.check_writers(job).await?;
+
+        let health = docker.start_in_any_state(id).await?;
+        tracing::info!(task = %assignment.container_name(), "restarted a task without a leader");
+        self.networks.tasks_started(vec![(job.task, id.clone())]);
+        Ok(health)
+    }
+
+    async fn check_writers(&self, job: &Job) -> OperationResult {
+        let (Some(check), Some(docker)) = (&job.start_check, self.containers.docker()) else {
+            return Ok(());
+        };
+
+        let running = Box::pin(docker.running_writers(self.owner.node)).await;
+        let running = running.map_err(|error| OperationFailure::OtherWriter {
+            detail: format!("cannot see what else writes to its data: {error}"),
+        })?;
+        check.check(&running)
     }
 
     async fn stop(&self, id: &ContainerId, grace: Option<Duration>, job: &Job) -> OperationResult {
@@ -529,6 +566,7 @@ mod tests {
             operations.begin(Job {
                 task,
                 operation: Operation::Stop(id.clone()),
+                restarted: None,
                 config_mounts: None,
                 guard: None,
                 start_check: None,

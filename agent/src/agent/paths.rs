@@ -81,6 +81,11 @@ impl Inspections {
     }
 }
 
+pub(super) async fn is_missing(path: String) -> bool {
+    let inspected = spawn_blocking(move || inspect_on_host(path.as_ref())).await;
+    !matches!(inspected, Ok(PathState::Content | PathState::Empty))
+}
+
 /// In the sandbox of the systemd unit, `/tmp` and `/var/tmp` are not those that containers mount.
 fn inspect_on_host(path: &Path) -> PathState {
     prefer_host_namespace(|| inspect(path))

@@ -48,6 +48,10 @@ const ANSWERS_MAX: usize = 2;
 pub(crate) enum SessionEvent {
     /// A new session has begun. This leader may have no reports of this node's tasks yet.
     Opened,
+    /// The session has ended, and the node looks for a leader.
+    Lost,
+    /// A manager does not accept this machine, such as the clone of a card.
+    Refused,
     /// Configs arrive before the assignments that need them.
     Configs(ConfigSet),
     /// The network map arrives before the assignments that need it.
@@ -220,6 +224,10 @@ impl Session {
                     self.manager_selector.failed();
                 }
             }
+
+            if self.events.send(SessionEvent::Lost).await.is_err() {
+                return;
+            }
         }
     }
 
@@ -256,12 +264,14 @@ impl Session {
                 Err(SessionEnd::Final) => return None,
                 Err(SessionEnd::Leader(leader)) => self.manager_selector.redirected(leader),
                 Err(SessionEnd::Clone(reason)) => {
+                    self.events.send(SessionEvent::Refused).await.ok()?;
                     if !std::mem::replace(&mut self.is_clone, true) {
                         tracing::error!(%manager, "{reason}");
                     }
                     tokio::time::sleep(CLONE_HELLO_PERIOD).await;
                 }
                 Err(SessionEnd::Denied(reason)) => {
+                    self.events.send(SessionEvent::Refused).await.ok()?;
                     if !is_logged {
                         tracing::error!(%manager, "{reason}");
                         is_logged = true;
@@ -365,5 +375,6 @@ pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Mem
         milestone: config.milestone,
         first_serial: 0,
         unlock_key: None,
+        is_autolock_on: false,
     }
 }

@@ -9,7 +9,7 @@ use crate::waiting::{Running, sleep_until};
 use crate::watchdog::{LeaseGuard, WatchdogHandle};
 use crate::{agent::configs::ConfigStore, network::Networks};
 use agent_core::container::{
-    ContainerEvent, ContainerEventKind, ContainerId, Operation, OperationFailure, Outcome,
+    ContainerEvent, ContainerEventKind, ContainerId, Operation, OperationFailure,
 };
 use agent_core::start_check::StartCheck;
 use agent_core::worker::{Input, Worker};
@@ -68,12 +68,22 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         task: TaskId,
         mut operation: Operation,
     ) {
-        if let Operation::Create(assignment) = &mut operation
+        // A restarted container mounts the same sockets and files, which went with its end.
+        let assignment = worker.assignment(task);
+        let is_restart = matches!(operation, Operation::Restart(_));
+        let mut restarted = assignment.filter(|_| is_restart).cloned();
+        let mut launched = match &mut operation {
+            Operation::Create(created) => Some(created),
+            _ => restarted.as_mut(),
+        };
+        let config_mounts = launched.as_ref().and_then(|it| self.configs.mounts_for(it));
+
+        if let Some(assignment) = &mut launched
             && let Some(sockets) = &mut self.docker_sockets
             && let Err(error) = sockets.provide(assignment)
         {
             let detail = format!("cannot create its Docker socket: {error}");
-            let outcome = Outcome::Created(Err(OperationFailure::Refused { detail }));
+            let outcome = operation.failed(OperationFailure::Refused { detail });
             return self
                 .probes
                 .push(async move { Input::Finished { task, outcome } });
@@ -88,10 +98,10 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             node_name,
             platform: platform.unwrap_or_default(),
         };
-        let assignment = worker.assignment(task);
 
         let mut start_check = None;
-        if let (Operation::Start(_), Some(assignment)) = (&operation, assignment)
+        if let (Operation::Start(_) | Operation::Restart(_), Some(assignment)) =
+            (&operation, assignment)
             && let Ok(expanded) = assignment.expand_placeholders(&placeholder_context)
         {
             start_check = StartCheck::of(&expanded, worker.assignments());
@@ -99,7 +109,8 @@ impl<C: ContainerEngine> TaskExecutor<C> {
 
         let job = Job {
             task,
-            config_mounts: self.configs.mounts_for(&operation),
+            restarted,
+            config_mounts,
             guard: self.guard(worker, task, &operation),
             operation,
             placeholder_context,
@@ -243,6 +254,8 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             | Input::Lease(_)
             | Input::ListingBegun
             | Input::EngineLost
+            | Input::Restart(_)
+            | Input::NetworkOwnerEnded(_)
             | Input::Progress { .. }
             | Input::PortChecked { .. }
             | Input::PortsWatched { .. }

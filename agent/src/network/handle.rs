@@ -2,6 +2,7 @@
 
 use super::bridges::AttachmentsReply;
 use crate::engine::{NetworkAttachments, OperationResult};
+use crate::waiting::send_if_new;
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::network::LocalView;
 use agent_core::proxy::DRAIN_LIMIT;
@@ -54,6 +55,10 @@ pub(crate) struct Networks {
     pub(super) map: watch::Sender<NetworkMap>,
     /// This node's tasks that have ended or are about to be stopped.
     pub(super) ended: watch::Sender<BTreeSet<TaskId>>,
+    /// This node's tasks that were restarted without a leader, and have become ready.
+    pub(super) restarted: watch::Sender<BTreeSet<TaskId>>,
+    /// The node has no leader, so its map gets no updates.
+    pub(super) is_offline: watch::Sender<bool>,
     /// The ended tasks that are no longer in the load balancing of any node.
     pub(super) withdrawn: watch::Sender<BTreeSet<TaskId>>,
     requests: mpsc::Sender<Request>,
@@ -100,6 +105,8 @@ impl Networks {
         let networks = Networks {
             map: watch::Sender::new(cached),
             ended: watch::Sender::default(),
+            restarted: watch::Sender::default(),
+            is_offline: watch::Sender::default(),
             withdrawn: watch::Sender::default(),
             requests,
             ready: watch::Sender::default(),
@@ -123,6 +130,24 @@ impl Networks {
 
     pub(crate) fn tasks_ended(&self, tasks: impl IntoIterator<Item = TaskId>) {
         self.update_ended(|ended| ended.extend(tasks));
+    }
+
+    /// Puts the tasks that are new in this set back into load balancing.
+    pub(crate) fn set_restarted(&self, tasks: BTreeSet<TaskId>) {
+        let new = &tasks - &self.restarted.borrow();
+        if !new.is_empty() {
+            self.update_ended(|ended| ended.retain(|it| !new.contains(it)));
+        }
+
+        send_if_new(&self.restarted, tasks);
+    }
+
+    pub(crate) fn set_offline(&self, is_offline: bool) {
+        send_if_new(&self.is_offline, is_offline);
+    }
+
+    pub(crate) fn watch_map(&self) -> watch::Receiver<NetworkMap> {
+        self.map.subscribe()
     }
 
     /// Keeps only tasks that are in the map: the others are no longer in any load balancing.

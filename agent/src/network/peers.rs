@@ -33,6 +33,7 @@ pub(crate) struct Peers {
     observations: watch::Receiver<Arc<PeerObservations>>,
     applied_version: watch::Sender<u64>,
     ended_tasks: mpsc::Sender<EndedTasks>,
+    restarted_tasks: watch::Sender<Vec<TaskId>>,
 }
 
 /// Ended tasks of this node. Dropped when all nodes have removed them from load balancing.
@@ -56,6 +57,7 @@ pub(crate) fn start(
         observations: observations.subscribe(),
         applied_version,
         ended_tasks,
+        restarted_tasks: watch::Sender::default(),
     };
 
     let mut monitor = PeerMonitor {
@@ -67,6 +69,7 @@ pub(crate) fn start(
         observations,
         applied_version: peers.applied_version.subscribe(),
         ended_tasks: from_agent,
+        restarted_tasks: peers.restarted_tasks.subscribe(),
         waiting: Vec::new(),
         probes: FuturesUnordered::new(),
     };
@@ -93,6 +96,11 @@ impl Peers {
         send_if_new(&self.applied_version, version);
     }
 
+    /// Sets the tasks of this node that were restarted without a leader, and serve again.
+    pub(crate) fn set_restarted(&self, tasks: Vec<TaskId>) {
+        send_if_new(&self.restarted_tasks, tasks);
+    }
+
     /// Resolves when this node and all responsive ones have removed these tasks from load
     /// balancing, and after one second at the latest.
     pub(crate) async fn remove_from_load_balancing(&self, tasks: Vec<TaskId>) {
@@ -114,6 +122,7 @@ struct PeerMonitor {
     observations: watch::Sender<Arc<PeerObservations>>,
     applied_version: watch::Receiver<u64>,
     ended_tasks: mpsc::Receiver<EndedTasks>,
+    restarted_tasks: watch::Receiver<Vec<TaskId>>,
     /// Ended tasks that some nodes have not removed from load balancing yet.
     waiting: Vec<EndedTasks>,
     /// The running probes. Each returns its node if that has answered.
@@ -139,6 +148,13 @@ impl PeerMonitor {
                 Some(ended) = self.ended_tasks.recv() => {
                     self.machine.withdraw(&ended.tasks, host::boot_time());
                     self.waiting.push(ended);
+
+                    // The two channels have no common order, and the other one is never behind.
+                    self.restarted_tasks.mark_changed();
+                }
+                Ok(()) = self.restarted_tasks.changed() => {
+                    let tasks = self.restarted_tasks.borrow_and_update().clone();
+                    self.machine.set_restarted(tasks, host::boot_time());
                 }
             }
 

@@ -47,7 +47,8 @@ impl Withdrawals {
         let is_new = |it: &&TaskId| balanced.contains(it) && !self.withdrawing.contains(it);
         let new: Vec<TaskId> = ended.iter().filter(is_new).copied().collect();
 
-        self.withdrawing.retain(|it| balanced.contains(it));
+        self.withdrawing
+            .retain(|it| balanced.contains(it) && ended.contains(it));
         self.withdrawn.send_modify(|withdrawn| {
             withdrawn.retain(|it| ended.contains(it));
             // These were never in load balancing.

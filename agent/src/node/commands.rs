@@ -218,6 +218,7 @@ where
             locked: false,
             cluster: identity.cluster.0,
             address: member.record.address.ip().to_string(),
+            offline: member.agent.offline.borrow().clone(),
         }
     }
 }

@@ -4,6 +4,7 @@
 use super::cleanup::{Cleanup, clean_up};
 use super::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
 use super::{DISCONNECT_LIMIT, LocalNode, NodeError, stop};
+use crate::agent::offline;
 use crate::{agent::DisconnectReason, engine::ContainerEngine};
 use common::{node::Role, volume::is_anonymous};
 use proto::v1;
@@ -168,6 +169,12 @@ where
 
     /// Erases the identity, the Raft log and the known managers. Also works without the unlock key.
     async fn erase_membership(&mut self) -> Result<(), NodeError> {
+        offline::erase(&self.options.data_dir).map_err(|error| {
+            NodeError::Failed(format!(
+                "cannot erase the stored tasks and secrets: {error}"
+            ))
+        })?;
+
         self.managers.stop(RaftLog::Erase).await;
         self.identities.erase()?;
         self.record.erase()?;

@@ -467,6 +467,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         is_job: false,
         keeps_anonymous_volumes: false,
         accepted_writers: Default::default(),
+        created_at: Default::default(),
         network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(

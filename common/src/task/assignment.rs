@@ -1,5 +1,6 @@
 //! Assignments: the tasks that a manager sends to a node.
 
+use crate::Timestamp;
 use crate::id::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
 use crate::service::{ONE_OFF_LABEL, TaskSpec};
 use crate::task::{DesiredState, Slot};
@@ -16,6 +17,8 @@ pub struct Assignment {
     pub service_labels: BTreeMap<String, String>,
     pub slot: Slot,
     pub node: NodeId,
+    /// The cluster time at which the task was created.
+    pub created_at: Timestamp,
     pub desired: DesiredState,
     pub spec: Arc<TaskSpec>,
     /// The task's IP address on each network. The network map has the rest.
@@ -34,7 +37,30 @@ pub struct Assignment {
     pub accepted_writers: BTreeSet<String>,
 }
 
+/// What a node without a leader learns about a task of another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SlotTask {
+    pub service: ServiceId,
+    pub slot: Slot,
+    pub created_at: Timestamp,
+}
+
+impl SlotTask {
+    pub fn replaces(&self, other: &Assignment) -> bool {
+        let is_same_slot = self.service == other.service && self.slot == other.slot;
+        is_same_slot && self.created_at > other.created_at
+    }
+}
+
 impl Assignment {
+    pub fn slot_task(&self) -> SlotTask {
+        SlotTask {
+            service: self.service,
+            slot: self.slot,
+            created_at: self.created_at,
+        }
+    }
+
     pub fn is_one_off(&self) -> bool {
         self.service_labels.contains_key(ONE_OFF_LABEL)
     }

@@ -43,6 +43,23 @@ pub enum Relation {
     SecondInstance,
 }
 
+/// Returns the paths of the bind mounts that have data, also of those that the task only reads.
+pub fn data_paths(spec: &TaskSpec) -> Vec<String> {
+    let mut paths = Vec::new();
+    for mount in &spec.container.mounts {
+        if let MountSource::Bind(bind) = &mount.source
+            && is_data_of(spec, &bind.path)
+        {
+            paths.push(bind.path.clone());
+        }
+    }
+    paths
+}
+
+fn is_data_of(spec: &TaskSpec, source: &str) -> bool {
+    is_data(source) && spec.volume_policies.get(source) != Some(&VolumePolicy::None)
+}
+
 impl WritableMount {
     pub fn has_source(&self, source: &str) -> bool {
         is_same_path(&self.source, source)
@@ -65,8 +82,7 @@ impl WritableMount {
             };
 
             if let Some(source) = source
-                && is_data(source)
-                && spec.volume_policies.get(source) != Some(&VolumePolicy::None)
+                && is_data_of(spec, source)
             {
                 mounts.push(WritableMount {
                     source: source.clone(),

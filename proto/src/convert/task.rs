@@ -6,13 +6,14 @@ use crate::v1::failure::{Exited, ImageCopyFailed, NoSuchImage, RegistryUnreachab
 use crate::v1::{self, Empty, failure, slot};
 use common::TaskId;
 use common::network::ListeningPorts;
-use common::task::assignment::{Assignment, AssignmentSet};
+use common::task::assignment::{Assignment, AssignmentSet, SlotTask};
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
 
 same_messages! {
     "observation": Observation;
     "listening_ports": ListeningPorts;
     "assignment": Assignment;
+    "task of a slot": SlotTask;
 }
 
 enums! {

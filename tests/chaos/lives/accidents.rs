@@ -134,12 +134,13 @@ impl Life<'_> {
         }
     }
 
-    pub(super) fn black_out(&mut self) {
+    pub(super) fn black_out(&mut self, survivors: impl IntoIterator<Item = usize>) {
         eprintln!("# a blackout");
         self.boards.iter().for_each(|it| self.power_off(*it));
         sleep(OUTAGE);
 
-        for board in self.boards.clone() {
+        for board in survivors {
+            eprintln!("# rasp{board} boots");
             self.power_on(board);
         }
     }

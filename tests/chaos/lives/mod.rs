@@ -147,7 +147,8 @@ impl Life<'_> {
             Step::BreakDisk(which, fault) => self.break_disk(self.board(which), fault)?,
             Step::Unplug(which) => self.unplug(self.board(which)),
             Step::ToggleCable(which) => self.toggle_cable(self.board(which)),
-            Step::Blackout => self.black_out(),
+            Step::Blackout => self.black_out(self.boards.clone()),
+            Step::BlackoutWithOneSurvivor(which) => self.black_out([self.board(which)]),
             Step::Disturb(which) => self.disturb(self.board(which))?,
             Step::Heal => self.heal(),
         }

@@ -54,6 +54,12 @@ pub(super) struct Entry {
     probes: u64,
     pub(super) port: PortCheck,
     watch: PortWatch,
+
+    /// The container was started again by [`Entry::restart`].
+    is_restarted: bool,
+    /// While a restart is in progress, this is how the container had ended.
+    end_before_restart: Option<EndReason>,
+    pub(super) restart_failure: Option<OperationFailure>,
 }
 
 /// Where the running task listens. See [`crate::readiness`].
@@ -201,7 +207,7 @@ impl Entry {
                     self.container,
                     ContainerStatus::Created(_) | ContainerStatus::Starting(_)
                 ),
-            "the agent never starts a container twice"
+            "only a restart starts a container twice"
         );
 
         let operation = match kind {
@@ -228,6 +234,59 @@ impl Entry {
         self.has_changed = true;
 
         Some(operation)
+    }
+
+    /// Begins to start the ended container again, and forgets all about its previous run.
+    pub(super) fn restart(&mut self) -> Option<Action> {
+        let (ContainerStatus::Ended(id, end), None) = (self.container.clone(), self.busy) else {
+            return None;
+        };
+
+        let mut assignment = self.assignment.clone()?;
+        debug_assert!(
+            assignment.desired == DesiredState::Running
+                && !assignment.spec.at_most_one
+                && !assignment.is_job,
+            "only a task that should run, and that needs no leader for it, is restarted"
+        );
+
+        // It gets connections only when it listens again.
+        Arc::make_mut(&mut assignment).was_running = false;
+
+        *self = Entry {
+            assignment: Some(assignment),
+            container: ContainerStatus::Starting(id.clone()),
+            busy: Some(OperationKind::Start),
+            has_changed: true,
+            probes: self.probes,
+            is_restarted: true,
+            end_before_restart: Some(end),
+            ..Entry::new(self.task, false)
+        };
+        Some(Action::Begin {
+            task: self.task,
+            operation: Operation::Restart(id),
+        })
+    }
+
+    pub(super) fn stop_as_sidecar(&mut self) -> Option<Action> {
+        if self.busy.is_some() || !self.is_running() {
+            return None;
+        }
+
+        let operation = self.begin(OperationKind::Stop, EndReason::NetworkOwnerEnded)?;
+        Some(Action::Begin {
+            task: self.task,
+            operation,
+        })
+    }
+
+    pub(super) fn serves_after_restart(&self) -> bool {
+        let is_ready = self
+            .observed
+            .as_ref()
+            .is_some_and(|it| it.state == TaskState::Running);
+        self.is_restarted && is_ready && self.is_running() && self.busy.is_none()
     }
 
     /// Applies a listing, unless newer information arrived since it began.
@@ -311,6 +370,17 @@ impl Entry {
 
         self.busy = None;
         self.has_changed = true;
+
+        // After a restart that has certainly failed, the task has ended as it had before.
+        if let Some(end) = self.end_before_restart.take()
+            && let Outcome::Started(Err(failure)) = &outcome
+            && let ContainerStatus::Starting(id) = &self.container
+            && !outcome.is_unanswered_launch()
+        {
+            self.container = ContainerStatus::Ended(id.clone(), end);
+            self.restart_failure = Some(failure.clone());
+            return None;
+        }
 
         match outcome {
             Outcome::Pulled(Err(failure))

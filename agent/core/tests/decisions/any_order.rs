@@ -91,6 +91,7 @@ impl World {
                     "{task} changed before the first assignments"
                 );
             }
+            Operation::Restart(_) => panic!("the worker restarts no task by itself"),
             Operation::Start(_) => {
                 assert_ne!(
                     self.desired.get(&task),
@@ -284,7 +285,7 @@ impl World {
                 Outcome::Created(Ok(crate::worker_script::container(task)))
             }
             Operation::Start(_) if phase.is_none() => Outcome::Started(Err(gone())),
-            Operation::Start(_) => {
+            Operation::Start(_) | Operation::Restart(_) => {
                 let health = match phase {
                     Some(Phase::Running(health)) => health,
                     Some(

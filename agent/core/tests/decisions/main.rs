@@ -5,6 +5,7 @@ mod bridges;
 mod floating;
 mod leases;
 mod network;
+mod offline;
 mod peer_simulation;
 mod peers;
 mod readiness;

@@ -39,6 +39,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         is_job: false,
         keeps_anonymous_volumes: false,
         accepted_writers: Default::default(),
+        created_at: Default::default(),
         network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(container)),
@@ -104,10 +105,7 @@ fn sent() -> Sent {
 }
 
 fn write_files(configs: &mut ConfigStore, assignment: Assignment) -> Result<Assignment, String> {
-    let assignment = Arc::new(assignment);
-    let config_mounts = configs
-        .mounts_for(&Operation::Create(Arc::clone(&assignment)))
-        .expect("it has configs");
+    let config_mounts = configs.mounts_for(&assignment).expect("it has configs");
     config_mounts
         .write_files(&assignment)
         .map_err(|it| it.to_string())
@@ -128,11 +126,7 @@ fn configs_are_written_as_specified_and_removed_with_their_task() {
     } = sent();
     let mut configs = ConfigStore::open(run_dir.path());
     configs.update(set);
-    assert!(
-        configs
-            .mounts_for(&Operation::Create(Arc::new(assignment(Vec::new()))))
-            .is_none()
-    );
+    assert!(configs.mounts_for(&assignment(Vec::new())).is_none());
     // Twice, as when the first attempt was followed by an image pull.
     write_files(&mut configs, assignment(config_refs.clone())).expect("it can be written");
     let written = write_files(&mut configs, assignment(config_refs)).expect("it can be written");

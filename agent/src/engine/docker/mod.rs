@@ -220,6 +220,30 @@ impl Docker {
         Ok(names.collect())
     }
 
+    /// Unlike [`ContainerEngine::start`], this also starts a container that has run before.
+    pub(crate) async fn start_in_any_state(
+        &self,
+        container: &ContainerId,
+    ) -> OperationResult<Health> {
+        let client = self.client_for_task().await?;
+        within_operation(async {
+            let started = client
+                .start_container(&container.0, None::<StartContainerOptions>)
+                .await;
+            started.map_err(self.failure(Context::Other))?;
+
+            // The container is running now, so an error below must not count as a failed start.
+            let health = health_checks::inspect_health(&client, &container.0).await;
+            health.map_err(|error| match self.failure(Context::Other)(error) {
+                OperationFailure::Refused { detail } => {
+                    OperationFailure::EngineUnreachable { detail }
+                }
+                failure => failure,
+            })
+        })
+        .await
+    }
+
     /// Returns the PID of the container's first process, if it is running.
     pub(crate) async fn process(&self, container: &ContainerId) -> Option<i32> {
         let client = self.client().await.ok()?;
@@ -378,19 +402,7 @@ impl ContainerEngine for Docker {
                 return Err(OperationFailure::AlreadyExited);
             }
 
-            let started = client
-                .start_container(&container.0, None::<StartContainerOptions>)
-                .await;
-            started.map_err(self.failure(Context::Other))?;
-
-            // The container is running now, so an error below must not count as a failed start.
-            let health = health_checks::inspect_health(&client, &container.0).await;
-            health.map_err(|error| match self.failure(Context::Other)(error) {
-                OperationFailure::Refused { detail } => {
-                    OperationFailure::EngineUnreachable { detail }
-                }
-                failure => failure,
-            })
+            Box::pin(self.start_in_any_state(container)).await
         })
         .await
     }

@@ -112,6 +112,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         service_labels: service.spec.labels.clone(),
         slot: task.slot,
         node: task.placement.node()?,
+        created_at: task.created.at,
         desired: desired(task),
         spec: Arc::clone(state.task_spec(task)?),
         addresses: task.addresses.clone(),

@@ -116,6 +116,7 @@ pub struct Membership {
     pub first_serial: u64,
     /// Only managers get the key, and only if autolock is on.
     pub unlock_key: Option<Secret>,
+    pub is_autolock_on: bool,
 }
 
 /// What the nodes of each role receive about the cluster.
@@ -623,5 +624,6 @@ fn membership(state: &State, role: Role) -> Membership {
         role,
         first_serial: state.ca_rotation().first_serial,
         unlock_key,
+        is_autolock_on: state.unlock_key().is_some(),
     }
 }

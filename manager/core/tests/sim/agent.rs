@@ -1,6 +1,7 @@
 //! A simulated agent: the real agent core between the simulated engine and network. It is driven as
 //! the agent's own loop does.
 
+mod offline;
 mod peers;
 mod watch;
 
@@ -15,7 +16,9 @@ use agent_core::container::{
     ContainerEvent, ContainerEventKind, ContainerId, ListedContainer, Operation, OperationFailure,
     Outcome,
 };
+use agent_core::lease::BootTime;
 use agent_core::leased_state;
+use agent_core::offline::OfflineRestarts;
 use agent_core::pace::{Pace, Work};
 use agent_core::reports::{Outbox, TaskReport};
 use agent_core::start_check::StartCheck;
@@ -75,6 +78,7 @@ pub(crate) enum Event {
 pub(crate) struct Agent {
     life: u64,
     worker: Worker,
+    offline: OfflineRestarts,
     outbox: Outbox,
     pace: Pace,
     /// The tasks whose containers are being created or started.
@@ -117,6 +121,7 @@ impl Agent {
         Agent {
             life,
             worker: Worker::new(boot_mark),
+            offline: OfflineRestarts::new(Vec::new(), BootTime(0)),
             outbox: Outbox::default(),
             pace: Pace::new(CORES),
             launching: BTreeSet::new(),
@@ -181,7 +186,7 @@ impl Agent {
     fn operation_begun(&mut self, task: TaskId, operation: &Operation, now: u64) {
         let work = match operation {
             Operation::Create(_) => Work::Create,
-            Operation::Start(_) => Work::Start,
+            Operation::Start(_) | Operation::Restart(_) => Work::Start,
             Operation::Remove(_) => Work::Remove,
             Operation::Pull(_) | Operation::Stop(_) | Operation::StopQuickly(_) => return,
         };
@@ -209,6 +214,8 @@ impl Agent {
 
 /// Starts or restarts the agent.
 pub(crate) fn start(world: &mut World, node: NodeId) {
+    offline::load(world, node);
+
     let life = world.machine(node).agent.life;
     for event in [Event::Attach, Event::Connect] {
         let delay = world.between(1, 300);
@@ -337,6 +344,9 @@ fn handle(world: &mut World, node: NodeId, input: WorkerInput) {
             let now = world.now;
             let agent = &mut world.machine_mut(node).agent;
             agent.operation_begun(*task, operation, now);
+            if matches!(operation, Operation::Restart(_)) {
+                agent.outbox.retract(*task);
+            }
         }
 
         match action {
@@ -379,6 +389,7 @@ fn connect(world: &mut World, node: NodeId) {
         replied,
         unacknowledged,
     });
+    agent.offline.leader_answered();
     agent.outbox.resync(agent.worker.task_reports());
 }
 
@@ -394,7 +405,7 @@ fn heartbeat(world: &mut World, node: NodeId) {
     let silent_peers = peers::unresponsive(world, node);
     let machine = world.machine_mut(node);
     let Some(session) = &machine.agent.session else {
-        return;
+        return offline::poll(world, node);
     };
     let lost = now - session.replied > REPLY_TIMEOUT_MS;
     let session = session.id;
@@ -488,7 +499,7 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
                 world.report_violation(Rule::CompleteAssignmentsFirst, detail);
             }
             if is_member {
-                decide(world, node, WorkerInput::Assignments(set));
+                offline::assign(world, node, set);
             }
         }
         AgentCommand::RemoveVolumes(names) => {
@@ -546,11 +557,7 @@ fn leave(world: &mut World, node: NodeId) {
             format!("{node} was asked to leave"),
         );
     }
-    decide(
-        world,
-        node,
-        WorkerInput::Assignments(AssignmentSet::Complete(Vec::new())),
-    );
+    offline::assign(world, node, AssignmentSet::Complete(Vec::new()));
 }
 
 fn report(world: &mut World, node: NodeId) {

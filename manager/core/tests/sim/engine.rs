@@ -270,7 +270,9 @@ pub(crate) fn request(world: &mut World, node: NodeId, task: TaskId, operation: 
     let delay = match &operation {
         Operation::Pull(_) => world.between(100, 3_000),
         Operation::Start(_) if is_late => world.between(5_000, 30_000),
-        Operation::Create(_) | Operation::Start(_) => world.between(10, 200),
+        Operation::Create(_) | Operation::Start(_) | Operation::Restart(_) => {
+            world.between(10, 200)
+        }
         Operation::Stop(_) | Operation::StopQuickly(_) => world.between(10, 1_500),
         Operation::Remove(_) => world.between(5, 100),
     };
@@ -410,14 +412,7 @@ fn answer(world: &mut World, node: NodeId, life: u64, (task, outcome): (TaskId, 
 }
 
 fn failed(operation: &Operation, detail: String) -> Outcome {
-    let failure = OperationFailure::EngineUnreachable { detail };
-    match operation {
-        Operation::Pull(_) => Outcome::Pulled(Err(failure)),
-        Operation::Create(_) => Outcome::Created(Err(failure)),
-        Operation::Start(_) => Outcome::Started(Err(failure)),
-        Operation::Stop(_) | Operation::StopQuickly(_) => Outcome::Stopped(Err(failure)),
-        Operation::Remove(_) => Outcome::Removed(Err(failure)),
-    }
+    operation.failed(OperationFailure::EngineUnreachable { detail })
 }
 
 fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation) -> Outcome {
@@ -435,7 +430,12 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
             }
             Outcome::Created(created)
         }
-        Operation::Start(id) => {
+        Operation::Start(id) | Operation::Restart(id) => {
+            let is_restart = matches!(operation, Operation::Restart(_));
+            if is_restart && let Err(failure) = prepare_restart(world, node, id) {
+                return operation.failed(failure);
+            }
+
             let machine = world.machine(node);
             if machine.engine.foreign.is_some()
                 && let Some(check) = machine.agent.start_check(task)
@@ -445,7 +445,7 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
             }
 
             let path_count = machine.engine.paths.len();
-            let started = start(world, node, id);
+            let started = start(world, node, id, is_restart);
             if world.machine(node).engine.paths.len() > path_count {
                 agent::images_changed(world, node);
             }
@@ -493,7 +493,29 @@ fn pull(world: &mut World, node: NodeId, request: &ImageRequest) -> Result<(), O
     Ok(())
 }
 
-fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), OperationFailure> {
+fn prepare_restart(
+    world: &mut World,
+    node: NodeId,
+    id: &ContainerId,
+) -> Result<(), OperationFailure> {
+    let engine = &mut world.machine_mut(node).engine;
+
+    // The managers may have the end of this task, so they alone cannot keep writers apart.
+    engine.foreign.get_or_insert_default();
+
+    let paths = engine.find(id)?.1.paths.clone();
+    match paths.into_iter().find(|it| !engine.paths.contains(it)) {
+        Some(path) => Err(OperationFailure::BindSourceMissing { path }),
+        None => Ok(()),
+    }
+}
+
+fn start(
+    world: &mut World,
+    node: NodeId,
+    id: &ContainerId,
+    is_restart: bool,
+) -> Result<(), OperationFailure> {
     let refuses = world.is_faulty() && world.one_in(40);
     let engine = &mut world.machine_mut(node).engine;
     let (task, _) = engine.find(id)?;
@@ -505,7 +527,7 @@ fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), Operat
         });
     }
     // The agent's client of Docker checks this, in case a slow attempt has started it.
-    if was_slow && container.phase.has_ended() {
+    if was_slow && !is_restart && container.phase.has_ended() {
         return Err(OperationFailure::AlreadyExited);
     }
     if !container.phase.is_running() {
@@ -515,6 +537,7 @@ fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), Operat
         engine.started += 1;
         databases::started(world, node, task);
         let violations = checks::work::started(world, node, task)
+            .filter(|_| !is_restart)
             .or_else(|| checks::work::runs_twice(world, node, task));
         world.violations.extend(violations);
         let agent = &world.machine(node).agent;

@@ -9,6 +9,7 @@ use common::NodeId;
 use common::image::NodeImage;
 use common::node::resources::Resources;
 use common::node::{NodeDescription, NodeKind};
+use common::task::assignment::Assignment;
 use manager_core::leader::Hello;
 use std::collections::BTreeSet;
 
@@ -49,6 +50,8 @@ pub(crate) struct Machine {
     pub(crate) is_cut: bool,
     /// The last one that the agent has stored.
     pub(crate) milestone: Option<common::Timestamp>,
+    /// What the agent has stored for a start without a leader.
+    pub(crate) stored_tasks: Vec<Assignment>,
     pub(crate) membership: Membership,
     /// Of the installed version of skep.
     pub(crate) feature_level: u32,
@@ -74,6 +77,7 @@ impl Machine {
             power: true,
             is_cut: false,
             milestone: None,
+            stored_tasks: Vec::new(),
             membership: Membership::Member,
             engine: Engine::new(images),
             agent: Agent::new(1, AgentStart::FirstSinceBoot),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Agents serve these on a port of their own, without the middleware.
-const NOT_OF_MANAGERS: [&str; 2] = ["ImageSource", "VolumeSource"];
+const NOT_OF_MANAGERS: [&str; 3] = ["ImageSource", "TaskList", "VolumeSource"];
 
 /// Returns each call in the `.proto` files as `Service/Call`, and whether a side of it is a stream.
 fn calls_in_proto_files() -> Vec<(String, bool)> {

@@ -186,6 +186,7 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         is_job: false,
         keeps_anonymous_volumes: false,
         accepted_writers: Default::default(),
+        created_at: Default::default(),
         network_container: None,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(
@@ -339,6 +340,7 @@ fn show(action: &Action) -> String {
                 Operation::Pull(_) => "pull",
                 Operation::Create(_) => "create",
                 Operation::Start(_) => "start",
+                Operation::Restart(_) => "restart",
                 Operation::Stop(_) => "stop",
                 Operation::StopQuickly(_) => "stop-quickly",
                 Operation::Remove(_) => "remove",

@@ -25,6 +25,7 @@ pub(crate) fn violations(
         Operation::Remove(_) if is_from_before_restore(world, task) => None,
         Operation::Stop(_) | Operation::Remove(_) => stops_needed_task(world, node, task),
         Operation::StopQuickly(_) => kills_with_lease(world, node, task),
+        Operation::Restart(_) => restarts_wrongly(world, node, task),
         Operation::Pull(_) | Operation::Start(_) => None,
     }
 }
@@ -79,6 +80,20 @@ fn stops_needed_task(world: &World, node: NodeId, id: TaskId) -> Option<Violatio
             rule: Rule::StopsOnlyUnneeded,
             detail,
         }
+    })
+}
+
+/// Only a node without a leader restarts a task, and neither a job nor an at-most-one task.
+fn restarts_wrongly(world: &World, node: NodeId, task: TaskId) -> Option<Violation> {
+    let state = world.log.state();
+    let service = state.task(task).and_then(|it| state.service(it.service));
+
+    let is_wrong = world.machine(node).agent.session().is_some()
+        || world.at_most_one.contains_key(&task)
+        || service.is_some_and(|it| it.spec.mode.is_job());
+    is_wrong.then(|| Violation {
+        rule: Rule::StartedOnce,
+        detail: format!("{node} restarts {task}"),
     })
 }
 

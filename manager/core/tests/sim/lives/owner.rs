@@ -16,7 +16,7 @@ use common::volume::replication::ReplicationStep;
 use common::volume::standby::FailoverMode;
 use common::volume::writers::{RunningWriter, WritableMount};
 use common::volume::{VolumeHolderPhase, VolumeName};
-use common::{Name, NodeId};
+use common::{Name, NodeId, TaskId};
 use manager_core::features::backups as backup_runs;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
@@ -117,6 +117,7 @@ impl Life {
                 self.run_for(5);
                 faults::power_on(&mut self.world);
             }
+            Step::BlackoutWithOneSurvivor(which) => self.black_out_all_but(self.node(which)),
             Step::Disturb(which) => {
                 let node = self.node(which);
                 self.tell(format!("# a fault near node{}", node.0));
@@ -146,6 +147,43 @@ impl Life {
 
         let detail = format!("these do not run: {:?}", self.stalled_services());
         self.world.report_violation(Rule::Replicas, detail);
+    }
+
+    /// The board must run its tasks again by itself, as it would under Docker alone.
+    fn black_out_all_but(&mut self, survivor: NodeId) {
+        self.heal();
+        self.tell(format!(
+            "# a blackout, after which only node{} boots",
+            survivor.0
+        ));
+
+        let state = self.world.log.state();
+        let needs_no_leader = |id: &TaskId| {
+            state.task(*id).is_some_and(|task| {
+                let is_job = state
+                    .service(task.service)
+                    .is_none_or(|it| it.spec.mode.is_job());
+                task.is_live() && !is_job && !self.world.at_most_one.contains_key(id)
+            })
+        };
+        let running = self.world.machine(survivor).engine.running();
+        let expected: Vec<TaskId> = running.filter(needs_no_leader).collect();
+
+        faults::lose_machine(&mut self.world, survivor);
+        faults::power_on(&mut self.world);
+        for node in self.cards.keys().filter(|it| **it != survivor) {
+            faults::lose_machine(&mut self.world, *node);
+        }
+        self.run_for(REPORT_SECONDS);
+
+        // If the survivor is the only manager, it has created new tasks instead.
+        let running: Vec<TaskId> = self.world.machine(survivor).engine.running().collect();
+        if self.world.leader.is_none()
+            && let Some(task) = expected.iter().find(|it| !running.contains(it))
+        {
+            let detail = format!("{survivor} has not restarted {task}");
+            self.world.report_violation(Rule::Replicas, detail);
+        }
     }
 
     /// Without faults, a failover does not wait for long, even if a time limit would end that.
@@ -500,6 +538,7 @@ impl Life {
         self.excuse_what_is_gone();
 
         self.world.machine_mut(node).milestone = card.milestone;
+        self.world.machine_mut(node).stored_tasks.clear();
         *self.card(node) = card;
         self.repair_disk(node);
         self.run_for(5);

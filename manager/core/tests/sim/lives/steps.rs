@@ -37,6 +37,7 @@ pub(super) enum Step {
     /// The network cable is pulled, or plugged in again. The node's tasks go on writing.
     ToggleCable(Which),
     Blackout,
+    BlackoutWithOneSurvivor(Which),
     /// A fault of the network, of a process or of an engine.
     Disturb(Which),
     Heal,
@@ -183,7 +184,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::NewCard(node)],
         vec![Step::BreakDisk(node, fault)],
         vec![Step::Unplug(node)],
-        vec![Step::Blackout],
+        vec![Step::Blackout, Step::BlackoutWithOneSurvivor(node)],
         vec![Step::ToggleCable(node)],
         vec![Step::ToggleCable(Which::Home)],
         vec![Step::Disturb(node)],

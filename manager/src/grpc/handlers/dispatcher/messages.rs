@@ -220,6 +220,7 @@ fn write_membership(membership: &Membership) -> v1::Membership {
         managers: managers.collect(),
         role: v1::Role::from(membership.role).into(),
         first_serial: membership.first_serial,
+        is_autolock_on: membership.is_autolock_on,
         unlock_key: unlock_key.map(|it| it.reveal().to_vec()),
     }
 }
