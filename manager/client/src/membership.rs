@@ -56,6 +56,8 @@ pub struct DaemonStatus {
     pub role: Option<Role>,
     /// This is empty outside a cluster.
     pub node_name: String,
+    /// It is `Some` while the node has no leader, and keeps its tasks running by itself.
+    pub offline: Option<v1::OfflineStatus>,
 }
 
 /// What stays on a machine that has left its cluster.
@@ -155,6 +157,7 @@ impl Client {
             program_version: answer.program_version,
             is_locked: answer.locked,
             node_name: answer.name,
+            offline: answer.offline,
         })
     }
 }

@@ -178,8 +178,26 @@ async fn leave(client: &Client, force: Force) -> Result<(), CliError> {
 }
 
 pub(super) async fn status(client: &Client, format: Format) -> Result<(), CliError> {
-    let status = client.problems().await?;
-    out::write(status::page(&status, format, out::columns()))
+    let of_this_node = async || client.daemon_status().await.ok()?.offline;
+
+    let page = match client.problems().await {
+        Ok(status) => {
+            let has_quorum = status.managers.is_some_and(|it| 2 * it.healthy > it.total);
+            let offline = if has_quorum {
+                None
+            } else {
+                of_this_node().await
+            };
+            status::page(&status, offline.as_ref(), format, out::columns())
+        }
+        // A worker sends users to a manager, which does not help if none is there.
+        Err(refusal @ client::Error::Refused(_)) => {
+            let offline = of_this_node().await.ok_or(refusal)?;
+            status::offline_page(&offline, format, out::columns())
+        }
+        Err(error) => return Err(error.into()),
+    };
+    out::write(page)
 }
 
 /// Prints the client's version, and the daemon's if it is running: after an upgrade they may

@@ -1,20 +1,68 @@
 //! Output of `skep status`.
 
-use super::wrapped;
+use super::{table, wrapped};
 use crate::args::format::Format;
 use common::cluster::alert::ProblemKind;
-use proto::v1::{ListProblemsResponse, Problem, list_problems_response::Count};
-use serde_json::json;
+use common::formats::units::display_duration;
+use proto::v1::{
+    ListProblemsResponse, OfflineStatus, OfflineTask, Problem, list_problems_response::Count,
+};
+use serde_json::{Value, json};
+use std::time::Duration;
 
 pub(crate) fn page(
     status: &ListProblemsResponse,
+    offline: Option<&OfflineStatus>,
+    format: Format,
+    columns: Option<usize>,
+) -> String {
+    match (format, offline) {
+        (Format::Table, None) => as_text(status, columns),
+        (Format::Table, Some(offline)) => {
+            as_text(status, columns) + "\n" + &offline_as_text(offline, columns)
+        }
+        (Format::Json, _) => as_json(status, offline),
+    }
+}
+
+/// The status of a node that knows nothing about the rest of its cluster.
+pub(crate) fn offline_page(
+    offline: &OfflineStatus,
     format: Format,
     columns: Option<usize>,
 ) -> String {
     match format {
-        Format::Table => as_text(status, columns),
-        Format::Json => as_json(status),
+        Format::Table => offline_as_text(offline, columns),
+        Format::Json => format!("{}\n", json!({ "Offline": offline_as_json(offline) })),
     }
+}
+
+fn offline_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
+    let time = display_duration(Duration::from_secs(offline.duration_millis / 1_000));
+    let summary = format!(
+        "This node has had no leader for at least {time}. It restarts its own tasks, but nothing \
+         can be deployed or moved until a majority of the managers is back."
+    );
+    let text = wrapped("", &summary, columns);
+    if offline.tasks.is_empty() {
+        return text;
+    }
+
+    let heading = vec!["CONTAINER".to_owned(), "STATE".to_owned()];
+    let rows = offline
+        .tasks
+        .iter()
+        .map(|it| vec![it.container.clone(), it.state.clone()]);
+    let tasks = table(std::iter::once(heading).chain(rows));
+    format!("{text}\n{tasks}\n`docker logs CONTAINER` shows the output of a task.\n")
+}
+
+fn offline_as_json(offline: &OfflineStatus) -> Value {
+    let task = |it: &OfflineTask| json!({ "Container": it.container, "State": it.state });
+    json!({
+        "Seconds": offline.duration_millis / 1_000,
+        "Tasks": offline.tasks.iter().map(task).collect::<Vec<_>>(),
+    })
 }
 
 fn as_text(status: &ListProblemsResponse, columns: Option<usize>) -> String {
@@ -67,7 +115,7 @@ fn count_line(name: &str, count: Option<Count>, state: &str) -> String {
     format!("{name:10}{} of {} {state}\n", count.healthy, count.total)
 }
 
-fn as_json(status: &ListProblemsResponse) -> String {
+fn as_json(status: &ListProblemsResponse, offline: Option<&OfflineStatus>) -> String {
     let problem = |problem: &Problem| {
         json!({
             "Kind": problem.kind,
@@ -81,12 +129,15 @@ fn as_json(status: &ListProblemsResponse) -> String {
         json!({ "Healthy": count.healthy, "Total": count.total })
     };
 
-    let json = json!({
+    let mut json = json!({
         "Problems": status.problems.iter().map(problem).collect::<Vec<_>>(),
         "Managers": count(status.managers),
         "Nodes": count(status.nodes),
         "Services": count(status.services),
         "UnprotectedVolumes": status.unprotected_volumes,
     });
+    if let Some(offline) = offline {
+        json["Offline"] = offline_as_json(offline);
+    }
     format!("{json}\n")
 }
