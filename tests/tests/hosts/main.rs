@@ -36,6 +36,7 @@ mod metrics;
 mod monitoring;
 mod networks;
 mod no_failed_connection;
+mod offline;
 mod operators;
 mod outages;
 mod placement;
