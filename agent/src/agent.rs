@@ -384,7 +384,11 @@ impl<C: ContainerEngine> Agent<C> {
     fn on_session(&mut self, event: SessionEvent) {
         match event {
             SessionEvent::Lost => self.update_offline(Offline::session_lost),
-            SessionEvent::Refused => self.update_offline(Offline::leader_answered),
+            SessionEvent::Disowned => {
+                if let Some(set) = self.offline.as_mut().and_then(|it| it.disown(&self.worker)) {
+                    self.apply_assignments(set);
+                }
+            }
             SessionEvent::Opened => {
                 self.update_offline(Offline::leader_answered);
                 self.outbox.resync(self.worker.task_reports());

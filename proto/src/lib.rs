@@ -13,6 +13,8 @@ pub use call_failure::CallFailure;
 pub mod metadata {
     /// The leader's address, in the response of a follower to an agent, and with its heartbeats.
     pub const LEADER: &str = "skep-leader";
+    /// Marks the refusal of a node whose certificate was replaced, such as by a new card.
+    pub const REPLACED: &str = "skep-replaced";
     /// Why the data in a response may be out of date.
     pub const STALE: &str = "skep-stale";
     /// The task or user for which a process on the daemon's socket makes a call.

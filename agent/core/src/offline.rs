@@ -136,10 +136,15 @@ impl OfflineRestarts {
         let is_replaced = |own: &Assignment| of_other_node.iter().any(|it| it.replaces(own));
         self.tasks
             .extract_if(.., |_, own| writes_data(own) && is_replaced(own))
-            .map(|(_, own)| Assignment {
-                desired: DesiredState::Shutdown,
-                ..own
-            })
+            .map(|(_, own)| shut_down(own))
+            .collect()
+    }
+
+    /// Forgets all tasks. Returns the assignments that stop those which were restarted.
+    pub fn give_up_all(&mut self, worker: &Worker) -> Vec<Assignment> {
+        let all = std::mem::take(&mut self.tasks).into_values();
+        all.filter(|it| worker.is_restarted(it.task))
+            .map(shut_down)
             .collect()
     }
 
@@ -276,6 +281,13 @@ impl Attempts {
 pub fn may_restart(assignment: &Assignment) -> bool {
     let spec = &assignment.spec;
     !spec.at_most_one && spec.restart.condition != RestartCondition::Never
+}
+
+fn shut_down(assignment: Assignment) -> Assignment {
+    Assignment {
+        desired: DesiredState::Shutdown,
+        ..assignment
+    }
 }
 
 fn writes_data(assignment: &Assignment) -> bool {

@@ -217,6 +217,10 @@ impl Worker {
         self.tasks.get(&task)?.restart_failure.as_ref()
     }
 
+    pub(crate) fn is_restarted(&self, task: TaskId) -> bool {
+        self.tasks.get(&task).is_some_and(|it| it.is_restarted)
+    }
+
     pub fn is_running(&self, task: TaskId) -> bool {
         self.tasks.get(&task).is_some_and(Entry::is_running)
     }

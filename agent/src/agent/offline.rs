@@ -15,6 +15,7 @@ use crate::transfer::Peers;
 use crate::waiting::{Running, send_if_new, sleep_until};
 use agent_core::offline::OfflineRestarts;
 use agent_core::worker::{Input, Worker};
+use common::network::map::NetworkMap;
 use common::task::assignment::{Assignment, AssignmentSet, SlotTask};
 use proto::v1;
 use runtime::supervisor::{OnFailure, Scope};
@@ -34,6 +35,8 @@ pub(super) struct Offline {
     snapshot: watch::Sender<Snapshot>,
     /// Whether a leader has sent assignments since the agent has started.
     has_assignments: bool,
+    /// Whether the network map in use is the one from the disk.
+    uses_stored_map: bool,
 
     networks: Networks,
     peers: Peers,
@@ -79,6 +82,7 @@ impl Offline {
             store,
             snapshot,
             has_assignments: false,
+            uses_stored_map: false,
             networks: networks.clone(),
             peers: peers.clone(),
             answers: Running::default(),
@@ -108,6 +112,26 @@ impl Offline {
 
         self.status.send_replace(None);
         self.networks.set_offline(false);
+    }
+
+    /// Undoes what was started from the disk, because another card is this node. Returns the
+    /// assignments that stop these tasks.
+    pub(super) fn disown(&mut self, worker: &Worker) -> Option<AssignmentSet> {
+        self.leader_answered();
+
+        // A leader has accepted this card before, so its tasks are not from the disk.
+        if self.has_assignments {
+            return None;
+        }
+
+        if std::mem::take(&mut self.uses_stored_map) {
+            self.networks
+                .update_map(NetworkMap::default().complete(false));
+        }
+        Some(AssignmentSet::Changes {
+            put: self.restarts.give_up_all(worker),
+            remove: Vec::new(),
+        })
     }
 
     pub(super) fn session_lost(&mut self) {
@@ -196,6 +220,7 @@ impl Offline {
             && let Some(map) = self.store.load_network()
         {
             self.networks.update_map(map.complete(false));
+            self.uses_stored_map = true;
 
             // The map still lists them as serving, as they were before the reboot.
             let tasks = self.restarts.tasks().map(|it| it.task);

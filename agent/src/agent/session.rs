@@ -50,8 +50,8 @@ pub(crate) enum SessionEvent {
     Opened,
     /// The session has ended, and the node looks for a leader.
     Lost,
-    /// A manager does not accept this machine, such as the clone of a card.
-    Refused,
+    /// A manager says that another card is this node: this one is a clone, or was replaced.
+    Disowned,
     /// Configs arrive before the assignments that need them.
     Configs(ConfigSet),
     /// The network map arrives before the assignments that need it.
@@ -123,7 +123,11 @@ enum SessionEnd {
     Leader(String),
     Failed(String),
     /// Only a user can correct this.
-    Denied(String),
+    Denied {
+        reason: String,
+        /// The node has a newer certificate than this machine.
+        is_replaced: bool,
+    },
     /// Another machine is connected as this node.
     Clone(String),
     /// The node was removed or disconnects, or the agent has stopped: there is no other session.
@@ -218,7 +222,7 @@ impl Session {
                 SessionEnd::Final => return,
                 SessionEnd::Leader(leader) => self.manager_selector.redirected(leader),
                 SessionEnd::Failed(reason)
-                | SessionEnd::Denied(reason)
+                | SessionEnd::Denied { reason, .. }
                 | SessionEnd::Clone(reason) => {
                     tracing::warn!(%manager, %reason, "lost the session; looking for the leader");
                     self.manager_selector.failed();
@@ -264,14 +268,19 @@ impl Session {
                 Err(SessionEnd::Final) => return None,
                 Err(SessionEnd::Leader(leader)) => self.manager_selector.redirected(leader),
                 Err(SessionEnd::Clone(reason)) => {
-                    self.events.send(SessionEvent::Refused).await.ok()?;
+                    self.events.send(SessionEvent::Disowned).await.ok()?;
                     if !std::mem::replace(&mut self.is_clone, true) {
                         tracing::error!(%manager, "{reason}");
                     }
                     tokio::time::sleep(CLONE_HELLO_PERIOD).await;
                 }
-                Err(SessionEnd::Denied(reason)) => {
-                    self.events.send(SessionEvent::Refused).await.ok()?;
+                Err(SessionEnd::Denied {
+                    reason,
+                    is_replaced,
+                }) => {
+                    if is_replaced {
+                        self.events.send(SessionEvent::Disowned).await.ok()?;
+                    }
                     if !is_logged {
                         tracing::error!(%manager, "{reason}");
                         is_logged = true;

@@ -56,7 +56,7 @@ pub(super) struct Entry {
     watch: PortWatch,
 
     /// The container was started again by [`Entry::restart`].
-    is_restarted: bool,
+    pub(super) is_restarted: bool,
     /// While a restart is in progress, this is how the container had ended.
     end_before_restart: Option<EndReason>,
     pub(super) restart_failure: Option<OperationFailure>,

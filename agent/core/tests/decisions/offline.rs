@@ -217,3 +217,16 @@ fn only_a_task_with_data_gives_way_and_only_to_a_newer_one_in_its_slot() {
     assert_eq!(node.restarts.give_way(&[newer]).len(), 1);
     assert_eq!(node.run_for(100), "restart 2 at 10");
 }
+
+#[test]
+fn a_clone_stops_what_it_has_restarted_and_forgets_its_tasks() {
+    let mut node = Node::boot(vec![task(1, |_| {})]);
+    node.run_for(20);
+
+    let put = node.restarts.give_up_all(&node.worker);
+    let remove = Vec::new();
+    node.handle(Input::Assignments(AssignmentSet::Changes { put, remove }));
+
+    assert_eq!(node.run_for(100), "stop 1 at 20");
+    assert_eq!(node.restarts.tasks().count(), 0);
+}

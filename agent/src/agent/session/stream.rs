@@ -8,8 +8,9 @@ use agent_core::reports::{ReportBatch, TaskReport};
 use common::node::{HEARTBEAT_PERIOD, Role};
 use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
 use proto::limits;
+use proto::metadata::{LEADER, REPLACED};
 use proto::v1::{agent_message, manager_message};
-use proto::{convert::Malformed, metadata::LEADER, v1, v1::dispatcher_client::DispatcherClient};
+use proto::{convert::Malformed, v1, v1::dispatcher_client::DispatcherClient};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -475,7 +476,10 @@ fn refusal(status: Status) -> SessionEnd {
         return SessionEnd::Clone(status.message().to_owned());
     }
     if status.code() == tonic::Code::PermissionDenied {
-        return SessionEnd::Denied(status.message().to_owned());
+        return SessionEnd::Denied {
+            reason: status.message().to_owned(),
+            is_replaced: status.metadata().contains_key(REPLACED),
+        };
     }
 
     let leader = status

@@ -10,8 +10,10 @@ use crate::cluster::{ClusterHandle, voters};
 use common::node::Role;
 use common::{NodeId, OperatorId};
 use manager_core::state::State;
+use proto::metadata::REPLACED;
 use runtime::tls::{Caller, Member};
 use tonic::Status;
+use tonic::metadata::MetadataValue;
 
 pub(super) const OPERATOR_REMOVED: &str = "this operator was removed from the cluster";
 
@@ -123,13 +125,18 @@ fn check_member(
 /// Handlers that give out certificates or secrets check this again after they have read the
 /// request: a caller can delay it until its certificate is revoked.
 pub(super) fn check_serial(state: &State, node: NodeId, serial: u64) -> Reply<()> {
-    if serial < state.certificate_serial_min(node) {
-        return Err(denied(
-            "the certificate of this node was replaced by a newer one: run `skep rejoin \
-             --manager-token TOKEN MANAGER`",
-        ));
+    if serial >= state.certificate_serial_min(node) {
+        return Ok(());
     }
-    Ok(())
+
+    let mut refusal = denied(
+        "the certificate of this node was replaced by a newer one: run `skep rejoin \
+         --manager-token TOKEN MANAGER`",
+    );
+    refusal
+        .metadata_mut()
+        .insert(REPLACED, MetadataValue::from_static("true"));
+    Err(refusal)
 }
 
 fn denied(text: &str) -> Status {
