@@ -15,7 +15,7 @@ use crate::lease::BootTime;
 use common::network::map::NetworkMap;
 use common::network::watch;
 use common::{NodeId, TaskId};
-use ended_tasks::EndedTasks;
+use ended_tasks::{Announcer, EndedTasks};
 use failure_reports::FailureReports;
 use heartbeat_schedule::HeartbeatSchedule;
 use peer_state::{Freshness, PeerState};
@@ -142,6 +142,7 @@ impl Peers {
         }
 
         let is_watched = peer.is_watched;
+        let was_away = peer.is_unresponsive() || peer.incarnation() != datagram.nonce.incarnation;
         let freshness = peer.receive(datagram, self.nonce.incarnation, now);
         if freshness == Freshness::Old {
             return;
@@ -152,13 +153,23 @@ impl Peers {
             self.heartbeats_to_all_until = now + HEARTBEATS_TO_ALL_FOR;
         }
 
+        // Without a leader, no new map makes up for the announcements that a peer has missed.
+        let sender = Announcer {
+            node: datagram.from,
+            incarnation: datagram.nonce.incarnation,
+        };
+        if was_away && freshness == Freshness::Verified {
+            peer.queue_ended(&self.ended_tasks.own());
+            self.ended_tasks.forget_earlier(sender);
+        }
+
         peer.acknowledge(&datagram.acknowledged);
 
         // A replayed end is still true, or the next heartbeat corrects it.
         let mut ended = datagram.ended.clone();
         ended.retain(|it| self.ended_tasks.may_announce(datagram.from, *it));
         peer.to_acknowledge.extend(&ended);
-        self.note_ended(&ended, Some(datagram.from), now);
+        self.note_ended(&ended, Some(sender), now);
         self.ended_tasks
             .note_restarted(datagram.from, &datagram.restarted);
 
@@ -209,7 +220,7 @@ impl Peers {
         self.restarted = tasks;
     }
 
-    fn note_ended(&mut self, tasks: &[TaskId], announced_by: Option<NodeId>, now: BootTime) {
+    fn note_ended(&mut self, tasks: &[TaskId], announced_by: Option<Announcer>, now: BootTime) {
         // The next observations are the first that contain these tasks.
         let version = self.observations.version + 1;
         self.ended_tasks.note(tasks, announced_by, version, now);

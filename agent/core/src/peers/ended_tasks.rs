@@ -28,28 +28,54 @@ pub(super) struct EndedTasks {
 #[derive(Debug)]
 pub(super) struct Ended {
     /// `None` means that the task ran on this node.
-    announced_by: Option<NodeId>,
+    announced_by: Option<Announcer>,
     received_at: BootTime,
     /// The first version of this node's observations that contains it.
     version: u64,
+}
+
+/// One start of the agent of another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Announcer {
+    pub(super) node: NodeId,
+    pub(super) incarnation: u64,
 }
 
 impl EndedTasks {
     pub(super) fn note(
         &mut self,
         tasks: &[TaskId],
-        announced_by: Option<NodeId>,
+        announced_by: Option<Announcer>,
         version: u64,
         now: BootTime,
     ) {
         for task in tasks {
             self.restarted.remove(task);
-            self.ended.entry(*task).or_insert(Ended {
+
+            let ended = self.ended.entry(*task).or_insert(Ended {
                 announced_by,
                 received_at: now,
                 version,
             });
+            ended.announced_by = announced_by;
         }
+    }
+
+    /// Returns the ended tasks of this node.
+    pub(super) fn own(&self) -> Vec<TaskId> {
+        let own = self
+            .ended
+            .iter()
+            .filter(|(_, it)| it.announced_by.is_none());
+        own.map(|(task, _)| *task).collect()
+    }
+
+    /// Forgets the ends that an earlier agent of the node has announced. That may have restarted
+    /// the tasks, which the current one does not know.
+    pub(super) fn forget_earlier(&mut self, current: Announcer) {
+        let is_earlier = |it: Announcer| it.node == current.node && it != current;
+        self.ended
+            .retain(|_, it| !it.announced_by.is_some_and(is_earlier));
     }
 
     /// Records that tasks of the node serve again. It cannot say that of the tasks of others.
@@ -80,7 +106,7 @@ impl EndedTasks {
         self.ended.retain(|task, ended| {
             // The task may have been announced before the map showed its node.
             let is_forged = match (ended.announced_by, self.nodes.get(task)) {
-                (Some(sender), Some(owner)) => sender != *owner,
+                (Some(sender), Some(owner)) => sender.node != *owner,
                 _ => false,
             };
             let is_recent = ended.received_at + MAP_IS_BEHIND > now;

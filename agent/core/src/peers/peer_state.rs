@@ -88,6 +88,11 @@ impl PeerState {
         self.liveness == Liveness::Unknown
     }
 
+    /// Returns the start of its agent from which the last verified datagram was.
+    pub(super) fn incarnation(&self) -> u64 {
+        self.verified.incarnation
+    }
+
     /// An unwatched node sends heartbeats to this one only to refute failure reports.
     pub(super) fn refutes_reports(&self, now: BootTime) -> bool {
         !self.is_watched && self.received.is_some_and(|at| at + TIMEOUT > now)

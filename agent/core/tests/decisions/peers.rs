@@ -330,3 +330,19 @@ fn only_its_own_node_brings_an_ended_task_back() {
         "{announced}"
     );
 }
+
+#[test]
+fn ends_reach_a_node_that_boots_later_and_go_with_their_agent() {
+    let mut world = World::new(3, 1);
+    world.play("serving 7; off 3; end 1 7; run 60000");
+
+    let booted = world.play("on 3; run 2000");
+    assert!(booted.contains("7 has ended: 3"), "{booted}");
+
+    // The new agent announces no end, because it finds the container running.
+    let restarted = world.play("stop 1; on 1; run 2000");
+    assert!(
+        restarted.contains("7 has ended, cleared: 2 3"),
+        "{restarted}"
+    );
+}
