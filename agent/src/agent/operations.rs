@@ -2,7 +2,7 @@
 //! do not wait for hanging starts, and neither of them waits for an image registry. The limits of
 //! most lanes follow the engine's [`Pace`].
 
-use crate::agent::paths;
+use crate::agent::paths::Inspections;
 use crate::agent::task_io::TaskIo;
 use crate::engine::{
     ContainerEngine, NetworkAttachment, NetworkAttachments, OperationResult, Owner, PullProgress,
@@ -22,7 +22,7 @@ use common::volume::writers::data_paths;
 use common::{NetworkId, TaskId, container::ImageShare};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::{net::IpAddr, num::NonZero, sync::Arc, time::Duration};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::Instant;
 
 /// A stop that takes this much longer than its grace period is tried again later, so that others
@@ -137,6 +137,7 @@ impl<C: ContainerEngine> Operations<C> {
             networks,
             owner,
             progress: sender,
+            inspections: Mutex::default(),
         };
 
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
@@ -389,6 +390,7 @@ struct Executor<C> {
     networks: Networks,
     owner: Owner,
     progress: mpsc::Sender<PullProgress>,
+    inspections: Mutex<Inspections>,
 }
 
 impl<C: ContainerEngine> Executor<C> {
@@ -479,10 +481,10 @@ impl<C: ContainerEngine> Executor<C> {
         let assignment = job.expand_placeholders(assignment)?;
 
         // Without its disk, Docker would create an empty directory, and a database in it.
-        for path in data_paths(&assignment.spec) {
-            if paths::is_missing(path.clone()).await {
-                return Err(OperationFailure::BindSourceMissing { path });
-            }
+        let paths = data_paths(&assignment.spec);
+        let missing = self.inspections.lock().await.find_missing(paths).await;
+        if let Some(path) = missing {
+            return Err(OperationFailure::BindSourceMissing { path });
         }
 
         // The container is still connected to its networks, but they must be ready.

@@ -49,11 +49,21 @@ pub(super) async fn report(
 /// A path on a network file system can hang for good. That must neither hide the other paths nor
 /// take another thread at each attempt.
 #[derive(Default)]
-struct Inspections {
+pub(super) struct Inspections {
     hanging: BTreeMap<String, JoinHandle<PathState>>,
 }
 
 impl Inspections {
+    /// Returns a path that does not exist, or that does not answer.
+    pub(super) async fn find_missing(&mut self, paths: Vec<String>) -> Option<String> {
+        let states = self
+            .run(paths.iter().cloned().collect(), inspect_on_host)
+            .await;
+        paths
+            .into_iter()
+            .find(|it| matches!(states.get(it), None | Some(PathState::Missing)))
+    }
+
     /// Inspects all paths at the same time, and leaves out those that do not answer.
     async fn run(
         &mut self,
@@ -79,11 +89,6 @@ impl Inspections {
         }
         states
     }
-}
-
-pub(super) async fn is_missing(path: String) -> bool {
-    let inspected = spawn_blocking(move || inspect_on_host(path.as_ref())).await;
-    !matches!(inspected, Ok(PathState::Content | PathState::Empty))
 }
 
 /// In the sandbox of the systemd unit, `/tmp` and `/var/tmp` are not those that containers mount.

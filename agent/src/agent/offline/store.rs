@@ -174,82 +174,82 @@ impl Store {
         }
     }
 
-    fn save(&self, snapshot: &Snapshot, map: NetworkMap) -> io::Result<()> {
+    fn save(&self, snapshot: &Snapshot, mut map: NetworkMap) -> io::Result<()> {
         let Snapshot { tasks, from_leader } = snapshot;
         let Some(from_leader) = from_leader else {
-            return self.save_tasks(tasks);
+            // Without a leader, tasks can only be given up.
+            if !self.folder.join(TASKS).exists() {
+                return Ok(());
+            }
+            return self.replace_or_erase(TASKS, tasks);
         };
 
         let has_networks = !map.segments.is_empty() || map.floating != Default::default();
         let is_needed = has_networks || !tasks.assignments.is_empty();
 
-        let mut names = BTreeSet::new();
-        if is_needed && from_leader.autolock != Autolock::OnManager {
-            self.save_tasks(tasks)?;
-            names.insert(TASKS.to_owned());
-
-            names.extend(self.save_configs(tasks, from_leader)?);
-            names.extend(self.save_network(map, from_leader.autolock)?);
+        if !is_needed || from_leader.autolock == Autolock::OnManager {
+            return remove_other_files(&self.folder, &BTreeSet::new());
         }
-        remove_other_files(&self.folder, &names)
-    }
 
-    fn save_tasks(&self, tasks: &Tasks) -> io::Result<()> {
-        let saved = self.write_if_changed(TASKS, &serde_json::to_vec(tasks)?);
+        let stores_secrets = from_leader.autolock == Autolock::Off;
+        let key = self.needed_key(&map).filter(|_| stores_secrets);
+        let mut configs: Vec<&ConfigRef> = config_refs(tasks.assignments.iter()).collect();
+        configs.retain(|it| stores_secrets || !it.kind.is_encrypted());
 
-        // On a full disk, no tasks are better than old ones, whose data may have moved.
-        if saved.is_err() {
-            files::erase(&self.folder.join(TASKS))?;
-        }
-        saved
-    }
-
-    /// Returns the names of the files. A config never changes, so each is written once.
-    fn save_configs(&self, tasks: &Tasks, from_leader: &FromLeader) -> io::Result<Vec<String>> {
-        let FromLeader { autolock, configs } = from_leader;
-        let mut names = Vec::new();
-
-        for config_ref in config_refs(tasks.assignments.iter()) {
-            if config_ref.kind.is_encrypted() && *autolock != Autolock::Off {
-                continue;
-            }
-
-            let name = file_name(config_ref);
-            let path = self.folder.join(&name);
-            names.push(name);
-
-            let delivered = configs.put.iter().find(|it| it.file == config_ref.file);
-            let Some(config) = delivered.filter(|_| !path.exists()) else {
-                continue;
-            };
-
-            let blob = config.content.blob();
-            if !config.content.kind().is_encrypted() {
-                files::write_atomic(&path, blob.bytes())?;
-            } else if let Some(key) = &configs.key {
-                let content = SecretsKey::new(key).and_then(|it| it.unseal(&config.name, blob));
-                files::write_atomic(&path, &content.map_err(io::Error::other)?)?;
-            }
-        }
-        Ok(names)
-    }
-
-    /// Returns the names of the files.
-    fn save_network(&self, mut map: NetworkMap, autolock: Autolock) -> io::Result<Vec<String>> {
-        let mut names = vec![MAP.to_owned()];
-
-        if autolock != Autolock::Off {
+        if !stores_secrets {
             let proxy = Arc::make_mut(&mut map.proxy);
             proxy.certificates.clear();
             proxy.challenges.clear();
             proxy.logins.clear();
-        } else if let Some(public_key) = self.needed_key(&map) {
-            self.keys_in_use.copy_to(&self.stored_keys(), public_key)?;
-            names.push(WIREGUARD_KEY.to_owned());
         }
 
-        self.write_if_changed(MAP, &serde_json::to_vec(&map)?)?;
-        Ok(names)
+        let mut names = BTreeSet::from([TASKS.to_owned(), MAP.to_owned()]);
+        names.extend(key.map(|_| WIREGUARD_KEY.to_owned()));
+        names.extend(configs.iter().map(|it| file_name(it)));
+
+        // Each of these may take something off the disk, so a failure must not skip the others.
+        let tasks_saved = self.replace_or_erase(TASKS, tasks);
+        let others_removed = remove_other_files(&self.folder, &names);
+        let map_saved = self.replace_or_erase(MAP, &map);
+        tasks_saved.and(others_removed).and(map_saved)?;
+
+        for config_ref in configs {
+            self.save_config(config_ref, &from_leader.configs)?;
+        }
+        if let Some(key) = key {
+            self.keys_in_use.copy_to(&self.stored_keys(), key)?;
+        }
+        Ok(())
+    }
+
+    /// On a full disk, no file is better than an old one, with tasks whose data may have moved.
+    fn replace_or_erase(&self, name: &str, value: &impl Serialize) -> io::Result<()> {
+        let written = self.write_if_changed(name, &serde_json::to_vec(value)?);
+        if written.is_err() {
+            files::erase(&self.folder.join(name))?;
+        }
+        written
+    }
+
+    /// A config never changes, so it is written once.
+    fn save_config(&self, config_ref: &ConfigRef, delivered: &ConfigSet) -> io::Result<()> {
+        let path = self.folder.join(file_name(config_ref));
+        let found = delivered.put.iter().find(|it| it.file == config_ref.file);
+        let Some(config) = found.filter(|_| !path.exists()) else {
+            return Ok(());
+        };
+
+        let blob = config.content.blob();
+        if !config.content.kind().is_encrypted() {
+            return files::write_atomic(&path, blob.bytes());
+        }
+
+        let key = delivered
+            .key
+            .as_ref()
+            .ok_or_else(|| io::Error::other("no manager has sent the key of the secrets"))?;
+        let content = SecretsKey::new(key).and_then(|it| it.unseal(&config.name, blob));
+        files::write_atomic(&path, &content.map_err(io::Error::other)?)
     }
 
     /// Returns this node's public key in the map, if a network is encrypted.
