@@ -204,10 +204,26 @@ fn a_secret_is_only_stored_where_a_container_uses_it() {
 fn check_not_stored(lab: &Lab, user: Option<&Host>, secret: &str) {
     for host in lab.hosts() {
         let name = host.name();
-        for folder in [DATA, "/var/lib/docker"] {
-            let found = files_with(&outer_path(host, folder), secret);
-            assert_eq!(found, Vec::<PathBuf>::new(), "on {name}");
-        }
+        let is_user = user.is_some_and(|it| it.name() == name);
+
+        // The user keeps one file for a boot without a leader.
+        let in_folder = |folder: &str| files_with(&outer_path(host, folder), secret);
+        lab.wait_for(
+            "only its user has the secret on its disk",
+            WAIT_LIMIT,
+            || in_folder(DATA).len() == usize::from(is_user),
+        );
+        assert!(
+            in_folder(DATA)
+                .iter()
+                .all(|it| it.starts_with(outer_path(host, DATA).join("offline")))
+        );
+        assert_eq!(
+            in_folder("/var/lib/docker"),
+            Vec::<PathBuf>::new(),
+            "on {name}"
+        );
+
         let logs = [host.daemon_log(ALL_LINES), host.engine_log(ALL_LINES)];
         assert!(
             !logs.concat().contains(secret),
@@ -224,7 +240,6 @@ fn check_not_stored(lab: &Lab, user: Option<&Host>, secret: &str) {
             "the memory of the daemon on {name} contains the secret"
         );
         let files = files_with(&outer_path(host, "/run/skep"), secret).len();
-        let is_user = user.is_some_and(|it| it.name() == name);
         assert_eq!(files > 0, is_user, "the secret in /run of {name}");
     }
 }
@@ -235,12 +250,11 @@ fn check_not_stored(lab: &Lab, user: Option<&Host>, secret: &str) {
 fn check_backups(lab: &Lab, secret: &str, config: &str) {
     let search = |host: &Host| {
         let copy = backup(host);
-        assert_eq!(
-            files_with(copy.path(), secret),
-            Vec::<PathBuf>::new(),
-            "of {}",
-            host.name()
-        );
+
+        // `check_not_stored` has checked what a node keeps for its own tasks.
+        let mut found = files_with(copy.path(), secret);
+        found.retain(|it| !it.starts_with(copy.path().join("offline")));
+        assert_eq!(found, Vec::<PathBuf>::new(), "of {}", host.name());
     };
     let holds_config = |host: &Host, wanted: Tree| {
         host.kill_daemon(Signal::SIGSTOP);
