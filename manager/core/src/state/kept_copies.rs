@@ -23,6 +23,13 @@ pub struct KeptCopy<'a> {
     pub replication: Option<&'a Replication>,
 }
 
+/// Why the data in use and its standbys are kept when other data takes their place.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct DisplacedReasons {
+    pub(super) of_data: KeptReason,
+    pub(super) of_standbys: KeptReason,
+}
+
 impl KeptCopy<'_> {
     /// Whether the data in use descends from this copy.
     pub fn is_ancestor(&self, state: &State) -> bool {
@@ -155,6 +162,37 @@ impl State {
         kept.is_some_and(|it| it.reason.continues_timeline())
     }
 
+    /// Returns `usual` for both, unless the `chosen` files are those from before a forgotten move.
+    /// Then whatever may have the writes since that move takes over the doubt.
+    pub(super) fn displaced_reasons(
+        &self,
+        name: &VolumeName,
+        chosen: Option<Kept>,
+        usual: KeptReason,
+    ) -> DisplacedReasons {
+        let mut reasons = DisplacedReasons {
+            of_data: usual,
+            of_standbys: usual,
+        };
+        let (Some(chosen), Some(volume)) = (chosen, self.volume(name)) else {
+            return reasons;
+        };
+
+        // A copy that has just taken over the doubt does not pass it back, or it would never end.
+        if chosen.reason != KeptReason::MoveForgotten || chosen.version >= volume.timeline_start {
+            return reasons;
+        }
+
+        // The data in use is that of the old image, unless a failover or a user has replaced it.
+        let at_home = volume.home_node().and_then(|it| volume.holders.get(&it));
+        if at_home.is_some_and(|it| it.since.at > chosen.since) {
+            reasons.of_data = chosen.reason;
+        } else {
+            reasons.of_standbys = chosen.reason;
+        }
+        reasons
+    }
+
     /// Describes data that becomes a kept copy now, and that `writer` has last written to.
     pub(super) fn kept_now(&self, id: ReplicationId, reason: KeptReason, writer: NodeId) -> Kept {
         let down = self.node(writer).filter(|it| it.status.state.is_down());
@@ -277,14 +315,6 @@ pub(crate) fn of_replication(replication: &Replication) -> Option<KeptCopy<'_>> 
         volumes: replication.volumes.clone(),
         replication: Some(replication),
     })
-}
-
-/// Returns the reason for which the standbys stay in doubt when the `chosen` copy is put to use. If
-/// that is from before a forgotten move, they may have synced after it.
-pub(super) fn inherited_doubt(chosen: Option<Kept>) -> Option<KeptReason> {
-    chosen
-        .map(|it| it.reason)
-        .filter(|it| *it == KeptReason::MoveForgotten)
 }
 
 /// Other data in the same place gets another ID, so that a repeated command cannot remove it.

@@ -8,7 +8,6 @@
 //! - The target installs no volume that it has been asked to remove, and is not asked meanwhile.
 
 use crate::state::change::Change;
-use crate::state::kept_copies::inherited_doubt;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{State, homes, volume_groups};
 use common::volume::kept::{Kept, KeptReason};
@@ -585,11 +584,13 @@ impl State {
             return Ok(());
         }
 
-        self.record_set_aside(&replication, installation, kept_reason);
         let main_volume = volume_groups::main_volume(&replication.volumes);
+        let chosen_files = replication.kept.filter(|_| replication.is_set_aside);
+        let reasons = self.displaced_reasons(main_volume, chosen_files, kept_reason);
+        self.record_set_aside(&replication, installation, reasons.of_data);
 
         let (reason_at_home, size_bytes) = match left_behind {
-            LeftBehind::Data { size_bytes } => (kept_reason, size_bytes),
+            LeftBehind::Data { size_bytes } => (reasons.of_data, size_bytes),
             LeftBehind::Nothing => (KeptReason::Missing, None),
         };
 
@@ -614,9 +615,7 @@ impl State {
                 // The planner has kept the standbys that equal the home. Others may have more.
                 self.keep_standbys(name, KeptReason::HomeChanged);
             } else {
-                // A former standby passes no doubt on, or each copy that is tried would add one.
-                let doubt = inherited_doubt(replication.kept).filter(|_| replication.is_set_aside);
-                self.replace_data(name, doubt.unwrap_or(kept_reason));
+                self.replace_data(name, reasons.of_standbys);
             }
         }
 

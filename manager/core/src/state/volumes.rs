@@ -7,7 +7,6 @@
 use crate::state::State;
 use crate::state::change::VolumeChange;
 use crate::state::homes::{self, TaskVolume, Tie};
-use crate::state::kept_copies::inherited_doubt;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
@@ -262,14 +261,14 @@ impl State {
             let chosen = self
                 .volume(name)
                 .and_then(|it| it.holders.get(&home.node)?.kept);
-            let reason_of_standbys = inherited_doubt(chosen).unwrap_or(KeptReason::HomeChanged);
-            self.replace_data(name, reason_of_standbys);
+            let reasons = self.displaced_reasons(name, chosen, KeptReason::HomeChanged);
+            self.replace_data(name, reasons.of_standbys);
 
             if let Some(former) = self.home(name)
                 && self.phase_on(name, former) == Some(VolumeHolderPhase::Kept)
             {
                 // The volumes of a group that change their home together are one copy.
-                let new = self.kept_of_home(name, KeptReason::HomeChanged, former);
+                let new = self.kept_of_home(name, reasons.of_data, former);
                 let kept = self
                     .volumes()
                     .filter_map(|it| it.holders.get(&former)?.kept)

@@ -208,6 +208,16 @@ fn a_home_that_has_forgotten_its_move_is_an_alarm_until_the_owner_chooses() {
 }
 
 #[test]
+fn going_back_to_before_a_forgotten_move_points_to_the_data_that_was_in_use() {
+    let replaced =
+        format!("{MOVED}\nb old-image\nplan\nnode d\nadvance 1s\nset-home data d\nsettle");
+    let alarm = |commands| output_after("", &format!("{replaced}\n{commands}\nplan\ndoubts"));
+
+    assert!(alarm("use-kept").contains("continues with the files on d"));
+    assert_eq!(alarm("use-kept\nsettle\nset-home data d"), "");
+}
+
+#[test]
 fn the_copy_on_a_former_home_that_has_forgotten_the_move_stays() {
     let kept = output_after(
         "",
