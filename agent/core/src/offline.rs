@@ -47,7 +47,7 @@ pub enum Obstacle {
     NeedsLease,
     #[error("its restart policy does not allow a restart")]
     Policy,
-    #[error("it has no container that has run before")]
+    #[error("its container was removed, or has never run")]
     NoContainer,
 }
 

@@ -496,7 +496,8 @@ pub(super) fn unleased_writer_risks(
     let risk = |task: &Arc<Task>| {
         format!(
             "if {home} is only cut off, {} still runs there with the old data until the node is \
-             back: switch it off first",
+             back: switch it off first. It also starts again if {home} boots and reaches neither a \
+             leader nor the new home",
             slot_name(state, task)
         )
     };
