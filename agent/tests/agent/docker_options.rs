@@ -218,10 +218,11 @@ async fn kernel_options() {
 #[ignore = "needs Docker Engine: run deploy/test"]
 async fn the_number_of_processes_is_limited() {
     let engine = TestEngine::open().await;
-    let spec = engine.script("for i in 1 2 3 4 5 6 7 8; do sleep 60 & done; echo all");
+    let spec = engine.script("for i in $(seq 64); do sleep 60 & done; echo all");
     let mut assignment = engine.assignment(spec.clone());
     assignment.spec = Arc::new(TaskSpec {
-        pids_max: Some(4),
+        // The threads with which runc starts the container count too.
+        pids_max: Some(32),
         ..TaskSpec::of_container(spec)
     });
     let id = engine
@@ -230,7 +231,7 @@ async fn the_number_of_processes_is_limited() {
         .await
         .unwrap();
     let limit = engine.inspect(&id).await["HostConfig"]["PidsLimit"].clone();
-    assert_eq!(limit, 4);
+    assert_eq!(limit, 32);
     engine.docker.start(&id).await.unwrap();
     engine.wait_for_exit(&id).await;
     let lines = engine.log(&id, LogQuery::default()).await;
