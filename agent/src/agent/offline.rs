@@ -207,7 +207,7 @@ impl Offline {
         self.restarts.poll(worker, now)
     }
 
-    /// The disk is read only now: with a leader, its content would be outdated for a moment.
+    /// Loads the stored configs and map. A node that finds a leader in time gets newer ones.
     fn go_offline(&mut self, worker: &Worker, configs: &mut ConfigStore) {
         tracing::warn!("no leader answers, so this node keeps its tasks running by itself");
         self.networks.set_offline(true);

@@ -1,5 +1,6 @@
 //! Caches the network map for an agent that starts while no manager is reachable. The file is on a
-//! tmpfs, because the map is outdated after a reboot.
+//! tmpfs, because the map is outdated after a reboot. A node that then finds no leader falls back
+//! to the copy of `agent::offline`.
 
 use common::network::map::NetworkMap;
 use runtime::files;

@@ -294,7 +294,8 @@ pub enum VolumeChange {
     AcceptWriter { service: Name, container: String },
     /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
-    /// A container outside the cluster writes to the kept copy, so that must not expire.
+    /// A container outside the cluster, or a task of a node without a leader, may have written to
+    /// the kept copy. So that must not expire.
     UsedOutside { volume: VolumeName, node: NodeId },
     /// The home may have started from an image of its card that is older than the last move. So the
     /// copies from before no longer expire.

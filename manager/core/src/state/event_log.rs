@@ -363,7 +363,7 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
         VolumeChange::UsedOutside { volume, node } => {
             let node = lookup::node_name(state, *node);
             entry(ObjectKind::Volume, "keep", volume)
-                .with(format!("the copy on {node}, which another container uses"))
+                .with(format!("the copy on {node}, which may have new writes"))
         }
         VolumeChange::HomeForgotMove { volume } => entry(ObjectKind::Volume, "keep", volume)
             .with("all copies, because the home may have started from an old image of its card"),
