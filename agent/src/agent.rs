@@ -36,10 +36,12 @@ use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
 use agent_core::container::Operation;
 use agent_core::doctor::facts::Daemon;
+use agent_core::lease::BootTime;
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
 use common::doctor::Check;
 use common::task::assignment::AssignmentSet;
+use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationOrder;
 use futures_util::future::OptionFuture;
 use handle::Done;
@@ -95,6 +97,7 @@ pub fn start<C: ContainerEngine>(
     let membership = watch::Sender::new(session::membership(&config, &credentials));
     let firewall_problems = watch_firewall(scope, containers.docker(), &membership, &networks);
     let (replication_reports, reports_for_leader) = watch::channel(Default::default());
+    let home = watch::Sender::new(HomeReport::default());
     let session = session::start(
         scope,
         &config,
@@ -105,6 +108,7 @@ pub fn start<C: ContainerEngine>(
             traffic: networks.traffic.subscribe(),
             firewall_problems,
             replications: reports_for_leader,
+            home: home.subscribe(),
         },
         received_disconnects,
     );
@@ -127,7 +131,7 @@ pub fn start<C: ContainerEngine>(
     let (status, offline_status) = watch::channel(None);
     let offline = containers
         .docker()
-        .map(|_| Offline::start(scope, &config, &networks, &peers, status));
+        .map(|_| Offline::start(scope, &config, &networks, &peers, status, home.clone()));
 
     let images = containers.docker().map(|docker| {
         let images = Images::new(
@@ -318,7 +322,7 @@ impl<C: ContainerEngine> Agent<C> {
 
     fn handle(&mut self, event: Event) {
         // The lease is checked first, so that no event is handled with an expired one.
-        self.decide(Input::Lease(self.executor.watchdog.lease_status()));
+        self.check_leases();
 
         match event {
             Event::Engine(event) => self.on_engine(event),
@@ -332,6 +336,9 @@ impl<C: ContainerEngine> Agent<C> {
             Event::StopAll(done) => self.leave(Some(done)),
         }
 
+        // The event may have brought a grant, or a task that needs a lease.
+        self.check_leases();
+
         self.executor.retain(&self.worker);
         self.networks
             .set_restarted(self.worker.restarted().collect());
@@ -340,6 +347,20 @@ impl<C: ContainerEngine> Agent<C> {
             && let Some(waiting) = &mut self.leaving
         {
             waiting.clear();
+        }
+    }
+
+    fn check_leases(&mut self) {
+        let leases = &self.executor.watchdog.leases;
+        self.decide(Input::Leases(
+            leases.statuses(&self.worker, host::boot_time()),
+        ));
+    }
+
+    fn renew_leases(&mut self, heartbeat_sent: BootTime) {
+        match self.executor.watchdog.renew(&self.worker, heartbeat_sent) {
+            Ok(version) => self.update_offline(|it| it.confirm_leases(version)),
+            Err(error) => tracing::warn!(%error, "cannot pass the renewed leases to the watchdog"),
         }
     }
 
@@ -409,9 +430,9 @@ impl<C: ContainerEngine> Agent<C> {
             }
             SessionEvent::Replications(_) if self.leaving.is_some() => {}
             SessionEvent::Replications(orders) => self.set_replications(orders),
-            SessionEvent::Lease(heartbeat_sent) => {
-                self.executor.watchdog.renew_lease(heartbeat_sent);
-                self.decide(Input::Lease(self.executor.watchdog.lease_status()));
+            SessionEvent::Lease(heartbeat_sent) => self.renew_leases(heartbeat_sent),
+            SessionEvent::LeaseVersion(version) => {
+                self.executor.watchdog.leases.set_assigned_version(version);
             }
             SessionEvent::Membership(membership) => {
                 send_if_new(&self.membership, membership);

@@ -1,6 +1,6 @@
-//! The at-most-one watchdog: a separate process that kills at-most-one containers when the node's
-//! lease expires, even if the agent is frozen or has crashed. Agent and watchdog share a few files,
-//! which list these containers and the deadline of the lease.
+//! The watchdog: a separate process that kills a container when its lease expires, even if the
+//! agent is frozen or has crashed. [`agent_core::lease`] decides on the leases, and this module
+//! copies them to the files that the watchdog reads.
 
 mod container_processes;
 mod engine_api;
@@ -11,16 +11,19 @@ mod shutdown;
 pub(crate) use process::run_if_requested;
 pub(crate) use shutdown::{WatchdogError, end_all};
 
-use crate::engine::{ContainerEngine, OperationResult, host};
+use crate::engine::{OperationResult, host};
 use agent_core::container::{ContainerId, OperationFailure};
-use agent_core::lease::{BootTime, GRACE, Lease, LeaseStatus};
-use agent_core::{health::Health, leased_state::LeasedState};
-use common::NodeId;
+use agent_core::health::Health;
+use agent_core::lease::{BootTime, Lease, LeaseStatus, Leases};
+use agent_core::leased_state::LeasedState;
+use agent_core::worker::Worker;
+use common::{NodeId, Version};
 use register::Register;
+use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::{collections::BTreeSet, io, time::Duration};
-use tokio::sync::watch;
+use std::time::Duration;
 
 /// Contains a register for each membership.
 fn folder(run_dir: &Path) -> PathBuf {
@@ -28,9 +31,10 @@ fn folder(run_dir: &Path) -> PathBuf {
 }
 
 pub(crate) struct WatchdogHandle {
+    pub(crate) leases: Leases,
     register: Register,
-    registered: BTreeSet<ContainerId>,
-    lease: watch::Sender<Lease>,
+    /// The lengths that are in the register.
+    registered: BTreeMap<ContainerId, Duration>,
     /// The engine's socket. It is `None` for a fake engine, which needs no watchdog.
     engine: Option<PathBuf>,
     watchdog: Option<Child>,
@@ -43,18 +47,13 @@ impl WatchdogHandle {
     /// its own directory: a new lease does not apply to the containers of an old membership.
     pub(crate) fn open(run_dir: &Path, node: NodeId, engine: Option<PathBuf>) -> WatchdogHandle {
         let register = Register::at(folder(run_dir).join(node.to_string()));
-        let registered: BTreeSet<ContainerId> = register.entries().into_keys().collect();
-        let lease_end = if registered.is_empty() {
-            BootTime::default()
-        } else {
-            register.deadline()
-        };
-        let lease = watch::Sender::new(Lease::ending(lease_end));
+        let registered = register.lengths();
+        let granted_at = register.granted_at().filter(|_| !registered.is_empty());
 
         let mut handle = WatchdogHandle {
+            leases: Leases::resume(granted_at, registered.clone()),
             register,
             registered,
-            lease,
             engine,
             watchdog: None,
             previous: Vec::new(),
@@ -62,40 +61,53 @@ impl WatchdogHandle {
         if !handle.registered.is_empty()
             && let Err(error) = handle.ensure_watchdog()
         {
-            tracing::error!(%error, "cannot start the at-most-one watchdog");
+            tracing::error!(%error, "cannot start the watchdog");
         }
         handle
     }
 
-    pub(crate) fn renew_lease(&mut self, heartbeat_sent: BootTime) {
-        self.lease.send_modify(|it| it.renew(heartbeat_sent));
-        if !self.registered.is_empty()
-            && let Err(error) = self.write_deadline().and_then(|()| self.ensure_watchdog())
-        {
-            tracing::warn!(%error, "cannot pass the renewed lease to the watchdog");
+    /// Returns the version of the data leases that the watchdog enforces from now on.
+    pub(crate) fn renew(
+        &mut self,
+        worker: &Worker,
+        heartbeat_sent: BootTime,
+    ) -> io::Result<Version> {
+        self.leases.renew(worker, heartbeat_sent);
+        if self.leases.lengths().is_empty() {
+            return Ok(self.leases.applied_version());
         }
-    }
 
-    pub(crate) fn lease_status(&self) -> LeaseStatus {
-        self.lease.borrow().lease_status(host::boot_time())
-    }
+        self.register.set_granted_at(self.leases.granted_at())?;
+        for (container, length) in self.leases.lengths() {
+            if self.registered.get(container) == Some(length) {
+                continue;
+            }
 
-    pub(crate) fn next_status_change_in(&self) -> Option<Duration> {
-        self.lease.borrow().next_status_change_in(host::boot_time())
-    }
+            self.register.set_length(container, *length)?;
+            if !self.registered.contains_key(container) {
+                self.register.insert(container, LeasedState::Running)?;
+            }
+            self.registered.insert(container.clone(), *length);
+        }
 
-    fn write_deadline(&self) -> io::Result<()> {
-        self.register.set_deadline(self.lease.borrow().ends())
+        self.ensure_watchdog()?;
+        Ok(self.leases.applied_version())
     }
 
     /// Makes sure that a watchdog runs. The agent calls this before the engine starts a container,
     /// or stops it because the lease expires soon.
-    pub(crate) fn guard(&mut self, container: &ContainerId) -> LeaseGuard {
-        self.registered.insert(container.clone());
-        let watched = self.write_deadline().and_then(|()| self.ensure_watchdog());
+    pub(crate) fn guard(&mut self, container: &ContainerId, assigned: Duration) -> LeaseGuard {
+        let length = self.leases.add(container, assigned).length;
+        self.registered.insert(container.clone(), length);
+
+        let watched = self
+            .register
+            .set_granted_at(self.leases.granted_at())
+            .and_then(|()| self.register.set_length(container, length))
+            .and_then(|()| self.ensure_watchdog());
         LeaseGuard {
             register: self.register.clone(),
-            lease: self.lease.subscribe(),
+            length,
             watched,
         }
     }
@@ -129,20 +141,16 @@ impl WatchdogHandle {
         Ok(())
     }
 
-    /// Unregisters the containers that cannot run any more. Stops the watchdog if none is left.
-    pub(crate) fn retain(&mut self, may_run: impl Fn(&ContainerId) -> bool) {
-        if self.registered.is_empty() {
-            return;
-        }
+    /// Unregisters the containers that have no lease any more. Stops the watchdog if none is left.
+    pub(crate) fn retain(&mut self, worker: &Worker) {
+        self.leases.drop_ended(worker);
 
-        let register = &self.register;
-        self.registered.retain(|id| {
-            let stays = may_run(id);
-            if !stays {
-                register.remove(id);
-            }
-            stays
-        });
+        let unleased = self
+            .registered
+            .extract_if(.., |it, _| self.leases.of(it).is_none());
+        for (container, _) in unleased {
+            self.register.remove(&container);
+        }
 
         if self.registered.is_empty()
             && let Some(mut watchdog) = self.watchdog.take()
@@ -152,9 +160,9 @@ impl WatchdogHandle {
         }
     }
 
-    /// Returns `None` if the container was started without a lease.
+    /// Returns `None` if the container runs without a lease.
     pub(crate) fn state_of(&self, container: &ContainerId) -> Option<LeasedState> {
-        if !self.registered.contains(container) {
+        if !self.registered.contains_key(container) {
             return None;
         }
         self.register.state_of(container)
@@ -164,7 +172,7 @@ impl WatchdogHandle {
 #[derive(Debug)]
 pub(crate) struct LeaseGuard {
     register: Register,
-    lease: watch::Receiver<Lease>,
+    length: Duration,
     /// An error means that no watchdog supervises the container, so it must not start.
     watched: io::Result<()>,
 }
@@ -172,33 +180,43 @@ pub(crate) struct LeaseGuard {
 impl LeaseGuard {
     /// Returns the grace period of a stop, which is never longer than the rest of the lease.
     pub(crate) fn grace(&self) -> Duration {
-        let lease_left = host::boot_time().until(self.lease.borrow().ends());
-        GRACE.min(lease_left)
+        let lease = self.lease();
+        lease.grace().min(host::boot_time().until(lease.ends()))
     }
 
     /// Registers the container before it checks the lease: if the agent freezes in between, the
     /// watchdog already knows the container.
-    pub(crate) async fn start<C: ContainerEngine>(
+    pub(crate) async fn start(
         &self,
-        containers: &C,
         id: &ContainerId,
+        start: impl Future<Output = OperationResult<Health>>,
     ) -> OperationResult<Health> {
         let refused = |error: &io::Error| OperationFailure::Refused {
-            detail: format!("the at-most-one watchdog cannot supervise it: {error}"),
+            detail: format!("the watchdog of its lease cannot supervise it: {error}"),
         };
         if let Err(error) = &self.watched {
             return Err(refused(error));
         }
 
-        self.register.insert(id).map_err(|error| refused(&error))?;
-        if self.lease.borrow().lease_status(host::boot_time()) != LeaseStatus::MayStart {
+        self.register
+            .insert(id, LeasedState::Starting)
+            .map_err(|error| refused(&error))?;
+        if self.lease().status(host::boot_time()) != LeaseStatus::MayStart {
             return Err(OperationFailure::NoLease);
         }
 
-        let health = containers.start(id).await?;
+        let health = start.await?;
+
         // This has no effect if the watchdog has killed the container in the meantime.
         self.register
             .transition(id, LeasedState::Starting, LeasedState::Running);
         Ok(health)
+    }
+
+    fn lease(&self) -> Lease {
+        Lease {
+            granted_at: self.register.granted_at(),
+            length: self.length,
+        }
     }
 }

@@ -3,6 +3,7 @@
 //! "Volume" has the meaning of `volumes` in a Compose file here: a named volume or a bind mount.
 //! Devices belong to a node in the same way, so they are recorded as volumes too.
 
+pub mod home_report;
 pub mod kept;
 mod paths;
 pub mod replication;

@@ -1,15 +1,23 @@
-//! The node's lease for at-most-one tasks: how long they may run without contact to the managers.
+//! The leases of a node's containers: how long each may run without contact to the managers.
+//!
+//! All of them count from the same grant, but each has its own length. The managers can change that
+//! length while the container runs. A change takes effect with the next grant, so that a container
+//! never gets a lease that has expired already.
 
-use common::task::lease::LEASE;
+use crate::container::ContainerId;
+use crate::worker::Worker;
+use common::task::assignment::Assignment;
+use common::{TaskId, Version};
+use std::collections::BTreeMap;
 use std::ops::Add;
 use std::time::Duration;
 
-/// A task starts only if this much of the lease is left, because a start can be slow.
-const TO_START: Duration = Duration::from_secs(4);
-/// Running tasks are stopped this long before the lease expires.
-const TO_STOP: Duration = Duration::from_secs(3);
-/// Stop timeout of a container that is stopped because the lease expires.
-pub const GRACE: Duration = Duration::from_secs(2);
+/// The limits for the stop timeout of a container whose lease expires. The upper one is Docker's
+/// default.
+pub const GRACE_MIN: Duration = Duration::from_secs(2);
+const GRACE_MAX: Duration = Duration::from_secs(10);
+/// The engine may need this long to begin a start or a stop.
+const ENGINE_DELAY: Duration = Duration::from_secs(1);
 
 /// Nanoseconds since boot, including suspend (`CLOCK_BOOTTIME`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -29,11 +37,13 @@ impl Add<Duration> for BootTime {
     }
 }
 
-/// The lease of the whole node. Each answered heartbeat renews it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// The lease of one task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
-    /// When the lease expires, or zero if there never was one.
-    ends: BootTime,
+    /// When the node has sent the last heartbeat whose answer was a grant. The time of the answer
+    /// does not count, because that may have been delayed.
+    pub granted_at: Option<BootTime>,
+    pub length: Duration,
 }
 
 /// What the remaining lease allows.
@@ -46,38 +56,153 @@ pub enum LeaseStatus {
     MayStart,
 }
 
+/// The leases that the watchdog enforces.
+#[derive(Debug, Clone, Default)]
+pub struct Leases {
+    granted_at: Option<BootTime>,
+    lengths: BTreeMap<ContainerId, Duration>,
+    /// The version of the data leases in the worker's assignments.
+    assigned_version: Version,
+    /// The version of those in `lengths`.
+    applied_version: Version,
+}
+
 impl Lease {
-    pub fn ending(ends: BootTime) -> Lease {
-        Lease { ends }
+    pub fn ends(self) -> BootTime {
+        self.granted_at.map_or(BootTime(0), |it| it + self.length)
     }
 
-    /// The lease counts from when the heartbeat was sent, because the answer may have been delayed.
-    pub fn renew(&mut self, heartbeat_sent: BootTime) {
-        self.ends = self.ends.max(heartbeat_sent + LEASE);
+    /// Returns the stop timeout for the end of the lease.
+    pub fn grace(self) -> Duration {
+        (self.length / 5).clamp(GRACE_MIN, GRACE_MAX)
     }
 
-    pub fn ends(&self) -> BootTime {
-        self.ends
-    }
-
-    pub fn lease_status(&self, now: BootTime) -> LeaseStatus {
-        let left = now.until(self.ends);
-        if left > TO_START {
+    pub fn status(self, now: BootTime) -> LeaseStatus {
+        let left = now.until(self.ends());
+        if left > self.needed_to_start() {
             LeaseStatus::MayStart
-        } else if left > TO_STOP {
+        } else if left > self.needed_to_stop() {
             LeaseStatus::MayRun
         } else {
             LeaseStatus::Expired
         }
     }
 
-    /// Returns the time until the status gets worse, unless the lease is renewed.
-    pub fn next_status_change_in(&self, now: BootTime) -> Option<Duration> {
-        let left = now.until(self.ends);
-        match self.lease_status(now) {
-            LeaseStatus::MayStart => Some(left - TO_START),
-            LeaseStatus::MayRun => Some(left - TO_STOP),
+    fn next_status_change_in(self, now: BootTime) -> Option<Duration> {
+        let left = now.until(self.ends());
+        match self.status(now) {
+            LeaseStatus::MayStart => Some(left - self.needed_to_start()),
+            LeaseStatus::MayRun => Some(left - self.needed_to_stop()),
             LeaseStatus::Expired => None,
+        }
+    }
+
+    fn needed_to_stop(self) -> Duration {
+        self.grace() + ENGINE_DELAY
+    }
+
+    fn needed_to_start(self) -> Duration {
+        self.needed_to_stop() + ENGINE_DELAY
+    }
+}
+
+impl Leases {
+    /// Continues with the leases of the agent that ran before.
+    pub fn resume(
+        granted_at: Option<BootTime>,
+        lengths: BTreeMap<ContainerId, Duration>,
+    ) -> Leases {
+        Leases {
+            granted_at,
+            lengths,
+            ..Leases::default()
+        }
+    }
+
+    pub fn granted_at(&self) -> Option<BootTime> {
+        self.granted_at
+    }
+
+    pub fn lengths(&self) -> &BTreeMap<ContainerId, Duration> {
+        &self.lengths
+    }
+
+    pub fn of(&self, container: &ContainerId) -> Option<Lease> {
+        Some(self.with_length(*self.lengths.get(container)?))
+    }
+
+    pub fn set_assigned_version(&mut self, version: Version) {
+        self.assigned_version = version;
+    }
+
+    pub fn applied_version(&self) -> Version {
+        self.applied_version
+    }
+
+    /// Renews all leases, and gives each container the length that its assignment has now.
+    pub fn renew(&mut self, worker: &Worker, heartbeat_sent: BootTime) {
+        self.granted_at = self.granted_at.max(Some(heartbeat_sent));
+
+        // A container may run of which the worker does not know.
+        if !worker.is_listed() {
+            return;
+        }
+
+        for (assignment, container) in worker.possibly_running() {
+            match assignment.lease_length() {
+                Some(length) => self.lengths.insert(container.clone(), length),
+                None => self.lengths.remove(container),
+            };
+        }
+        self.applied_version = self.assigned_version;
+    }
+
+    /// Call this before a container starts whose task needs a lease.
+    pub fn add(&mut self, container: &ContainerId, length: Duration) -> Lease {
+        let length = *self.lengths.entry(container.clone()).or_insert(length);
+        self.with_length(length)
+    }
+
+    /// Drops the leases of the containers that cannot run any more.
+    pub fn drop_ended(&mut self, worker: &Worker) {
+        self.lengths.retain(|it, _| worker.may_run_in(it));
+    }
+
+    /// Returns the status of each task that needs a lease.
+    pub fn statuses(&self, worker: &Worker, now: BootTime) -> BTreeMap<TaskId, LeaseStatus> {
+        let status = |assignment: &Assignment| {
+            let mut status = self.of_task(worker, assignment)?.status(now);
+
+            // The managers do not rely on a data lease before it has taken effect.
+            if !assignment.spec.at_most_one && self.in_effect(worker, assignment).is_none() {
+                status = status.max(LeaseStatus::MayRun);
+            }
+            Some((assignment.task, status))
+        };
+        worker.assignments().filter_map(status).collect()
+    }
+
+    /// Returns the time until some status gets worse, unless the leases are renewed.
+    pub fn next_status_change_in(&self, worker: &Worker, now: BootTime) -> Option<Duration> {
+        let leases = worker
+            .assignments()
+            .filter_map(|it| self.of_task(worker, it));
+        leases.filter_map(|it| it.next_status_change_in(now)).min()
+    }
+
+    fn of_task(&self, worker: &Worker, assignment: &Assignment) -> Option<Lease> {
+        let assigned = self.with_length(assignment.lease_length()?);
+        Some(self.in_effect(worker, assignment).unwrap_or(assigned))
+    }
+
+    fn in_effect(&self, worker: &Worker, assignment: &Assignment) -> Option<Lease> {
+        self.of(worker.container(assignment.task)?)
+    }
+
+    fn with_length(&self, length: Duration) -> Lease {
+        Lease {
+            granted_at: self.granted_at,
+            length,
         }
     }
 }
@@ -87,35 +212,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lease_status_over_time() {
+    fn a_task_stops_in_time_for_its_grace_period() {
         let at = |millis| BootTime(0) + Duration::from_millis(millis);
-        let mut lease = Lease::default();
-        assert_eq!(
-            (
-                lease.lease_status(at(0)),
-                lease.next_status_change_in(at(0))
-            ),
-            (LeaseStatus::Expired, None)
-        );
-        lease.renew(at(1_000));
-        let cases = [
-            (1_000, LeaseStatus::MayStart, Some(6_000)),
-            (6_999, LeaseStatus::MayStart, Some(1)),
-            (7_000, LeaseStatus::MayRun, Some(1_000)),
-            (7_999, LeaseStatus::MayRun, Some(1)),
-            (8_000, LeaseStatus::Expired, None),
-            (20_000, LeaseStatus::Expired, None),
-        ];
-        for (now, status, next_change) in cases {
-            assert_eq!(lease.lease_status(at(now)), status, "{now}");
+        for (seconds, now, status, next_change) in [
+            (10, 1_000, LeaseStatus::MayStart, Some(6_000)),
+            (10, 6_999, LeaseStatus::MayStart, Some(1)),
+            (10, 7_000, LeaseStatus::MayRun, Some(1_000)),
+            (10, 8_000, LeaseStatus::Expired, None),
+            (118, 107_999, LeaseStatus::MayRun, Some(1)),
+            (118, 108_000, LeaseStatus::Expired, None),
+        ] {
+            let lease = Lease {
+                granted_at: Some(at(1_000)),
+                length: Duration::from_secs(seconds),
+            };
+            assert_eq!(lease.status(at(now)), status, "{now}");
             assert_eq!(
                 lease.next_status_change_in(at(now)),
                 next_change.map(Duration::from_millis),
                 "{now}"
             );
         }
-        // A late answer to an older heartbeat does not shorten the lease.
-        lease.renew(at(500));
-        assert_eq!(lease.ends(), at(11_000));
+    }
+
+    #[test]
+    fn a_boot_is_no_grant() {
+        let lease = Leases::default().with_length(Duration::from_secs(118));
+        assert_eq!(lease.status(BootTime(1)), LeaseStatus::Expired);
     }
 }

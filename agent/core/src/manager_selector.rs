@@ -60,11 +60,11 @@ impl ManagerSelector {
         self.stagger = period.saturating_sub(HEARTBEAT_PERIOD);
     }
 
-    /// A node with at-most-one tasks must renew its lease in time, so it never waits for its turn.
+    /// A node whose tasks have leases must renew them in time, so it never waits for its turn.
     /// That also holds after those tasks have ended, which is harmless.
     pub fn on_assignments(&mut self, set: &AssignmentSet) {
         let (AssignmentSet::Complete(put) | AssignmentSet::Changes { put, .. }) = set;
-        self.needs_lease |= put.iter().any(|it| it.spec.at_most_one);
+        self.needs_lease |= put.iter().any(|it| it.lease_length().is_some());
     }
 
     /// A handshake that is given up and repeated only adds to the load of a busy manager. But

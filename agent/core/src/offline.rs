@@ -8,7 +8,7 @@
 //! The node's assignments may be old: its data can have failed over while it had no power. So it
 //! asks the other nodes for their tasks, and gives way if one has a newer task in the same slot.
 
-use crate::lease::BootTime;
+use crate::lease::{BootTime, LeaseStatus};
 use crate::task_machine::{ContainerStatus, EndReason};
 use crate::worker::{Input, Worker};
 use common::TaskId;
@@ -45,6 +45,8 @@ pub struct OfflineRestarts {
 pub enum Obstacle {
     #[error("it is at-most-one, so a manager must confirm that it runs nowhere else")]
     NeedsLease,
+    #[error("it has `failover: auto`, so a manager must confirm that no standby has taken over")]
+    MayHaveFailedOver,
     #[error("its restart policy does not allow a restart")]
     Policy,
     #[error("its container was removed, or has never run")]
@@ -183,7 +185,7 @@ impl OfflineRestarts {
                 continue;
             }
 
-            if waits_for_network_owner(worker, assignment) {
+            if lacks_lease(worker, assignment) || waits_for_network_owner(worker, assignment) {
                 continue;
             }
 
@@ -204,6 +206,9 @@ impl OfflineRestarts {
     pub fn obstacle(&self, worker: &Worker, assignment: &Assignment) -> Option<Obstacle> {
         if assignment.spec.at_most_one {
             return Some(Obstacle::NeedsLease);
+        }
+        if lacks_lease(worker, assignment) {
+            return Some(Obstacle::MayHaveFailedOver);
         }
         if worker.is_listed() && worker.container(assignment.task).is_none() {
             return Some(Obstacle::NoContainer);
@@ -304,6 +309,10 @@ fn has_run(container: &ContainerStatus) -> bool {
 /// Whether the task itself is the cause of its end, and not its node.
 fn is_own_end(end: &EndReason) -> bool {
     matches!(end, EndReason::Exited(_) | EndReason::Unhealthy { .. })
+}
+
+fn lacks_lease(worker: &Worker, assignment: &Assignment) -> bool {
+    worker.lease_status(assignment) != LeaseStatus::MayStart
 }
 
 fn waits_for_network_owner(worker: &Worker, assignment: &Assignment) -> bool {

@@ -38,8 +38,8 @@ pub enum AgentStart {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     Assignments(AssignmentSet),
-    /// The status of the node's lease changed.
-    Lease(LeaseStatus),
+    /// The status of each task that needs a lease.
+    Leases(BTreeMap<TaskId, LeaseStatus>),
     /// The event stream is connected, and a listing is in progress.
     ListingBegun,
     /// The listing is complete. It has all containers of skep tasks.
@@ -116,7 +116,7 @@ pub struct Worker {
     is_listed: bool,
     /// The complete set was received: tasks outside it are to be removed.
     has_assignments: bool,
-    lease: LeaseStatus,
+    leases: BTreeMap<TaskId, LeaseStatus>,
     /// The machine or the engine restarted: containers that the next listing shows as exited were
     /// stopped by that.
     interrupted: bool,
@@ -128,7 +128,7 @@ impl Worker {
             tasks: BTreeMap::new(),
             is_listed: false,
             has_assignments: false,
-            lease: LeaseStatus::Expired,
+            leases: BTreeMap::new(),
             interrupted: boot == AgentStart::FirstSinceBoot,
         }
     }
@@ -139,7 +139,7 @@ impl Worker {
 
         let affected_tasks = match input {
             Input::Assignments(set) => self.assign(set),
-            Input::Lease(lease) => self.set_lease(lease),
+            Input::Leases(leases) => self.set_leases(leases),
             Input::ListingBegun => {
                 self.listing_begun();
                 BTreeSet::new()
@@ -275,12 +275,22 @@ impl Worker {
         is_desired(self.assignment(task).map(|it| it.desired))
     }
 
-    pub fn is_at_most_one(&self, task: TaskId) -> bool {
-        self.tasks.get(&task).is_some_and(Entry::is_at_most_one)
+    /// Returns the assigned containers that run or may still start.
+    pub(crate) fn possibly_running(&self) -> impl Iterator<Item = (&Assignment, &ContainerId)> {
+        self.tasks.values().filter_map(|entry| {
+            let container = entry.container.id().filter(|it| entry.may_run_in(it))?;
+            Some((entry.assignment.as_deref()?, container))
+        })
     }
 
-    pub fn has_at_most_one(&self) -> bool {
-        self.tasks.values().any(Entry::is_at_most_one)
+    /// A task that needs a lease neither starts nor stops until its status has arrived.
+    pub(crate) fn lease_status(&self, assignment: &Assignment) -> LeaseStatus {
+        if assignment.lease_length().is_none() {
+            return LeaseStatus::MayStart;
+        }
+
+        let known = self.leases.get(&assignment.task).copied();
+        known.unwrap_or(LeaseStatus::MayRun)
     }
 
     /// Whether this container runs or may still start. If that is unknown, it may.
@@ -335,15 +345,15 @@ impl Worker {
         changed
     }
 
-    /// Returns the tasks that are affected by the new status.
-    fn set_lease(&mut self, lease: LeaseStatus) -> BTreeSet<TaskId> {
-        if self.lease == lease {
-            return BTreeSet::new();
-        }
-        self.lease = lease;
+    /// Returns the tasks whose status has changed.
+    fn set_leases(&mut self, leases: BTreeMap<TaskId, LeaseStatus>) -> BTreeSet<TaskId> {
+        let before = std::mem::replace(&mut self.leases, leases);
 
-        let leased = self.tasks.values().filter(|it| it.is_at_most_one());
-        leased.map(|it| it.task).collect()
+        let changed = self
+            .leases
+            .iter()
+            .filter(|(task, status)| before.get(task) != Some(status));
+        changed.map(|(task, _)| *task).collect()
     }
 
     fn engine_lost(&mut self) {
@@ -397,12 +407,10 @@ impl Worker {
         let goal = self.goal(entry);
         let is_certain = self.is_listed && !entry.is_uncertain;
 
-        // Only at-most-one tasks need a lease.
-        let lease = if entry.is_at_most_one() {
-            self.lease
-        } else {
-            LeaseStatus::MayStart
-        };
+        let lease = entry
+            .assignment
+            .as_ref()
+            .map_or(LeaseStatus::MayStart, |it| self.lease_status(it));
 
         let entry = self
             .tasks

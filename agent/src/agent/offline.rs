@@ -15,8 +15,10 @@ use crate::transfer::Peers;
 use crate::waiting::{Running, send_if_new, sleep_until};
 use agent_core::offline::OfflineRestarts;
 use agent_core::worker::{Input, Worker};
+use common::Version;
 use common::network::map::NetworkMap;
 use common::task::assignment::{Assignment, AssignmentSet, SlotTask};
+use common::volume::home_report::HomeReport;
 use proto::v1;
 use runtime::supervisor::{OnFailure, Scope};
 use std::time::Duration;
@@ -63,6 +65,7 @@ impl Offline {
         networks: &Networks,
         peers: &Peers,
         status: watch::Sender<Option<v1::OfflineStatus>>,
+        home: watch::Sender<HomeReport>,
     ) -> Offline {
         let store = Store::new(config);
         let tasks = store.load_tasks();
@@ -71,10 +74,11 @@ impl Offline {
         let snapshot = watch::Sender::new(Snapshot {
             tasks,
             from_leader: None,
+            lease_version: Version::default(),
         });
         let save = store
             .clone()
-            .save_changes(snapshot.subscribe(), networks.watch_map());
+            .save_changes(snapshot.subscribe(), networks.watch_map(), home);
         scope.spawn_until_cancelled("offline store", OnFailure::Log, save);
 
         Offline {
@@ -158,6 +162,13 @@ impl Offline {
             });
         }
         send_if_new(&self.snapshot, snapshot);
+    }
+
+    /// Confirms the data leases to the leader, once the tasks are on the disk. Until then, a reboot
+    /// could start them without a lease.
+    pub(super) fn confirm_leases(&self, version: Version) {
+        self.snapshot
+            .send_if_modified(|it| std::mem::replace(&mut it.lease_version, version) != version);
     }
 
     pub(super) async fn next(&mut self) -> OfflineEvent {

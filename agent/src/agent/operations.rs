@@ -13,7 +13,7 @@ use crate::{agent::configs::ConfigMounts, network::Networks, watchdog::LeaseGuar
 use agent_core::container::{ContainerId, ImageRequest, Operation, OperationFailure, Outcome};
 use agent_core::pace::{Pace, Work};
 use agent_core::start_check::StartCheck;
-use agent_core::{health::Health, lease::GRACE, worker::Input};
+use agent_core::{health::Health, lease::GRACE_MIN, worker::Input};
 use common::image::platform::Platform;
 use common::node::overload::Overload;
 use common::service::placeholder::PlaceholderContext;
@@ -345,6 +345,17 @@ impl NetworkWaits {
 }
 
 impl Job {
+    async fn start_guarded(
+        &self,
+        id: &ContainerId,
+        start: impl Future<Output = OperationResult<Health>>,
+    ) -> OperationResult<Health> {
+        match &self.guard {
+            Some(guard) => guard.start(id, start).await,
+            None => start.await,
+        }
+    }
+
     fn expand_placeholders(&self, assignment: &Assignment) -> OperationResult<Assignment> {
         let expanded = assignment.expand_placeholders(&self.placeholder_context);
         expanded.map_err(|it| OperationFailure::Refused {
@@ -412,7 +423,7 @@ impl<C: ContainerEngine> Executor<C> {
                 Outcome::Stopped(self.stop(id, None, job).await)
             }
             Operation::StopQuickly(id) => {
-                let grace = job.guard.as_ref().map_or(GRACE, LeaseGuard::grace);
+                let grace = job.guard.as_ref().map_or(GRACE_MIN, LeaseGuard::grace);
                 Outcome::Stopped(self.stop(id, Some(grace), job).await)
             }
             Operation::Remove(id) => Outcome::Removed(self.containers.remove(id).await),
@@ -464,10 +475,9 @@ impl<C: ContainerEngine> Executor<C> {
 
         self.check_writers(job).await?;
 
-        let started = match &job.guard {
-            Some(guard) => guard.start(&*self.containers, id).await,
-            None => self.containers.start(id).await,
-        };
+        let started = job
+            .start_guarded(id, Box::pin(self.containers.start(id)))
+            .await;
         if started.is_ok() && !addresses.is_empty() {
             self.networks.tasks_started(vec![(job.task, id.clone())]);
         }
@@ -494,7 +504,9 @@ impl<C: ContainerEngine> Executor<C> {
         }
         self.check_writers(job).await?;
 
-        let health = docker.start_in_any_state(id).await?;
+        let health = job
+            .start_guarded(id, Box::pin(docker.start_in_any_state(id)))
+            .await?;
         tracing::info!(task = %assignment.container_name(), "restarted a task without a leader");
         self.networks.tasks_started(vec![(job.task, id.clone())]);
         Ok(health)

@@ -10,11 +10,13 @@ use crate::replication;
 use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
+use common::Version;
 use common::doctor::Check;
 use common::domains::traffic::TrafficReport;
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{CLONE_HELLO_PERIOD, NodeKind, Role};
+use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationOrder;
 use common::volume::writers::RunningWriter;
 use common::{
@@ -61,8 +63,10 @@ pub(crate) enum SessionEvent {
     VolumesToRemove(BTreeSet<String>),
     /// All replications in which this node takes part.
     Replications(Vec<ReplicationOrder>),
-    /// Renews the lease for at-most-one tasks, counted from when this heartbeat was sent.
+    /// Renews the leases of all tasks, counted from when this heartbeat was sent.
     Lease(BootTime),
+    /// The assignments so far have the data leases of this version.
+    LeaseVersion(Version),
     /// The managers have committed the task reports of the message with this number.
     ReportsAcknowledged(u64),
     Membership(Membership),
@@ -100,6 +104,7 @@ pub(crate) struct Session {
     other_writers: watch::Receiver<Vec<RunningWriter>>,
     firewall_problems: watch::Receiver<Vec<Check>>,
     replications: watch::Receiver<replication::Reports>,
+    home: watch::Receiver<HomeReport>,
     answers: mpsc::Receiver<v1::SessionAnswer>,
     /// The paths that the leader asks for, and what this node has there.
     inspected_paths: watch::Sender<BTreeSet<String>>,
@@ -148,6 +153,7 @@ pub(crate) struct NodeReports {
     pub(crate) traffic: watch::Receiver<TrafficReport>,
     pub(crate) firewall_problems: watch::Receiver<Vec<Check>>,
     pub(crate) replications: watch::Receiver<replication::Reports>,
+    pub(crate) home: watch::Receiver<HomeReport>,
 }
 
 pub(crate) fn start(
@@ -188,6 +194,7 @@ pub(crate) fn start(
         other_writers: engine.other_writers.clone(),
         firewall_problems: node_reports.firewall_problems,
         replications: node_reports.replications,
+        home: node_reports.home,
         answers: received_answers,
         inspected_paths,
         path_states,

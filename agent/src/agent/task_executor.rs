@@ -3,6 +3,7 @@
 
 use crate::agent::operations::{DockerExtras, Job, Operations};
 use crate::docker_sockets::TaskSockets;
+use crate::engine::host;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::engine::{ContainerEngine, NetworkAttachment, Owner};
 use crate::waiting::{Running, sleep_until};
@@ -133,21 +134,20 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             .withdraw_launches(|task| worker.is_desired(task))
     }
 
-    /// At-most-one tasks need a guard to start, and to stop before the lease expires.
+    /// Tasks with a lease need a guard to start, and to stop before the lease expires.
     fn guard(
         &mut self,
         worker: &Worker,
         task: TaskId,
         operation: &Operation,
     ) -> Option<LeaseGuard> {
-        let (Operation::Start(id) | Operation::StopQuickly(id)) = operation else {
+        let (Operation::Start(id) | Operation::Restart(id) | Operation::StopQuickly(id)) =
+            operation
+        else {
             return None;
         };
-        if !worker.is_at_most_one(task) {
-            return None;
-        }
-
-        Some(self.watchdog.guard(id))
+        let length = worker.assignment(task)?.lease_length()?;
+        Some(self.watchdog.guard(id, length))
     }
 
     pub(super) fn probe(&mut self, probe: Probe) {
@@ -209,11 +209,10 @@ impl<C: ContainerEngine> TaskExecutor<C> {
 
     /// Waits for the next results. Returns an empty list when the lease allows less than before.
     pub(super) async fn next(&mut self, worker: &Worker) -> Vec<Input> {
-        let status_change = if worker.has_at_most_one() {
-            self.watchdog.next_status_change_in()
-        } else {
-            None
-        };
+        let status_change = self
+            .watchdog
+            .leases
+            .next_status_change_in(worker, host::boot_time());
 
         tokio::select! {
             results = self.operations.next() => results,
@@ -251,7 +250,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 vec![Input::Container(ContainerEvent { task, id, kind }), input]
             }
             Input::Assignments(_)
-            | Input::Lease(_)
+            | Input::Leases(_)
             | Input::ListingBegun
             | Input::EngineLost
             | Input::Restart(_)
@@ -265,8 +264,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
 
     /// Releases what belongs to containers that cannot run any more.
     pub(super) fn retain(&mut self, worker: &Worker) {
-        self.watchdog
-            .retain(|container| worker.may_run_in(container));
+        self.watchdog.retain(worker);
         self.configs.retain(|task| worker.may_run(task));
         if let Some(sockets) = &mut self.docker_sockets {
             sockets.retain(|task| worker.may_run(task));

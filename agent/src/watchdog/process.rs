@@ -1,11 +1,15 @@
-//! The watchdog process: kills the registered containers when the lease expires. After its agent
+//! The watchdog process: kills each registered container when its lease expires. After its agent
 //! has exited, it runs until no container is left or the next agent has started its own watchdog.
 
 use super::container_processes::{self, Killed};
 use super::engine_api;
 use super::register::Register;
 use crate::engine::host;
-use agent_core::{container::ContainerId, lease::BootTime, leased_state::LeasedState};
+use agent_core::{
+    container::ContainerId,
+    lease::{BootTime, Lease},
+    leased_state::LeasedState,
+};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
@@ -22,6 +26,9 @@ const KILL_RETRY: Duration = Duration::from_millis(150);
 /// The pause while the lease is expired and nothing is running. It is also how soon a watchdog
 /// without an agent notices that a newer one has taken over.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
+
+/// A container may be registered at any time, but it starts only with more of its lease left.
+const SLEEP_MAX: Duration = Duration::from_secs(4);
 
 /// Runs the watchdog if the program was started as one.
 pub(crate) fn run_if_requested() -> Option<ExitCode> {
@@ -88,26 +95,43 @@ impl Watchdog {
             if !self.has_agent && self.register.claimed_by() != Some(std::process::id()) {
                 return Ok(());
             }
-            let deadline = self.register.deadline();
             let now = host::boot_time();
-            let wake_at = if now < deadline && !self.is_terminating {
-                if self.has_agent {
-                    deadline
-                } else if self.register.entries().is_empty() {
-                    return Ok(());
-                } else {
-                    deadline.min(now + CHECK_PERIOD)
-                }
+            let (expired, next_end) = self.check_leases(now);
+            let is_left = !expired.is_empty() && self.kill_all(&expired);
+
+            let is_done = !is_left && next_end.is_none();
+            if is_done && (!self.has_agent || self.is_terminating) {
+                return Ok(());
+            }
+
+            let pause = if is_left {
+                KILL_RETRY
+            } else if self.has_agent && expired.is_empty() {
+                SLEEP_MAX
             } else {
-                let is_left = self.kill_all();
-                if !is_left && (!self.has_agent || self.is_terminating) {
-                    return Ok(());
-                }
-                let pause = if is_left { KILL_RETRY } else { CHECK_PERIOD };
-                now + pause
+                CHECK_PERIOD
             };
-            self.sleep_until(wake_at)?;
+            self.sleep_until(next_end.into_iter().fold(now + pause, BootTime::min))?;
         }
+    }
+
+    /// Returns the containers that must not run, and when the first lease of the others ends.
+    fn check_leases(&self, now: BootTime) -> (BTreeSet<ContainerId>, Option<BootTime>) {
+        // The agent writes these in the other order, so a new length never meets an old grant.
+        let lengths = self.register.lengths();
+        let granted_at = self.register.granted_at();
+
+        let mut expired = BTreeSet::new();
+        let mut ends = Vec::new();
+        for (container, length) in lengths {
+            let lease = Lease { granted_at, length };
+            if self.is_terminating || lease.ends() <= now {
+                expired.insert(container);
+            } else {
+                ends.push(lease.ends());
+            }
+        }
+        (expired, ends.into_iter().min())
     }
 
     /// Sleeps until the given time, the exit of the agent, or a signal to terminate.
@@ -144,10 +168,12 @@ impl Watchdog {
         Ok(())
     }
 
-    /// Kills all registered containers. Returns whether some may still be running.
-    fn kill_all(&mut self) -> bool {
+    /// Returns whether some of the containers may still be running.
+    fn kill_all(&mut self, expired: &BTreeSet<ContainerId>) -> bool {
         let mut entries: Vec<(ContainerId, LeasedState)> =
             self.register.entries().into_iter().collect();
+        entries.retain(|(id, _)| expired.contains(id));
+
         for (id, state) in &mut entries {
             // Record the reason before the kill, so that the agent can report it.
             let killed_state = match state {

@@ -1,5 +1,5 @@
-//! The files that the agent and its watchdog share: the state of each registered container, and
-//! the deadline of the lease. They are on a tmpfs, so a reboot removes them.
+//! The files that the agent and its watchdog share: the time of the last grant, and the state and
+//! the lease of each registered container. They are on a tmpfs, so a reboot removes them.
 
 use agent_core::{container::ContainerId, lease::BootTime, leased_state::LeasedState};
 use runtime::files;
@@ -8,8 +8,9 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-const DEADLINE_FILE: &str = "lease";
+const GRANT_FILE: &str = "granted";
 const WATCHDOG_FILE: &str = "watchdog";
 
 /// All states, in the order of their transitions.
@@ -29,6 +30,10 @@ fn suffix(state: LeasedState) -> &'static str {
         LeasedState::KilledByWatchdog => "halted",
         LeasedState::StartPrevented => "barred",
     }
+}
+
+fn length_file(container: &ContainerId) -> String {
+    format!("{container}.length")
 }
 
 #[derive(Debug, Clone)]
@@ -56,13 +61,30 @@ impl Register {
             .create(&self.folder)
     }
 
-    /// Returns zero if no deadline was ever written.
-    pub(super) fn deadline(&self) -> BootTime {
-        BootTime(self.read(DEADLINE_FILE).map_or(0, u64::from_le_bytes))
+    pub(super) fn granted_at(&self) -> Option<BootTime> {
+        let nanos = u64::from_le_bytes(self.read(GRANT_FILE)?);
+        (nanos > 0).then_some(BootTime(nanos))
     }
 
-    pub(super) fn set_deadline(&self, deadline: BootTime) -> io::Result<()> {
-        self.write(DEADLINE_FILE, &deadline.0.to_le_bytes())
+    pub(super) fn set_granted_at(&self, time: Option<BootTime>) -> io::Result<()> {
+        self.write(GRANT_FILE, &time.unwrap_or_default().0.to_le_bytes())
+    }
+
+    /// Returns the length of the lease of each registered container.
+    pub(super) fn lengths(&self) -> BTreeMap<ContainerId, Duration> {
+        let with_length = |container| {
+            let millis = u64::from_le_bytes(self.read(&length_file(&container))?);
+            Some((container, Duration::from_millis(millis)))
+        };
+        self.entries().into_keys().filter_map(with_length).collect()
+    }
+
+    /// This must precede [`Register::insert`].
+    pub(super) fn set_length(&self, container: &ContainerId, length: Duration) -> io::Result<()> {
+        self.write(
+            &length_file(container),
+            &common::time::millis(length).to_le_bytes(),
+        )
     }
 
     /// Stores the process ID of the newest watchdog.
@@ -107,9 +129,9 @@ impl Register {
         names.filter_map(read).collect()
     }
 
-    pub(super) fn insert(&self, container: &ContainerId) -> io::Result<()> {
+    pub(super) fn insert(&self, container: &ContainerId, state: LeasedState) -> io::Result<()> {
         self.make_folder()?;
-        File::create(self.file(container, LeasedState::Starting)).map(drop)
+        File::create(self.file(container, state)).map(drop)
     }
 
     /// Returns false if the container was not in the state `from`.
@@ -130,8 +152,11 @@ impl Register {
     }
 
     pub(super) fn remove(&self, container: &ContainerId) {
-        for state in STATES {
-            let removed = std::fs::remove_file(self.file(container, state));
+        let states = STATES.map(|it| self.file(container, it));
+        let length = self.folder.join(length_file(container));
+
+        for file in states.iter().chain([&length]) {
+            let removed = std::fs::remove_file(file);
             if let Err(error) = files::if_exists(removed) {
                 tracing::warn!(%error, %container, "cannot unregister a stopped container");
             }
@@ -144,18 +169,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn containers_and_deadline_round_trip() {
+    fn containers_and_leases_round_trip() {
         let folder = tempfile::tempdir().unwrap();
         let register = Register::at(folder.path().join("fence/1"));
         assert_eq!(
-            (register.deadline(), register.entries()),
-            (BootTime(0), BTreeMap::new())
+            (register.granted_at(), register.entries()),
+            (None, BTreeMap::new())
         );
-        register.set_deadline(BootTime(1 << 40)).unwrap();
-        register.set_deadline(BootTime(7)).unwrap();
-        assert_eq!(register.deadline(), BootTime(7));
+        register.set_granted_at(Some(BootTime(1 << 40))).unwrap();
+        register.set_granted_at(Some(BootTime(7))).unwrap();
+        assert_eq!(register.granted_at(), Some(BootTime(7)));
         let id = ContainerId("c1".to_owned());
-        register.insert(&id).unwrap();
+        register.set_length(&id, Duration::from_secs(118)).unwrap();
+        register.insert(&id, LeasedState::Starting).unwrap();
+        assert_eq!(register.lengths()[&id].as_secs(), 118);
         assert!(register.transition(&id, LeasedState::Starting, LeasedState::Running));
         assert_eq!(
             register.entries(),

@@ -2,7 +2,7 @@
 
 use super::register::Register;
 use super::{container_processes, folder, process};
-use agent_core::{container::ContainerId, lease::BootTime};
+use agent_core::container::ContainerId;
 use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 use runtime::{files, threads::run_blocking};
@@ -38,7 +38,7 @@ pub(crate) async fn end_all(run_dir: &Path) -> Result<(), WatchdogError> {
 }
 
 async fn end(register: &Register) -> Result<(), WatchdogError> {
-    register.set_deadline(BootTime::default())?;
+    register.set_granted_at(None)?;
 
     // The watchdog would do this too, but it may have been killed.
     let containers: Vec<ContainerId> = register.entries().into_keys().collect();

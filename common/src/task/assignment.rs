@@ -3,11 +3,13 @@
 use crate::Timestamp;
 use crate::id::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
 use crate::service::{ONE_OFF_LABEL, TaskSpec};
+use crate::task::lease::LEASE;
 use crate::task::{DesiredState, Slot};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
@@ -35,6 +37,9 @@ pub struct Assignment {
     pub network_container: Option<String>,
     /// The names of containers outside the cluster that a user has allowed to write to its data.
     pub accepted_writers: BTreeSet<String>,
+    /// The length of the lease that the task needs because its data can fail over automatically.
+    /// It may change while the task runs.
+    pub data_lease: Option<Duration>,
 }
 
 /// What a node without a leader learns about a task of another node.
@@ -58,6 +63,15 @@ impl Assignment {
             service: self.service,
             slot: self.slot,
             created_at: self.created_at,
+        }
+    }
+
+    /// Returns for how long the task may run without contact to the managers, if that has a limit.
+    pub fn lease_length(&self) -> Option<Duration> {
+        if self.spec.at_most_one {
+            Some(LEASE)
+        } else {
+            self.data_lease
         }
     }
 

@@ -1,11 +1,15 @@
-//! Leases for at-most-one tasks: how long a node may run them without contact to its managers.
+//! Leases: how long a node may run a task without contact to its managers.
 //!
-//! The leader grants a lease with its answer to a heartbeat. For the node, the lease starts when it
-//! sent that heartbeat. So every lease has expired [`LEASE`] after the leader granted it. After
-//! [`LEASE_WITH_MARGIN`], a manager can safely start a replacement task on another node.
+//! A task needs one only if the managers could start another in its place: if it is at-most-one,
+//! or if it writes to data that fails over automatically.
+//!
+//! The leader renews all leases of a node with its answer to a heartbeat. For the node, they count
+//! from when it sent that heartbeat. So after the length of a lease and the [`MARGIN`], a manager
+//! can safely start a replacement task on another node.
 
 use std::time::Duration;
 
+/// The lease of an at-most-one task. No lease is shorter, because it must outlast an election.
 pub const LEASE: Duration = Duration::from_secs(10);
 /// Processes need time to exit, and a replaced leader can grant leases for a moment longer.
 pub const MARGIN: Duration = Duration::from_secs(2);

@@ -1,6 +1,7 @@
 //! The settings of standbys: copies of a volume on other nodes, which can replace its home.
 
 use crate::formats::units::display_duration;
+use crate::task::lease::{LEASE, MARGIN};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
@@ -108,6 +109,11 @@ impl StandbyPolicy {
 
     pub fn is_automatic(&self) -> bool {
         self.copies > 0 && self.failover == FailoverMode::Auto
+    }
+
+    /// Returns the longest lease for the writers that does not delay an automatic failover.
+    pub fn lease_length(&self) -> Duration {
+        self.failover_after.saturating_sub(MARGIN).max(LEASE)
     }
 
     pub fn loss_limit(&self) -> Duration {

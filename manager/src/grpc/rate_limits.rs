@@ -122,6 +122,7 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
             | Of::Answer(_)
             | Of::FirewallProblems(_)
             | Of::OtherWriters(_)
+            | Of::Home(_)
             | Of::Traffic(_)
             | Of::Loads(_),
         )

@@ -5,6 +5,7 @@ use super::field::{Field, enums, same_messages};
 use crate::{limits, v1};
 use common::ReplicationId;
 use common::volume::VolumeName;
+use common::volume::home_report::HomeReport;
 use common::volume::replication::{
     CopyProgress, Installation, Loss, PointTime, ReplicatedVolume, ReplicationFailure,
     ReplicationOrder, ReplicationReport, ReplicationWork, Rescue, Rescued, Restore, RestoreOrder,
@@ -21,6 +22,7 @@ same_messages! {
     "order.restore.restore": Restore;
     "order.rescue": Rescue;
     "loss": Loss;
+    "home": HomeReport;
     "report.rescued": Rescued;
     "report": ReplicationReport;
     "report.point": PointTime;

@@ -492,6 +492,7 @@ fn assignments() {
         is_job: true,
         keeps_anonymous_volumes: true,
         accepted_writers: ["backup".to_owned()].into(),
+        data_lease: Some(Duration::from_secs(118)),
         created_at: Timestamp(7),
         network_container: Some("vpn.1.abc".to_owned()),
         addresses: addresses(),

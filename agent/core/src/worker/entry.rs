@@ -115,12 +115,6 @@ impl Entry {
         self.container.id() == Some(id) && (self.is_running() || is_starting || self.is_uncertain)
     }
 
-    pub(super) fn is_at_most_one(&self) -> bool {
-        self.assignment
-            .as_ref()
-            .is_some_and(|it| it.spec.at_most_one)
-    }
-
     /// Whether the container was created and nothing is in progress.
     pub(super) fn waits_for_start(&self) -> bool {
         let is_created = matches!(self.container, ContainerStatus::Created(_));

@@ -39,6 +39,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         is_job: false,
         keeps_anonymous_volumes: false,
         accepted_writers: Default::default(),
+        data_lease: None,
         created_at: Default::default(),
         network_container: None,
         addresses: [].into(),

@@ -9,10 +9,12 @@ use crate::network;
 use crate::waiting::sleep_until;
 use agent_core::offline::may_restart;
 use common::NodeId;
+use common::Version;
 use common::config::{Blob, ConfigContent, ConfigRef, ConfigSet, DeliveredConfig, Extent};
 use common::network::PublicKey;
 use common::network::map::NetworkMap;
 use common::task::assignment::Assignment;
+use common::volume::home_report::HomeReport;
 use overlay::WireGuardKeys;
 use runtime::files::{self, if_exists};
 use runtime::sealing::SecretsKey;
@@ -42,6 +44,8 @@ pub(super) struct Snapshot {
     pub(super) tasks: Tasks,
     /// Until a leader has sent this, all files but that of the tasks stay as they are.
     pub(super) from_leader: Option<FromLeader>,
+    /// The tasks have the data leases of this version.
+    pub(super) lease_version: Version,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,6 +155,7 @@ impl Store {
         self,
         mut snapshots: watch::Receiver<Snapshot>,
         mut maps: watch::Receiver<NetworkMap>,
+        home: watch::Sender<HomeReport>,
     ) {
         let mut save_at = None;
         loop {
@@ -170,12 +175,18 @@ impl Store {
             if let Err(error) = run_blocking(|| self.save(&snapshot, map)) {
                 tracing::warn!(%error, "cannot save what this node needs to boot without a leader");
                 save_at = Some(Instant::now() + RETRY_AFTER);
+                continue;
             }
+
+            let saved = snapshot.lease_version;
+            home.send_if_modified(|it| std::mem::replace(&mut it.lease_version, saved) != saved);
         }
     }
 
     fn save(&self, snapshot: &Snapshot, mut map: NetworkMap) -> io::Result<()> {
-        let Snapshot { tasks, from_leader } = snapshot;
+        let Snapshot {
+            tasks, from_leader, ..
+        } = snapshot;
         let Some(from_leader) = from_leader else {
             // Without a leader, tasks can only be given up.
             if !self.folder.join(TASKS).exists() {

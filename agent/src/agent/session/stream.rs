@@ -5,7 +5,9 @@ use crate::replication;
 use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeReport};
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
+use common::Version;
 use common::node::{HEARTBEAT_PERIOD, Role};
+use common::volume::home_report::HomeReport;
 use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
 use proto::limits;
 use proto::metadata::{LEADER, REPLACED};
@@ -171,6 +173,9 @@ impl Session {
             self.send_other_writers(&stream);
         }
 
+        if *self.home.borrow_and_update() != HomeReport::default() {
+            self.send_home(&stream);
+        }
         if !self.replications.borrow_and_update().is_empty() {
             self.send_replications(&stream);
         }
@@ -238,6 +243,7 @@ impl Session {
                 Ok(()) = self.replications.changed(), if stream.has_room() => {
                     self.send_replications(&stream);
                 }
+                Ok(()) = self.home.changed(), if stream.has_room() => self.send_home(&stream),
                 Some(answer) = self.answers.recv(), if stream.has_room() => {
                     stream.send(agent_message::Of::Answer(answer));
                 }
@@ -298,6 +304,11 @@ impl Session {
         stream.send(agent_message::Of::OtherWriters(v1::RunningWriters {
             writers,
         }));
+    }
+
+    fn send_home(&mut self, stream: &Stream) {
+        let report = v1::HomeReport::from(&*self.home.borrow_and_update());
+        stream.send(agent_message::Of::Home(report));
     }
 
     fn send_replications(&mut self, stream: &Stream) {
@@ -430,6 +441,7 @@ impl Session {
                 SessionEvent::VolumesToRemove(volumes.names.into_iter().collect())
             }
             Of::Replications(orders) => SessionEvent::Replications(orders.try_into()?),
+            Of::LeaseVersion(version) => SessionEvent::LeaseVersion(Version(version)),
             Of::InspectPaths(paths) => {
                 self.inspected_paths
                     .send_replace(paths.words.into_iter().collect());

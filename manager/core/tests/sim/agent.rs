@@ -66,8 +66,7 @@ pub(crate) enum Event {
         event: ContainerEvent,
     },
     Images,
-    /// The lease expires soon.
-    LeaseLow,
+
     Finished {
         task: TaskId,
         outcome: Outcome,
@@ -144,6 +143,10 @@ impl Agent {
 
     pub(crate) fn start_check(&self, task: TaskId) -> Option<StartCheck> {
         StartCheck::of(self.worker.assignment(task)?, self.worker.assignments())
+    }
+
+    pub(crate) fn worker(&self) -> &Worker {
+        &self.worker
     }
 
     pub(crate) fn life(&self) -> u64 {
@@ -245,9 +248,12 @@ pub(crate) fn event(world: &mut World, node: NodeId, life: u64, event: Event) {
     }
     match event {
         Event::Connect => connect(world, node),
-        Event::Heartbeat => heartbeat(world, node),
+        Event::Heartbeat => {
+            update_lease(world, node);
+            heartbeat(world, node);
+        }
         Event::Images => watch::report_images(world, node),
-        Event::LeaseLow => update_lease(world, node),
+
         Event::Listens { task } => {
             decide(world, node, WorkerInput::PortChecked { task, remark: None })
         }
@@ -315,27 +321,31 @@ fn finished(world: &mut World, node: NodeId, task: TaskId, outcome: Outcome) {
 }
 
 fn update_lease(world: &mut World, node: NodeId) {
-    let status = world.machine(node).watchdog.lease_status(world.now);
-    handle(world, node, WorkerInput::Lease(status));
+    let machine = world.machine(node);
+    let statuses = machine
+        .watchdog
+        .leases
+        .statuses(&machine.agent.worker, watchdog::boot_time(world.now));
+    handle(world, node, WorkerInput::Leases(statuses));
 }
 
 /// Updates the lease before every input, so that no decision uses an expired lease.
 fn decide(world: &mut World, node: NodeId, input: WorkerInput) {
     update_lease(world, node);
     handle(world, node, input);
+    update_lease(world, node);
     let machine = world.machine_mut(node);
-    machine
-        .watchdog
-        .clear(|id| machine.agent.worker.may_run_in(id));
+    machine.watchdog.follow(&machine.agent.worker);
 }
 
-fn start_container(world: &mut World, node: NodeId, task: TaskId, id: ContainerId) {
-    let by_lease = world.machine(node).agent.worker.is_at_most_one(task);
-    if by_lease && !watchdog::register(world, node, task, &id) {
+fn begin(world: &mut World, node: NodeId, task: TaskId, operation: Operation) {
+    if let Operation::Start(id) | Operation::Restart(id) = &operation
+        && !watchdog::register(world, node, task, id)
+    {
         let outcome = Outcome::Started(Err(OperationFailure::NoLease));
         return soon(world, node, (0, 0), Event::Finished { task, outcome });
     }
-    engine::request(world, node, task, Operation::Start(id));
+    engine::request(world, node, task, operation);
 }
 
 fn handle(world: &mut World, node: NodeId, input: WorkerInput) {
@@ -350,13 +360,7 @@ fn handle(world: &mut World, node: NodeId, input: WorkerInput) {
         }
 
         match action {
-            Action::Begin {
-                task,
-                operation: Operation::Start(id),
-            } => {
-                start_container(world, node, task, id);
-            }
-            Action::Begin { task, operation } => engine::request(world, node, task, operation),
+            Action::Begin { task, operation } => begin(world, node, task, operation),
             Action::Report(report) => {
                 let violation = checks::work::reported_end(world, node, &report);
                 world.violations.extend(violation);
@@ -538,11 +542,6 @@ fn report_paths(world: &mut World, node: NodeId) {
 fn granted(world: &mut World, node: NodeId, sent: u64) {
     watchdog::granted(world, node, sent);
     update_lease(world, node);
-    let now = world.now;
-    for left in [3_000, 4_000] {
-        let at = (sent + 10_000 - left).max(now);
-        soon(world, node, (at - now, at - now), Event::LeaseLow);
-    }
 }
 
 /// The node is no longer a member. The agent removes all containers.

@@ -1,12 +1,13 @@
-//! The simulated at-most-one watchdog of a machine. It works without the agent.
+//! The simulated watchdog of a machine. It works without the agent.
 
 use crate::engine;
 use crate::world::{SimEvent, World};
 use agent_core::container::ContainerId;
-use agent_core::lease::{BootTime, Lease, LeaseStatus};
+use agent_core::lease::{BootTime, LeaseStatus, Leases};
 use agent_core::leased_state::LeasedState;
+use agent_core::worker::Worker;
 use common::{NodeId, TaskId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The maximum delay of the watchdog.
@@ -16,25 +17,36 @@ const REPEAT_MS: u64 = 150;
 
 #[derive(Debug, Default)]
 pub(crate) struct Watchdog {
-    lease: Lease,
+    pub(crate) leases: Leases,
     registered: BTreeMap<ContainerId, (TaskId, LeasedState)>,
 }
 
-fn boot_time(now: u64) -> BootTime {
+pub(crate) fn boot_time(now: u64) -> BootTime {
     BootTime::default() + Duration::from_millis(now)
 }
 
 impl Watchdog {
-    pub(crate) fn lease_status(&self, now: u64) -> LeaseStatus {
-        self.lease.lease_status(boot_time(now))
+    fn ends_at(&self, id: &ContainerId) -> Option<u64> {
+        Some(self.leases.of(id)?.ends().0 / 1_000_000)
     }
 
-    fn ends_at(&self) -> u64 {
-        self.lease.ends().0 / 1_000_000
-    }
+    /// Registers the containers that have got a lease, and drops those that have none any more.
+    pub(crate) fn follow(&mut self, worker: &Worker) {
+        self.leases.drop_ended(worker);
+        self.registered.retain(|id, _| self.leases.of(id).is_some());
+        if self.registered.len() == self.leases.lengths().len() {
+            return;
+        }
 
-    pub(crate) fn clear(&mut self, may_run: impl Fn(&ContainerId) -> bool) {
-        self.registered.retain(|id, _| may_run(id));
+        for task in worker.assignments().map(|it| it.task) {
+            if let Some(id) = worker.container(task)
+                && self.leases.of(id).is_some()
+            {
+                self.registered
+                    .entry(id.clone())
+                    .or_insert((task, LeasedState::Running));
+            }
+        }
     }
 
     pub(crate) fn started(&mut self, id: &ContainerId) {
@@ -49,40 +61,66 @@ impl Watchdog {
 }
 
 pub(crate) fn granted(world: &mut World, node: NodeId, sent: u64) {
-    world
-        .machine_mut(node)
+    let machine = world.machine_mut(node);
+    machine
         .watchdog
-        .lease
-        .renew(boot_time(sent));
+        .leases
+        .renew(machine.agent.worker(), boot_time(sent));
+    machine.watchdog.follow(machine.agent.worker());
     watch(world, node);
 }
 
 /// Returns whether the agent may start the container.
 pub(crate) fn register(world: &mut World, node: NodeId, task: TaskId, id: &ContainerId) -> bool {
-    let now = world.now;
-    let watchdog = &mut world.machine_mut(node).watchdog;
+    let now = boot_time(world.now);
+    let machine = world.machine_mut(node);
+    let Some(length) = machine
+        .agent
+        .worker()
+        .assignment(task)
+        .and_then(|it| it.lease_length())
+    else {
+        return true;
+    };
+
+    let watchdog = &mut machine.watchdog;
     watchdog
         .registered
         .insert(id.clone(), (task, LeasedState::Starting));
-    let may_start = watchdog.lease_status(now) == LeaseStatus::MayStart;
+    let lease = watchdog.leases.add(id, length);
+
     watch(world, node);
-    may_start
+    lease.status(now) == LeaseStatus::MayStart
 }
 
 fn watch(world: &mut World, node: NodeId) {
-    let late = world.between(0, LATE_MS);
-    let ends_at = world.machine(node).watchdog.ends_at();
-    let delay = ends_at.saturating_sub(world.now) + late;
-    world.after(delay, SimEvent::Watchdog { node });
+    let watchdog = &world.machine(node).watchdog;
+    let ends: BTreeSet<u64> = watchdog
+        .registered
+        .keys()
+        .filter_map(|it| watchdog.ends_at(it))
+        .collect();
+
+    for ends_at in ends {
+        let delay = ends_at.saturating_sub(world.now) + world.between(0, LATE_MS);
+        world.after(delay, SimEvent::Watchdog { node });
+    }
 }
 
 /// When the lease has expired: kills running containers and removes those that may still start.
 pub(crate) fn check(world: &mut World, node: NodeId) {
     let machine = world.machine(node);
-    if !machine.has_power() || world.now < machine.watchdog.ends_at() {
+    if !machine.has_power() {
         return;
     }
-    let registered = machine.watchdog.registered.clone();
+    let mut registered = machine.watchdog.registered.clone();
+    registered.retain(|id, _| {
+        machine
+            .watchdog
+            .ends_at(id)
+            .is_some_and(|it| it <= world.now)
+    });
+
     let mut found_any = false;
     for (id, (task, standing)) in registered {
         let ended = match standing {

@@ -62,6 +62,11 @@ pub(crate) fn run(script: &str) -> String {
     lines.join("\n")
 }
 
+/// Gives all tasks of a script the same status.
+fn leases(status: LeaseStatus) -> Input {
+    Input::Leases(["1", "2", "3"].map(|it| (task(it), status)).into())
+}
+
 fn read(words: &[&str]) -> Input {
     match words {
         ["all", tasks @ ..] => Input::Assignments(AssignmentSet::Complete(
@@ -75,9 +80,9 @@ fn read(words: &[&str]) -> Input {
             put: Vec::new(),
             remove: tasks.iter().map(|it| task(it)).collect(),
         }),
-        ["lease", "expired"] => Input::Lease(LeaseStatus::Expired),
-        ["lease", "may-run"] => Input::Lease(LeaseStatus::MayRun),
-        ["lease", "may-start"] => Input::Lease(LeaseStatus::MayStart),
+        ["lease", "expired"] => leases(LeaseStatus::Expired),
+        ["lease", "may-run"] => leases(LeaseStatus::MayRun),
+        ["lease", "may-start"] => leases(LeaseStatus::MayStart),
         ["listing"] => Input::ListingBegun,
         ["listed", containers @ ..] => {
             Input::Listed(containers.iter().map(|it| listed(it)).collect())
@@ -186,6 +191,7 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         is_job: false,
         keeps_anonymous_volumes: false,
         accepted_writers: Default::default(),
+        data_lease: None,
         created_at: Default::default(),
         network_container: None,
         addresses: [].into(),

@@ -42,6 +42,7 @@ fn assignment(container: ContainerSpec) -> Assignment {
         is_job: false,
         keeps_anonymous_volumes: false,
         accepted_writers: Default::default(),
+        data_lease: None,
         created_at: Default::default(),
         network_container: None,
         addresses: [].into(),

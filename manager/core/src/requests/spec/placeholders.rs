@@ -30,6 +30,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         is_job: false,
         keeps_anonymous_volumes: false,
         accepted_writers: Default::default(),
+        data_lease: None,
         created_at: Default::default(),
         network_container: None,
         addresses: BTreeMap::new(),

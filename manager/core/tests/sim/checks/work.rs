@@ -98,8 +98,12 @@ fn restarts_wrongly(world: &World, node: NodeId, task: TaskId) -> Option<Violati
 }
 
 fn kills_with_lease(world: &World, node: NodeId, task: TaskId) -> Option<Violation> {
-    let lease = world.machine(node).watchdog.lease_status(world.now);
-    (lease != LeaseStatus::Expired || !world.at_most_one.contains_key(&task)).then(|| {
+    let machine = world.machine(node);
+    let statuses = machine.watchdog.leases.statuses(
+        machine.agent.worker(),
+        crate::watchdog::boot_time(world.now),
+    );
+    (statuses.get(&task) != Some(&LeaseStatus::Expired)).then(|| {
         let detail = format!("{node} kills {task}, but has a lease");
         Violation {
             rule: Rule::StopsOnlyUnneeded,

@@ -106,6 +106,7 @@ pub(super) fn read(
             session,
             writers: writers::read_list(list),
         },
+        Of::Home(_) => return Ok(None),
         Of::Answer(answer) => return Ok(Some(Message::Answer(answer))),
         Of::Loads(v1::Loads { node, tasks }) => {
             let read_task = |(id, load): (u64, v1::Load)| Ok((TaskId(id), load.try_into()?));
