@@ -136,10 +136,6 @@ impl ServiceSpec {
             return false;
         }
 
-        if self.task.writes_with_automatic_failover() {
-            return true;
-        }
-
         // Replicas that write to the same storage already expect other writers.
         let is_single = replicas <= 1 && !self.scales_out();
         let has_one_writer = |source: &str| is_single || depends_on_slot(source);
@@ -355,18 +351,6 @@ impl TaskSpec {
     }
 
     /// Whether a standby may take over from a task's data without a user's command.
-    fn writes_with_automatic_failover(&self) -> bool {
-        let mounts = &self.container.mounts;
-        let is_writer = mounts.iter().any(|mount| {
-            mount.access == Access::ReadWrite && !matches!(mount.source, MountSource::Tmpfs(_))
-        });
-        is_writer
-            && self
-                .standby_policies
-                .values()
-                .any(StandbyPolicy::is_automatic)
-    }
-
     /// Returns the names and paths of the writable mounts whose data is the same on all nodes.
     pub fn written_shared_storage(&self) -> impl Iterator<Item = &str> {
         self.container

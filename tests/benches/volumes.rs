@@ -138,7 +138,7 @@ impl Bench<'_> {
     }
 
     fn fail_over(&mut self, home: &Host) {
-        let standby = "{every: 2s, failover: auto, failover_after: 1s}";
+        let standby = "{every: 2s}";
         self.ledger.update(Settings {
             standby,
             ..SETTINGS
@@ -155,6 +155,11 @@ impl Bench<'_> {
             ready(self.lab.host(1)) == 2
         });
         let stated = self.ledger.standby_complete_until();
+        skep(
+            self.lab,
+            &format!("volume failover --yes {}", self.ledger.volume()),
+        )
+        .ok();
         self.ledger.wait_for_commit();
 
         let (failed_at, _) = self.last_gap();

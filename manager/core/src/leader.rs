@@ -41,6 +41,7 @@ use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeState};
 use common::task::Observation;
 use common::task::lease::QUORUM_ACK_AGE_MAX;
 use common::volume::PathState;
+use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationReport;
 use common::volume::writers::RunningWriter;
 use common::{IdGen, NodeId, ReplicationId, Stamp, TaskId, Timestamp, Version};
@@ -133,6 +134,10 @@ pub enum Input {
     Replications {
         session: SessionId,
         reports: BTreeMap<ReplicationId, ReplicationReport>,
+    },
+    Home {
+        session: SessionId,
+        report: HomeReport,
     },
     /// All that the node's firewall blocks. A session begins without such problems.
     FirewallProblems {
@@ -327,6 +332,7 @@ impl Leader {
                     self.plan_due = true;
                 }
             }
+            Input::Home { session, report } => self.home_reported(session, report),
             Input::FirewallProblems { session, problems } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.reported.set_firewall_problems(node, problems);
@@ -370,6 +376,14 @@ impl Leader {
         }
 
         std::mem::take(&mut self.sessions.out)
+    }
+
+    fn home_reported(&mut self, session: SessionId, report: HomeReport) {
+        if let Some(node) = self.sessions.node(session) {
+            self.reported.set_home(node, report);
+            self.planner.on_replications_reported();
+            self.plan_due = true;
+        }
     }
 
     fn volumes_reported(&mut self, node: NodeId, names: BTreeSet<String>) {
@@ -489,6 +503,7 @@ impl Leader {
 
         self.reported.set_up_to_date(id, false);
         self.reported.forget_paths(id);
+        self.reported.forget_home(id);
         self.reported.set_firewall_problems(id, Vec::new());
         self.reported.set_other_writers(id, Vec::new());
         match hello.images {
@@ -622,7 +637,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether at-most-one tasks may continue on this node. There is no lease when they may
+    /// Returns whether leased tasks may continue on this node. There is no grant when they may
     /// be replaced: by this leader if the node is going down, or by a new leader if this one has
     /// not had contact with a quorum recently.
     fn may_grant_lease(&self, node: NodeId, quorum_at: Timestamp, now: Timestamp) -> bool {

@@ -9,6 +9,7 @@ pub mod ca_rotation;
 pub mod change;
 pub mod configs;
 pub mod dashboard;
+pub mod data_leases;
 pub mod deployments;
 pub mod domains;
 mod event_log;

@@ -12,7 +12,7 @@ services:
     image: box:1
     command: [counter, /data, /report]
     stop_grace_period: 1s
-    deploy: {placement: {constraints: [node.role == worker]}}
+    deploy: {placement: {constraints: [node.hostname != rasp1]}}
     volumes:
       - rows:/data
       - /var/lib/app/files:/files
@@ -31,10 +31,10 @@ const LIST_FILES: &str = "cd /var/lib/app &&
     find files settings -printf '%p %y %m %U %G %n %l %T@\\n' | sort &&
     stat -c %s files/sparse && cat settings files/large | cksum";
 
-/// One manager and two workers. The data is on `rasp2`.
+/// Three nodes, which are all managers if the failover is automatic. The data is on `rasp2`.
 fn cluster_with_counter(name: &str, standby: &str) -> Lab {
     let lab = boot(name, 3);
-    form(&lab, 1);
+    form(&lab, if standby.contains("auto") { 3 } else { 1 });
 
     let report = lab.folder().join("report");
     std::fs::write(&report, "").expect("the lab's folder is writable");

@@ -122,7 +122,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
         network_container: state.network_container(task),
         accepted_writers: state.accepted_writers(&service.spec),
-        data_lease: None,
+        data_lease: state.ordered_lease(task),
     })
 }
 

@@ -14,6 +14,7 @@ use crate::state::State;
 use crate::state::outcome::Event;
 use crate::state::{replications, volumes};
 use common::ServiceId;
+use common::Version;
 use common::config::ConfigSet;
 use common::image::NodeImage;
 use common::network::map::MapUpdate;
@@ -96,6 +97,8 @@ pub enum AgentCommand {
     Configs(ConfigSet),
     NetworkMap(MapUpdate),
     Assignments(AssignmentSet),
+    /// The assignments so far have the data leases of this version.
+    LeaseVersion(Version),
     // These are all volumes that the node must remove. The leader sends the list whenever it
     // changes.
     RemoveVolumes(BTreeSet<String>),
@@ -140,6 +143,7 @@ struct Session {
     node: NodeId,
     sent_assignments: AssignedTasks,
     sent_configs: SentConfigs,
+    sent_lease_version: Option<Version>,
     sent_volume_removals: BTreeSet<String>,
     /// It is `None` until the first round.
     sent_replications: Option<Vec<ReplicationOrder>>,
@@ -250,6 +254,7 @@ impl Sessions {
             node: node.id,
             sent_assignments,
             sent_configs,
+            sent_lease_version: None,
             sent_volume_removals: BTreeSet::new(),
             sent_replications: None,
             membership: membership.clone(),
@@ -576,6 +581,17 @@ impl Sessions {
 
         if let Some(set) = assignments::difference(state, tasks, &mut session.sent_assignments) {
             send(AgentCommand::Assignments(set));
+        }
+
+        // Neither the differences nor the digest of a new session cover the leases.
+        if let Some(leases) = state.data_leases(node)
+            && session.sent_lease_version.replace(leases.version) != Some(leases.version)
+        {
+            session.sent_assignments = assignments::assigned_to(state, node);
+            send(AgentCommand::Assignments(assignments::complete(
+                state, node,
+            )));
+            send(AgentCommand::LeaseVersion(leases.version));
         }
 
         let removals = volumes::volumes_to_remove(state, node);

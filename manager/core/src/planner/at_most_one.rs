@@ -11,7 +11,7 @@ use crate::planner::pending_reason::PendingReason;
 use crate::state::addresses::fixed_addresses;
 use common::node::Node;
 use common::service::{Service, TaskSpec};
-use common::task::lease::LEASE_WITH_MARGIN;
+use common::task::lease::{LEASE, LEASE_WITH_MARGIN};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -149,7 +149,7 @@ pub(super) fn end(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
         return Some(Timestamp::default());
     };
 
-    let leases_end = draft.reported.leases_expire_at(node);
+    let leases_end = draft.reported.leases_expire_at(node, LEASE);
     if task.status.state == TaskState::Orphaned {
         return Some(leases_end.max(task.status.since.at + LEASE_WITH_MARGIN));
     }

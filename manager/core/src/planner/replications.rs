@@ -5,6 +5,7 @@
 //! that stops tasks forbids every node to them, and the eviction and the scheduler do the rest.
 
 pub(crate) mod failover;
+pub(crate) mod leases;
 pub(crate) mod moves;
 pub(crate) mod removal;
 mod restores;
@@ -87,6 +88,15 @@ pub(crate) fn is_in_use(state: &State) -> bool {
     if state.replications().next().is_some() || !state.pending_drains().is_empty() {
         return true;
     }
+    if state
+        .tables()
+        .replications
+        .leases
+        .values()
+        .any(|it| !it.ordered.is_empty())
+    {
+        return true;
+    }
     if state.volumes().next().is_none() {
         return false;
     }
@@ -159,6 +169,8 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
             times.extend(failover::start_if_due(draft, group));
         }
     }
+
+    leases::reconcile(draft, &groups);
 
     for node in state.pending_drains() {
         drain_if_empty(draft, &groups, *node);

@@ -1,6 +1,7 @@
 //! State reported by the nodes. Only the leader has it, in memory: after an election, the nodes
 //! send it to the new leader.
 
+mod homes;
 mod replications;
 mod traffic;
 
@@ -14,7 +15,7 @@ use common::image::{ImageRef, NodeImage};
 use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
 use common::node::{CLONE_HELLO_PERIOD, Node};
-use common::task::lease::LEASE_WITH_MARGIN;
+use common::task::lease::MARGIN;
 use common::task::{Observation, Task, TaskState};
 use common::volume::writers::RunningWriter;
 use common::volume::{PathState, VolumeKind, VolumeName};
@@ -22,6 +23,7 @@ use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 #[derive(Debug, Clone, Default)]
 pub struct ReportedState {
@@ -54,6 +56,7 @@ pub struct ReportedState {
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
+    homes: BTreeMap<NodeId, homes::Received>,
     replications: BTreeMap<ReplicationId, replications::Received>,
     /// The volumes of the copies that a node has, but a recovered state lacks.
     unlisted_copies: BTreeMap<(NodeId, ReplicationId), BTreeSet<VolumeName>>,
@@ -394,12 +397,12 @@ impl ReportedState {
         self.leases.insert(node, now);
     }
 
-    /// When the node's last lease has expired, unless it gets another one. From then on, no
-    /// at-most-one task runs there. A lease from the previous leader lasts no longer than one
-    /// granted at the moment of the election, whatever that leader's clock showed.
-    pub fn leases_expire_at(&self, node: NodeId) -> Timestamp {
+    /// When a lease of this length has expired on the node, unless it gets another grant. A grant
+    /// from the previous leader lasts no longer than one at the moment of the election, whatever
+    /// that leader's clock showed.
+    pub fn leases_expire_at(&self, node: NodeId, length: Duration) -> Timestamp {
         let granted = self.leases.get(&node).copied().unwrap_or_default();
-        granted.max(self.leader_since) + LEASE_WITH_MARGIN
+        granted.max(self.leader_since) + length + MARGIN
     }
 
     pub fn set_other_writers(&mut self, node: NodeId, writers: Vec<RunningWriter>) {
@@ -452,6 +455,7 @@ impl ReportedState {
         self.forget_images(node);
         self.forget_volumes(node);
         self.forget_paths(node);
+        self.forget_home(node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);
         self.overloads.remove(&node);

@@ -494,6 +494,14 @@ pub(super) fn unleased_writer_risks(
 
     let tasks = volume_groups::tasks_using(state, group.home, volumes);
     let risk = |task: &Arc<Task>| {
+        if state.confirmed_lease(task).is_some() {
+            return format!(
+                "if {home} is only cut off, {} still runs there with the old data until its lease \
+                 ends: switch it off first, or wait for the automatic failover",
+                slot_name(state, task)
+            );
+        }
+
         format!(
             "if {home} is only cut off, {} still runs there with the old data until the node is \
              back: switch it off first. It also starts again if {home} boots and reaches neither a \
@@ -501,6 +509,6 @@ pub(super) fn unleased_writer_risks(
             slot_name(state, task)
         )
     };
-    let unleased = tasks.filter(|it| !failover::has_lease(draft, it));
+    let unleased = tasks.filter(|it| failover::may_outlast_failover(draft, it, group.home));
     unleased.map(risk).collect()
 }

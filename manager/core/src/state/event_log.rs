@@ -475,6 +475,8 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
         | ReplicationChange::KeepInPlace { .. }
         | ReplicationChange::StartRescue { .. }
         | ReplicationChange::Drop { .. }
+        | ReplicationChange::OrderLeases { .. }
+        | ReplicationChange::ConfirmLeases { .. }
         | ReplicationChange::RequestDrain(_) => return None,
     })
 }

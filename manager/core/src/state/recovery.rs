@@ -134,6 +134,7 @@ impl State {
     pub(crate) fn record_recovery(&mut self) {
         self.interrupt_home_changes();
         self.keep_all_copies();
+        self.lift_all_leases();
 
         let volumes: BTreeSet<VolumeName> = self
             .volumes()

@@ -7,6 +7,7 @@
 //! - The home changes in one change for the whole group, after the target has installed it.
 //! - The target installs no volume that it has been asked to remove, and is not asked meanwhile.
 
+use super::data_leases::{DataLeases, LeaseLengths};
 use crate::state::change::Change;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{State, homes, volume_groups};
@@ -33,6 +34,7 @@ pub(crate) struct Replications {
     standby_default: Option<StandbyPolicy>,
     /// These nodes are drained once their volumes have moved. If a move fails, they are not.
     pending_drains: BTreeSet<NodeId>,
+    pub(crate) leases: BTreeMap<NodeId, DataLeases>,
 }
 
 /// `base` is the version of the replication for which a change was decided.
@@ -116,6 +118,16 @@ pub enum ReplicationChange {
     RequestDrain(NodeId),
     /// The node is not drained, because it has got other data meanwhile.
     GiveUpDrain(NodeId),
+    /// Replaces the leases for all volumes of the node.
+    OrderLeases {
+        node: NodeId,
+        lengths: LeaseLengths,
+    },
+    /// The node has reported that it enforces the leases of this version.
+    ConfirmLeases {
+        node: NodeId,
+        version: Version,
+    },
 }
 
 /// What the former home has after a move, failover or restore.
@@ -365,6 +377,10 @@ impl State {
                 self.replications_mut().pending_drains.insert(*node);
             }
             ReplicationChange::GiveUpDrain(node) => self.end_pending_drain(*node),
+            ReplicationChange::OrderLeases { node, lengths } => self.order_leases(*node, lengths),
+            ReplicationChange::ConfirmLeases { node, version } => {
+                self.confirm_leases(*node, *version)?;
+            }
         }
         Ok(Event::VolumesChanged)
     }
@@ -840,7 +856,7 @@ impl State {
         }
     }
 
-    fn replications_mut(&mut self) -> &mut Replications {
+    pub(super) fn replications_mut(&mut self) -> &mut Replications {
         Arc::make_mut(&mut self.tables.replications)
     }
 }

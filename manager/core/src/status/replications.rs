@@ -3,6 +3,7 @@
 use super::ClusterView;
 use crate::planner::draft::Draft;
 use crate::planner::replications::failover::{self, Obstacle};
+use crate::planner::replications::leases;
 use crate::planner::replications::{self, Decision, moves};
 use crate::state::lookup::{node_name, service_name};
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
@@ -397,14 +398,24 @@ fn of_fencing(draft: &Draft<'_>, group: &VolumeGroup, policy: StandbyPolicy) -> 
         return Some(problem(ProblemKind::Standby, group, summary));
     }
 
-    let service = failover::writer_without_lease(draft, group)?;
-    let command = format!("skep service update --at-most-one {service}");
-    let summary = format!(
-        "{name} cannot fail over automatically: {}",
-        Obstacle::NoLease { service }
-    );
-    Some(Problem {
-        command,
-        ..problem(ProblemKind::Standby, group, summary)
-    })
+    let state = draft.state;
+    if !leases::has_enough_managers(state) {
+        let summary = format!(
+            "{name} fails over only by command, because {}: add some, or set `failover: manual`",
+            Obstacle::FewManagers
+        );
+        return Some(Problem {
+            command: "skep node promote --help".to_owned(),
+            ..problem(ProblemKind::Standby, group, summary)
+        });
+    }
+
+    if leases::confirmed(state, group).is_some() {
+        return None;
+    }
+    let obstacle = Obstacle::NoLease {
+        home: node_name(state, group.home),
+    };
+    let summary = format!("{name} cannot fail over automatically yet: {obstacle}");
+    Some(problem(ProblemKind::Standby, group, summary))
 }

@@ -2,6 +2,7 @@
 
 use super::{ClusterView, replications};
 use crate::planner::anonymous_volumes;
+use crate::planner::replications::leases;
 use crate::state::State;
 use crate::state::homes::{self, TaskVolume, Tie};
 use common::formats::units::display_bytes;
@@ -91,6 +92,9 @@ fn location(
     if let Some(remark) = replications::remark(view, name) {
         place += &format!("; {remark}");
     }
+    if asks_for_automatic_failover(state, service, volume) && !leases::has_enough_managers(state) {
+        place += "; with fewer than three managers, it fails over only by command";
+    }
     if let Some(snapshot) = state.backups().snapshots_of(name).next() {
         place += &format!("; last backup {}", rfc3339(snapshot.time));
     }
@@ -116,6 +120,22 @@ fn location(
         home,
         explanation,
     })
+}
+
+/// This does not ask the volume's group, because a plan also shows volumes that have none yet.
+fn asks_for_automatic_failover(state: &State, service: &Service, volume: &TaskVolume<'_>) -> bool {
+    let of_spec = service
+        .spec
+        .task
+        .standby_policies
+        .get(volume.source.text)
+        .copied();
+    let of_volume = state.volume(&volume.name).and_then(|it| it.standby);
+
+    of_spec
+        .or(of_volume)
+        .or(state.standby_default())
+        .is_some_and(|it| it.is_automatic())
 }
 
 /// Returns a remark on what the home means for a service with several tasks.

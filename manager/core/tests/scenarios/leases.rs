@@ -1,6 +1,7 @@
 //! Leases for at-most-one tasks: when the leader grants them, and until when they are valid.
 
 use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeSpec, NodeState, Role};
+use common::task::lease::LEASE;
 use common::{IdGen, NodeId, Stamp, Timestamp, Version, WallTime};
 use manager_core::leader::{
     AgentCommand, Disconnect, Heartbeat, Hello, Input, Leader, Output, SessionId,
@@ -98,12 +99,12 @@ fn a_lease_needs_a_recent_quorum() {
     assert!(granted(&mut leader, 3_000, 2_000));
     assert!(!granted(&mut leader, 3_001, 2_000));
     assert_eq!(
-        leader.reported().leases_expire_at(NODE),
+        leader.reported().leases_expire_at(NODE, LEASE),
         Timestamp(3_000 + 12_000)
     );
     // Previous leaders may have granted a lease to any node until this leader took over.
     assert_eq!(
-        leader.reported().leases_expire_at(NodeId(9)),
+        leader.reported().leases_expire_at(NodeId(9), LEASE),
         Timestamp(1_000 + 12_000)
     );
 }
@@ -148,7 +149,7 @@ fn a_node_that_goes_down_gets_no_lease() {
         "while the node is down"
     );
     assert_eq!(
-        leader.reported().leases_expire_at(NODE),
+        leader.reported().leases_expire_at(NODE, LEASE),
         Timestamp(2_000 + 12_000)
     );
 }

@@ -23,7 +23,16 @@ fn output_after(service: &str, commands: &str) -> String {
 const MOVED: &str = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan
     b installed\nvolumes b data\nsettle";
 const WITH_STANDBY: &str = "standby data manual\nplan\nb synced\nplan";
-const WITH_AUTOMATIC_FAILOVER: &str = "standby data auto\nplan\nb synced\nplan";
+const WITH_FEW_MANAGERS: &str = "standby data auto\nplan\nb synced\nplan";
+const THREE_MANAGERS: &str = "node x role=manager\nnode y role=manager\nnode z role=manager\nplan";
+
+/// Plays the commands with a standby on `b` that can take over by itself.
+fn with_automatic_failover(commands: &str) -> String {
+    replications_after(
+        "",
+        &format!("{WITH_FEW_MANAGERS}\n{THREE_MANAGERS}\na confirms\nplan\n{commands}"),
+    )
+}
 
 #[test]
 fn the_copy_of_a_move_can_take_over_from_a_source_that_dies() {
@@ -78,14 +87,32 @@ fn a_standby_goes_on_until_that_of_a_grown_group_has_taken_over() {
 }
 
 #[test]
-fn removing_the_home_starts_no_failover_for_a_writer_without_a_lease() {
-    let removed = format!("{WITH_AUTOMATIC_FAILOVER}\ndown a\nremove-node a\nplan\nadvance 3m");
+fn an_automatic_failover_needs_three_managers_and_a_confirmed_lease() {
+    let home_dies = "down a\nplan\nadvance 3m";
+    let after =
+        |commands| replications_after("", &format!("{WITH_FEW_MANAGERS}\n{commands}\n{home_dies}"));
 
-    assert_eq!(replications_after("", &removed), "data on b: Standby");
+    assert_eq!(after("a confirms\nplan"), "data on b: Standby");
+    assert_eq!(after(THREE_MANAGERS), "data on b: Standby");
     assert_eq!(
-        replications_after("at-most-one", &removed),
+        with_automatic_failover(home_dies),
         "data on b: Promoting(Policy)"
     );
+}
+
+#[test]
+fn the_confirmation_of_an_earlier_lease_does_not_count() {
+    let commands = "standby data reset\nstandby data manual\nplan\nstandby data auto\nplan
+        down a\nplan\nadvance 3m";
+    assert_eq!(with_automatic_failover(commands), "data on b: Standby");
+}
+
+#[test]
+fn the_lease_of_a_removed_home_is_still_waited_for() {
+    let after =
+        |time| with_automatic_failover(&format!("down a\nremove-node a\nplan\nadvance {time}"));
+    assert_eq!(after("1m"), "data on b: Standby");
+    assert_eq!(after("3m"), "data on b: Promoting(Policy)");
 }
 
 /// The previous standby can never sync again, and may have newer data than the machine.

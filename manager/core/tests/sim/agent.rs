@@ -25,6 +25,7 @@ use agent_core::start_check::StartCheck;
 use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
 use common::node::overload::Overload;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
+use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationOrder;
 use common::{NodeId, TaskId, Timestamp};
 use manager_core::leader::{AgentCommand, Digests, Disconnect, Heartbeat, Input, SessionId};
@@ -101,6 +102,7 @@ pub(crate) struct Agent {
     inspected_paths: BTreeSet<String>,
     /// `crate::lives` carries them out.
     pub(crate) replications: Vec<ReplicationOrder>,
+    pub(crate) home: HomeReport,
     is_leaving: bool,
     /// Nodes that do not respond to this one.
     unresponsive_since: BTreeMap<NodeId, u64>,
@@ -111,6 +113,7 @@ struct Session {
     id: SessionId,
     /// When the leader last replied to a heartbeat.
     replied: u64,
+    sent_home: HomeReport,
     /// Reports without an acknowledgement, by message number.
     unacknowledged: BTreeMap<u64, Vec<TaskReport>>,
 }
@@ -136,6 +139,7 @@ impl Agent {
             listed: None,
             inspected_paths: BTreeSet::new(),
             replications: Vec::new(),
+            home: HomeReport::default(),
             is_leaving: false,
             unresponsive_since: BTreeMap::new(),
         }
@@ -391,6 +395,7 @@ fn connect(world: &mut World, node: NodeId) {
     agent.session = Some(Session {
         id,
         replied,
+        sent_home: HomeReport::default(),
         unacknowledged,
     });
     agent.offline.leader_answered();
@@ -511,6 +516,13 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             watch::report_images(world, node);
         }
         AgentCommand::Replications(orders) => agent.replications = orders,
+        AgentCommand::LeaseVersion(version) => {
+            world
+                .machine_mut(node)
+                .watchdog
+                .leases
+                .set_assigned_version(version);
+        }
         AgentCommand::InspectPaths(paths) => {
             agent.inspected_paths = paths;
             report_paths(world, node);
@@ -542,6 +554,9 @@ fn report_paths(world: &mut World, node: NodeId) {
 fn granted(world: &mut World, node: NodeId, sent: u64) {
     watchdog::granted(world, node, sent);
     update_lease(world, node);
+
+    let machine = world.machine_mut(node);
+    machine.agent.home.lease_version = machine.watchdog.leases.applied_version();
 }
 
 /// The node is no longer a member. The agent removes all containers.
@@ -559,7 +574,25 @@ fn leave(world: &mut World, node: NodeId) {
     offline::assign(world, node, AssignmentSet::Complete(Vec::new()));
 }
 
+fn report_home(world: &mut World, node: NodeId) {
+    let agent = &mut world.machine_mut(node).agent;
+    let Some(session) = agent
+        .session
+        .as_mut()
+        .filter(|it| it.sent_home != agent.home)
+    else {
+        return;
+    };
+    session.sent_home.clone_from(&agent.home);
+
+    let session = session.id;
+    let report = agent.home.clone();
+    world.send_to_leader(node, session, Input::Home { session, report });
+}
+
 fn report(world: &mut World, node: NodeId) {
+    report_home(world, node);
+
     let agent = &mut world.machine_mut(node).agent;
     let Some(session) = &mut agent.session else {
         return;

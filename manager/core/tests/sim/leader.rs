@@ -116,6 +116,7 @@ impl LeaderProcess {
             | Input::Replications { .. }
             | Input::FirewallProblems { .. }
             | Input::OtherWriters { .. }
+            | Input::Home { .. }
             | Input::Loads { .. }
             | Input::Traffic { .. }
             | Input::Described { .. }

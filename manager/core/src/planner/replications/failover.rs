@@ -1,7 +1,7 @@
 //! A failover makes a standby the home. It loses what was written after the standby's last point.
 
 use super::target::{self, Unsuitable};
-use super::{Decision, is_up, push};
+use super::{Decision, is_up, leases, push};
 use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
 use crate::planner::eviction::RECONNECT_WAIT;
@@ -16,7 +16,7 @@ use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{PathState, VolumeName};
-use common::{Name, Timestamp};
+use common::{Name, NodeId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -28,8 +28,12 @@ const REJOIN_LIMIT: Duration = Duration::from_secs(120);
 /// Why a failover does not start by itself, although the policy asks for it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
-    #[error("{service} is not at-most-one, so it may go on writing on a node that is only cut off")]
-    NoLease { service: Name },
+    #[error("the cluster has fewer than three managers")]
+    FewManagers,
+    #[error("{home} has not confirmed that it stops its tasks when it is cut off")]
+    NoLease { home: String },
+    #[error("the migration {service} may still run")]
+    Migration { service: Name },
     #[error("no standby is complete and on a node that is up")]
     NoStandby,
     #[error(
@@ -109,14 +113,6 @@ pub(crate) fn has_followed_deletion(
         && copies.any(|it| it.reason == KeptReason::Emptied && it.version == standby.version)
 }
 
-/// Returns a service whose tasks would prevent an automatic failover. A job does so only while it
-/// runs.
-pub(crate) fn writer_without_lease(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Name> {
-    let mut writers = group.writers.iter().filter_map(|it| draft.service(*it));
-    let found = writers.find(|it| !it.spec.task.at_most_one && !it.spec.mode.is_job());
-    found.map(|it| it.spec.name.clone())
-}
-
 /// Returns when an automatic failover starts and to which standby, if the home stays down.
 pub(crate) fn plan_automatic<'a>(
     draft: &Draft<'a>,
@@ -126,31 +122,37 @@ pub(crate) fn plan_automatic<'a>(
 ) -> Result<(Timestamp, &'a Replication), Obstacle> {
     let state = draft.state;
 
-    // The tasks of a removed node count as ended, although they may still run.
-    if let Some(service) = writer_without_lease(draft, group) {
-        return Err(Obstacle::NoLease { service });
+    let lease = leases::confirmed(state, group);
+    if lease.is_none() && !leases::has_enough_managers(state) {
+        return Err(Obstacle::FewManagers);
     }
+
+    let standby = choose_standby(draft, group, policy, down_since)?;
+    check_no_migration(state, group)?;
+
+    let Some(lease) = lease else {
+        let home = state.holder_name(group.name(), group.home);
+        return Err(Obstacle::NoLease { home });
+    };
 
     // After an election, the home may not have found the new leader yet.
     let due_at = (down_since + policy.failover_after)
         .max(draft.reported.leader_since + RECONNECT_WAIT)
-        .max(draft.reported.leases_expire_at(group.home));
+        .max(draft.reported.leases_expire_at(group.home, lease));
+    Ok((due_at, standby))
+}
 
-    for task in volume_groups::tasks_using(state, group.home, &group.volumes) {
-        let mounts = volume_groups::tied_mounts(state, task, &group.volumes);
-        if !mounts.iter().any(|it| it.source.is_writable) {
-            continue;
-        }
+/// A migration has no lease, and the standby may have half of it.
+fn check_no_migration(state: &State, group: &VolumeGroup) -> Result<(), Obstacle> {
+    let tasks = volume_groups::tasks_using(state, group.home, &group.volumes);
+    let mut services = tasks.filter_map(|it| state.service(it.service));
 
-        if let Some(service) = draft.service(task.service)
-            && !has_lease(draft, task)
-        {
-            let service = service.spec.name.clone();
-            return Err(Obstacle::NoLease { service });
-        }
+    match services.find(|it| it.spec.is_update_hook()) {
+        Some(migration) => Err(Obstacle::Migration {
+            service: migration.spec.name.clone(),
+        }),
+        None => Ok(()),
     }
-
-    Ok((due_at, choose_standby(draft, group, policy, down_since)?))
 }
 
 /// Returns the standby that may take over without a question.
@@ -202,7 +204,13 @@ pub(super) fn start_if_due(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option
             None
         }
         Err(Obstacle::Unsuitable { .. }) => Some(draft.now.at + OBSTACLE_CHECK_EVERY),
-        Err(Obstacle::NoLease { .. } | Obstacle::NoStandby | Obstacle::TooOld { .. }) => None,
+        Err(
+            Obstacle::FewManagers
+            | Obstacle::Migration { .. }
+            | Obstacle::NoLease { .. }
+            | Obstacle::NoStandby
+            | Obstacle::TooOld { .. },
+        ) => None,
     }
 }
 
@@ -285,8 +293,8 @@ fn while_fencing(draft: &Draft<'_>, replication: &Replication, initiator: Initia
 
     for home in homes {
         for task in volume_groups::tasks_using(state, home, volumes) {
-            // Nothing can stop this task. It only reads, or a user has accepted that.
-            if !is_up(draft, home) && !has_lease(draft, task) {
+            // This task only reads, its data lease has expired, or a user has accepted the risk.
+            if !is_up(draft, home) && !is_at_most_one(draft, task) {
                 continue;
             }
 
@@ -305,7 +313,16 @@ fn while_fencing(draft: &Draft<'_>, replication: &Replication, initiator: Initia
     Decision::Continue(ReplicationStep::Promoting(initiator))
 }
 
-/// Whether the task's node stops it when it loses contact with the managers.
-pub(crate) fn has_lease(draft: &Draft<'_>, task: &Task) -> bool {
+/// Whether a task on a node that is down may still run after a failover by hand. That does not
+/// wait for a data lease, which can last for hours.
+pub(crate) fn may_outlast_failover(draft: &Draft<'_>, task: &Task, node: NodeId) -> bool {
+    let lease = draft.state.confirmed_lease(task);
+    let has_expired =
+        lease.is_some_and(|it| draft.reported.leases_expire_at(node, it) <= draft.now.at);
+
+    !has_expired && !is_at_most_one(draft, task)
+}
+
+fn is_at_most_one(draft: &Draft<'_>, task: &Task) -> bool {
     draft.spec(task).is_some_and(|it| it.at_most_one)
 }

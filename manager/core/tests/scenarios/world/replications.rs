@@ -8,6 +8,7 @@
 //! standby data manual      also: auto, off, and reset, which removes the policy
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
+//! a confirms               the node enforces the data leases that were ordered last
 //! b old-image              the node connects, and remembers no milestone
 //! a docker-run data        a container outside the cluster writes to the volume
 //! kept                     prints the kept copies, and whether they expire
@@ -19,6 +20,7 @@
 
 use super::World;
 use common::ReplicationId;
+use common::volume::home_report::HomeReport;
 use common::volume::replication::{
     Installation, Loss, PointTime, ReplicationFailure, ReplicationReport, Rescued,
 };
@@ -63,6 +65,7 @@ impl World {
                 self.reported.set_missed_milestones(&self.state, node, None);
                 self.planner.on_volumes_reported(node);
             }
+            [node, "confirms"] => self.report_home(node, HomeReport::default()),
             [node, "installed"] => self.report_installations(node),
             [node, "docker-run", volume] => self.report_other_writer(node, volume),
             ["use-kept"] => {
@@ -129,6 +132,18 @@ impl World {
             (it.id, report)
         });
         self.send_reports(node, reports.collect());
+    }
+
+    fn report_home(&mut self, node: &str, mut report: HomeReport) {
+        let node = self.node(node).id;
+        report.lease_version = self
+            .state
+            .data_leases(node)
+            .map(|it| it.version)
+            .unwrap_or_default();
+
+        self.reported.set_home(node, report);
+        self.planner.on_replications_reported();
     }
 
     fn report_installations(&mut self, node: &str) {

@@ -38,7 +38,7 @@ impl File {
             has_uploads: random.below(4) == 0,
             has_migration: random.below(4) == 0,
             standbys: [0, 1, 1, 2][random.below(4) as usize],
-            failover: if random.below(3) == 0 {
+            failover: if random.below(2) == 0 {
                 FailoverMode::Auto
             } else {
                 FailoverMode::Manual
@@ -90,11 +90,12 @@ impl File {
             copies: self.standbys,
             every: Duration::from_secs(4),
             failover: self.failover,
-            failover_after: Duration::from_secs(1),
+            // Some deployments make the lease longer, and some shorter.
+            failover_after: Duration::from_secs(if self.version % 3 == 2 { 25 } else { 1 }),
             ..StandbyPolicy::default()
         };
         let mut database = task("db:1");
-        database.at_most_one = self.failover == FailoverMode::Auto;
+
         database
             .standby_policies
             .insert(self.rows.to_owned(), policy);

@@ -176,6 +176,8 @@ impl Life {
         }
 
         life.recover();
+        life.run_for(15);
+        life.check_leases_are_needed();
         life.check_writes();
         life
     }

@@ -137,6 +137,7 @@ impl Life {
             if round >= 3 {
                 self.check_failovers_begin();
             }
+
             if !self.world.violations.is_empty()
                 || self.stalled_services().is_some_and(|it| it.is_empty())
             {
@@ -163,7 +164,9 @@ impl Life {
                 let is_job = state
                     .service(task.service)
                     .is_none_or(|it| it.spec.mode.is_job());
-                task.is_live() && !is_job && !self.world.at_most_one.contains_key(id)
+                let mut stored = self.world.machine(survivor).stored_tasks.iter();
+                let has_lease = stored.any(|it| it.task == *id && it.lease_length().is_some());
+                task.is_live() && !is_job && !has_lease
             })
         };
         let running = self.world.machine(survivor).engine.running();
@@ -183,6 +186,23 @@ impl Life {
         {
             let detail = format!("{survivor} has not restarted {task}");
             self.world.report_violation(Rule::Replicas, detail);
+        }
+    }
+
+    /// With fewer than three managers, a lease would only be another way to lose the database.
+    pub(super) fn check_leases_are_needed(&mut self) {
+        let connected = self
+            .world
+            .machines
+            .values()
+            .filter(|it| it.frozen.is_none() && it.agent.session().is_some());
+        let mut tasks = connected.flat_map(|it| &it.stored_tasks);
+
+        if self.world.managers.len() < 3
+            && let Some(task) = tasks.find(|it| it.lease_length().is_some())
+        {
+            let detail = format!("{} has a lease, although nothing can fail over", task.task);
+            self.world.report_violation(Rule::StopsOnlyUnneeded, detail);
         }
     }
 

@@ -89,7 +89,10 @@ pub(super) fn generate(seed: u64) -> Vec<Step> {
         let position = choose(random, &[0, 0, steps.len()]);
         steps.insert(
             position,
-            Step::Join(choose(random, &[Role::Manager, Role::Worker])),
+            Step::Join(choose(
+                random,
+                &[Role::Manager, Role::Manager, Role::Worker],
+            )),
         );
     }
     steps.extend([Step::Wait { seconds: 10 }, Step::BackUp, Step::SaveImages]);

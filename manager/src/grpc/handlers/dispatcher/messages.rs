@@ -106,7 +106,10 @@ pub(super) fn read(
             session,
             writers: writers::read_list(list),
         },
-        Of::Home(_) => return Ok(None),
+        Of::Home(report) => Input::Home {
+            session,
+            report: report.try_into()?,
+        },
         Of::Answer(answer) => return Ok(Some(Message::Answer(answer))),
         Of::Loads(v1::Loads { node, tasks }) => {
             let read_task = |(id, load): (u64, v1::Load)| Ok((TaskId(id), load.try_into()?));
@@ -205,6 +208,7 @@ pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::Manage
         AgentCommand::InspectPaths(paths) => Of::InspectPaths(v1::StringList {
             words: paths.into_iter().collect(),
         }),
+        AgentCommand::LeaseVersion(version) => Of::LeaseVersion(version.0),
         AgentCommand::StatusesCommitted(number) => Of::TaskReportsCommitted(number),
         AgentCommand::Membership(membership) => Of::Membership(write_membership(&membership)),
         AgentCommand::ScaledServices(services) => Of::ScaledServices((&services).into()),

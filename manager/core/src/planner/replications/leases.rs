@@ -1,0 +1,93 @@
+//! Gives the writers of a volume a lease while a standby could take over by itself, and only then.
+//! [`crate::state::data_leases`] explains the records.
+
+use super::{is_up, push};
+use crate::planner::draft::Draft;
+use crate::state::State;
+use crate::state::data_leases::LeaseLengths;
+use crate::state::replications::ReplicationChange;
+use crate::state::volume_groups::VolumeGroup;
+use common::NodeId;
+use common::node::Role;
+use common::volume::replication::{Replication, ReplicationStep};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// With fewer, the loss of one manager would end all leases, and nothing could fail over.
+const MANAGERS_MIN: usize = 3;
+
+pub(crate) fn has_enough_managers(state: &State) -> bool {
+    state
+        .nodes()
+        .filter(|it| it.spec.role == Role::Manager)
+        .count()
+        >= MANAGERS_MIN
+}
+
+/// Returns the lease after which all writers of the group have stopped, if they have one.
+pub(crate) fn confirmed(state: &State, group: &VolumeGroup) -> Option<Duration> {
+    let confirmed = &state.data_leases(group.home)?.confirmed;
+
+    let mut longest = Duration::ZERO;
+    for volume in &group.volumes {
+        longest = longest.max(*confirmed.get(volume)?);
+    }
+    Some(longest)
+}
+
+pub(super) fn reconcile(draft: &mut Draft<'_>, groups: &[VolumeGroup]) {
+    let state = draft.state;
+
+    let with_record = state.tables().replications.leases.keys();
+    let mut wanted: BTreeMap<NodeId, LeaseLengths> =
+        with_record.map(|it| (*it, LeaseLengths::new())).collect();
+    for group in groups {
+        if let Some(length) = wanted_length(state, group) {
+            let lengths = group.volumes.iter().map(|it| (it.clone(), length));
+            wanted.entry(group.home).or_default().extend(lengths);
+        }
+    }
+
+    for (node, lengths) in wanted {
+        // A home that is down gets no orders, and its failover needs the lease that it has.
+        let is_frozen = !is_up(draft, node) && groups.iter().any(|it| it.home == node);
+        if !is_frozen && let Some(change) = next_change(draft, node, lengths) {
+            push(draft, change);
+        }
+    }
+}
+
+fn wanted_length(state: &State, group: &VolumeGroup) -> Option<Duration> {
+    let (policy, _) = group.standby_policy(state)?;
+
+    // A standby still counts while it becomes the home, because that may be aborted.
+    let is_standby = |it: &Replication| {
+        it.standby.is_some() && it.kept.is_none() && it.step != ReplicationStep::Removing
+    };
+    let can_fail_over = policy.is_automatic()
+        && group.anchors.is_empty()
+        && group.replications(state).any(is_standby)
+        && has_enough_managers(state);
+
+    can_fail_over.then(|| policy.lease_length())
+}
+
+fn next_change(
+    draft: &Draft<'_>,
+    node: NodeId,
+    lengths: LeaseLengths,
+) -> Option<ReplicationChange> {
+    let is_member = draft.state.node(node).is_some();
+    let current = draft
+        .state
+        .data_leases(node)
+        .filter(|it| is_member && it.ordered == lengths);
+    let Some(leases) = current else {
+        return Some(ReplicationChange::OrderLeases { node, lengths });
+    };
+
+    let version = leases.version;
+    let is_news =
+        leases.confirmed != leases.ordered && draft.reported.lease_version(node) == Some(version);
+    is_news.then_some(ReplicationChange::ConfirmLeases { node, version })
+}
