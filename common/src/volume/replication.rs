@@ -24,6 +24,8 @@ pub struct Replication {
     pub source: NodeId,
     pub target: NodeId,
     pub standby: Option<StandbyPolicy>,
+    /// The standby lacked more than `max_loss` when its home was last seen with a writer.
+    pub is_behind: bool,
     pub restore: Option<Restore>,
     /// It is set from the step `Kept` on.
     pub kept: Option<Kept>,

@@ -26,7 +26,7 @@ pub struct StandbyPolicy {
     /// How long the home must be down before an automatic failover. A reboot loses nothing, and a
     /// failover does.
     pub failover_after: Duration,
-    /// An automatic failover loses at most the changes of this time. See [`Self::loss_limit`].
+    /// No standby takes over by itself that was further behind. See [`Self::loss_limit`].
     pub max_loss: Option<Duration>,
 }
 

@@ -5,6 +5,7 @@
 //! that stops tasks forbids every node to them, and the eviction and the scheduler do the rest.
 
 pub(crate) mod failover;
+mod lag;
 pub(crate) mod leases;
 pub(crate) mod moves;
 pub(crate) mod removal;
@@ -164,6 +165,7 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
 
     for group in groups.iter().filter(|it| it.changing_home(state).is_none()) {
         if is_up(draft, group.home) {
+            times.extend(lag::record(draft, group));
             times.extend(standbys::reconcile(draft, group));
         } else {
             times.extend(failover::start_if_due(draft, group));

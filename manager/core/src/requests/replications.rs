@@ -209,8 +209,8 @@ pub fn fail_over_for_rejoin(draft: &Draft<'_>, node: NodeId) -> Vec<Change> {
 
     let start = |group: &VolumeGroup| {
         let (policy, _) = group.standby_policy(draft.state)?;
-        let down_since = failover::down_since(draft, group)?;
-        let standby = failover::choose_standby(draft, group, policy, down_since).ok()?;
+        failover::down_since(draft, group)?;
+        let standby = failover::choose_standby(draft, group, policy).ok()?;
         Some(ReplicationChange::step(
             standby,
             ReplicationStep::Fencing(Initiator::Rejoin),

@@ -475,6 +475,7 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
         | ReplicationChange::KeepInPlace { .. }
         | ReplicationChange::StartRescue { .. }
         | ReplicationChange::Drop { .. }
+        | ReplicationChange::SetBehind { .. }
         | ReplicationChange::OrderLeases { .. }
         | ReplicationChange::ConfirmLeases { .. }
         | ReplicationChange::RequestDrain(_) => return None,

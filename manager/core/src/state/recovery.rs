@@ -200,6 +200,7 @@ impl State {
             standby: None,
             restore: None,
             kept: Some(self.kept_now(id, KeptReason::Recovered, node)),
+            is_behind: false,
             is_set_aside: false,
             rescue: None,
             step: ReplicationStep::Kept,

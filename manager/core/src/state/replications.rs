@@ -118,6 +118,11 @@ pub enum ReplicationChange {
     RequestDrain(NodeId),
     /// The node is not drained, because it has got other data meanwhile.
     GiveUpDrain(NodeId),
+    /// A standby has exceeded its `max_loss`, or has caught up.
+    SetBehind {
+        id: ReplicationId,
+        is_behind: bool,
+    },
     /// Replaces the leases for all volumes of the node.
     OrderLeases {
         node: NodeId,
@@ -301,6 +306,7 @@ impl State {
                     standby: *standby,
                     restore: None,
                     kept: None,
+                    is_behind: false,
                     is_set_aside: false,
                     rescue: None,
                     step,
@@ -328,6 +334,10 @@ impl State {
                 if policy.copies == 0 {
                     standby.version = version;
                 }
+            }
+            ReplicationChange::SetBehind { id, is_behind } => {
+                let found = self.replications_mut().by_id.get_mut(id);
+                found.ok_or(Conflict::Outdated)?.is_behind = *is_behind;
             }
             ReplicationChange::Keep { id, base, reason } => {
                 let standby = self.replication_at(*id, *base)?;
@@ -454,6 +464,7 @@ impl State {
             standby: None,
             restore: Some(restore.clone()),
             kept: None,
+            is_behind: false,
             is_set_aside: false,
             rescue: None,
             step,

@@ -374,7 +374,9 @@ fn of_standby(
 
     let summary = match age {
         _ if !draft.state.is_up(standby.target) => format!("{subject} is down"),
-        Some(age) if age > limit => format!("{subject} is {} old", display_age(age).to_lowercase()),
+        Some(age) if age > limit || standby.is_behind => {
+            format!("{subject} is {} old", display_age(age).to_lowercase())
+        }
         _ if has_failed => format!("{subject} cannot be brought up to date"),
         Some(_) | None => return None,
     };

@@ -115,6 +115,22 @@ fn the_lease_of_a_removed_home_is_still_waited_for() {
     assert_eq!(after("3m"), "data on b: Promoting(Policy)");
 }
 
+#[test]
+fn only_time_with_a_writer_puts_a_standby_behind() {
+    let after =
+        |commands| with_automatic_failover(&format!("{commands}\nplan\ndown a\nplan\nadvance 1h"));
+
+    assert_eq!(after("advance 12m"), "data on b: Standby");
+    assert_eq!(
+        after("advance 12m\nplan\nb synced"),
+        "data on b: Promoting(Policy)"
+    );
+    assert_eq!(
+        after("update db replicas=0\nsettle\nadvance 12m"),
+        "data on b: Promoting(Policy)"
+    );
+}
+
 /// The previous standby can never sync again, and may have newer data than the machine.
 #[test]
 fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {

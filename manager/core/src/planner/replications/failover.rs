@@ -36,12 +36,8 @@ pub(crate) enum Obstacle {
     Migration { service: Name },
     #[error("no standby is complete and on a node that is up")]
     NoStandby,
-    #[error(
-        "it would lose the changes of {}, and the limit is {}",
-        display_duration(*loss),
-        display_duration(*limit)
-    )]
-    TooOld { loss: Duration, limit: Duration },
+    #[error("the standby was more than {} behind", display_duration(*limit))]
+    TooOld { limit: Duration },
     #[error("{node} {cause}")]
     Unsuitable { node: String, cause: Unsuitable },
 }
@@ -127,7 +123,7 @@ pub(crate) fn plan_automatic<'a>(
         return Err(Obstacle::FewManagers);
     }
 
-    let standby = choose_standby(draft, group, policy, down_since)?;
+    let standby = choose_standby(draft, group, policy)?;
     check_no_migration(state, group)?;
 
     let Some(lease) = lease else {
@@ -160,28 +156,27 @@ pub(crate) fn choose_standby<'a>(
     draft: &Draft<'a>,
     group: &VolumeGroup,
     policy: StandbyPolicy,
-    down_since: Timestamp,
 ) -> Result<&'a Replication, Obstacle> {
-    let mut obstacle = Obstacle::NoStandby;
+    let mut obstacle = None;
     let mut candidates = candidates(draft, group);
-    candidates.retain(|it| group.is_copied_by(it.replication));
+    candidates.retain(|it| it.replication.kept.is_none() && group.is_copied_by(it.replication));
 
-    for Candidate { replication, point } in candidates {
-        let loss = Duration::from_secs(point.age_at(down_since).as_secs());
-        let limit = policy.loss_limit();
-        if loss > limit {
-            return Err(Obstacle::TooOld { loss, limit });
+    for Candidate { replication, .. } in candidates {
+        if replication.is_behind {
+            let limit = policy.loss_limit();
+            obstacle.get_or_insert(Obstacle::TooOld { limit });
+            continue;
         }
 
         match target::check_can_run(draft, group, replication.target) {
             Ok(()) => return Ok(replication),
             Err(cause) => {
                 let node = node_name(draft.state, replication.target);
-                obstacle = Obstacle::Unsuitable { node, cause };
+                obstacle = Some(Obstacle::Unsuitable { node, cause });
             }
         }
     }
-    Err(obstacle)
+    Err(obstacle.unwrap_or(Obstacle::NoStandby))
 }
 
 /// Starts an automatic failover of a group whose home is down. Returns when to check again.

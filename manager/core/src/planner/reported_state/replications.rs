@@ -17,6 +17,9 @@ const REPORT_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Point {
     pub(crate) wall: WallTime,
+    /// The target has restarted since. So this is the time of the last change, and there may have
+    /// been later syncs without changes.
+    pub(crate) is_from_disk: bool,
     received_at: Timestamp,
     age_then: Duration,
 }
@@ -32,6 +35,7 @@ impl Point {
 
         Point {
             wall: WallTime(now.wall.0.saturating_sub(millis(age))),
+            is_from_disk: point.age.is_none(),
             received_at: now.at,
             age_then: age,
         }

@@ -1,0 +1,72 @@
+//! Records which standbys are too far behind for an automatic failover.
+//!
+//! The age of a standby says little once its home is down. After a blackout of an hour, it is an
+//! hour old, although it lacks only seconds. And a sync without changes leaves no trace on its
+//! disk. So the leader judges it while the home can write, and trusts that record afterwards.
+
+use super::push;
+use crate::planner::draft::Draft;
+use crate::state::replications::ReplicationChange;
+use crate::state::volume_groups::{self, VolumeGroup};
+use common::Timestamp;
+use common::task::TaskState;
+use common::volume::replication::Replication;
+use std::time::Duration;
+
+/// A home that has connected to a new leader causes no plan of this stage by itself.
+const RECHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// Call this while the home is up. Returns when to check again.
+pub(super) fn record(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+    let state = draft.state;
+    let (policy, _) = group.standby_policy(state)?;
+    let mut times = Vec::new();
+
+    for standby in group.standbys(state) {
+        let time_left = policy.loss_limit().saturating_sub(lag(draft, standby));
+        let point = draft.reported.replication_point(standby.id);
+
+        let is_behind = if !time_left.is_zero() {
+            times.push(draft.now.at + time_left);
+            standby.is_behind && point.is_none_or(|it| it.is_from_disk)
+        } else if draft.reported.is_up_to_date(group.home) {
+            standby.is_behind || can_write(draft, group)
+        } else {
+            times.push(draft.now.at + RECHECK_EVERY);
+            standby.is_behind
+        };
+
+        if is_behind != standby.is_behind {
+            let id = standby.id;
+            push(draft, ReplicationChange::SetBehind { id, is_behind });
+        }
+    }
+    times.into_iter().min()
+}
+
+/// Returns for how long the standby is known to have had no sync.
+fn lag(draft: &Draft<'_>, standby: &Replication) -> Duration {
+    let now = draft.now.at;
+    let observed_for = now.since(draft.reported.leader_since);
+
+    match (
+        draft.reported.replication_point(standby.id),
+        draft.node(standby.target),
+    ) {
+        (Some(point), _) if point.is_from_disk => point.age_at(now).min(observed_for),
+        (Some(point), _) => point.age_at(now),
+        (None, Some(node)) if node.status.state.is_down() => {
+            now.since(node.status.since.at).max(observed_for)
+        }
+        (None, _) => now.since(standby.since.at).min(observed_for),
+    }
+}
+
+fn can_write(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
+    let state = draft.state;
+
+    volume_groups::tasks_using(state, group.home, &group.volumes)
+        .filter(|it| it.status.state == TaskState::Running)
+        .flat_map(|it| volume_groups::tied_mounts(state, it, &group.volumes))
+        .any(|it| it.source.is_writable)
+}
