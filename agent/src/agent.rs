@@ -125,7 +125,7 @@ pub fn start<C: ContainerEngine>(
             data_dir: config.data_dir.clone(),
             run_dir: run_dir.clone(),
         };
-        Replications::new(scope.clone(), context, replication_reports)
+        Replications::new(scope.clone(), context, replication_reports, home.clone())
     });
 
     let (status, offline_status) = watch::channel(None);

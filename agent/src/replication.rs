@@ -6,6 +6,7 @@
 //! A copy without an order is only reported ([`unlisted`]).
 
 mod backups;
+mod disks;
 mod source;
 mod target;
 mod unlisted;
@@ -20,6 +21,7 @@ use crate::transfer::Peers;
 use crate::waiting::send_if_new;
 use agent_core::container::ContainerId;
 use common::backup::BackupJob;
+use common::volume::home_report::HomeReport;
 use common::volume::replication::{ReplicationOrder, ReplicationReport};
 use common::volume::{VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, TaskId};
@@ -92,18 +94,23 @@ impl Replications {
         scope: Scope,
         context: Context,
         reports: watch::Sender<Reports>,
+        home: watch::Sender<HomeReport>,
     ) -> Replications {
         let listed = watch::Sender::default();
         let links = context.data_dir.join(runtime::command_line::COPY_LINKS);
         let search = unlisted::report(links, listed.subscribe(), reports.clone());
         scope.spawn_until_cancelled("unlisted copies", OnFailure::Log, search);
 
+        let to_send = watch::Sender::default();
+        let checks = disks::report(context.clone(), to_send.subscribe(), home);
+        scope.spawn_until_cancelled("disks", OnFailure::Log, checks);
+
         Replications {
             listed,
             scope,
             node: context.peers.credentials().current().node,
             context,
-            to_send: watch::Sender::default(),
+            to_send,
             to_receive: BTreeMap::new(),
             reports,
             installing: Arc::default(),

@@ -14,6 +14,12 @@ pub trait Pause {
         Ok(())
     }
 
+    /// Whether `prepare` has found a writer that runs. If not, nothing waits for the end of the
+    /// pause, which may therefore take as long as it needs.
+    fn has_writers(&self) -> bool {
+        true
+    }
+
     /// Returns once no writer runs and none is within a write. The writers should continue at the
     /// deadline even without a call of `thaw`, because a slow disk can block the caller.
     fn freeze(&mut self, deadline: Instant) -> Result<(), PauseError>;

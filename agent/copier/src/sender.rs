@@ -50,6 +50,7 @@ const SHORT_READ_TIME: Duration = Duration::from_millis(50);
 const FIRST_BUDGET_BYTES: u64 = 32 << 20;
 /// For less than this, the time to open files would distort the measured speed.
 const MEASURED_BYTES_MIN: u64 = 4 << 20;
+const SCAN_WITHOUT_WRITERS_LIMIT: Duration = Duration::from_secs(3_600);
 /// A queue that shrinks for hours must still get new points.
 const DELETION_LIMIT: Duration = Duration::from_secs(300);
 
@@ -348,7 +349,13 @@ impl<S: Read + Write> Sender<S> {
 
         pause.prepare()?;
         let started_at = Instant::now();
-        let deadline = started_at + self.options.max_pause;
+        let has_writers = pause.has_writers();
+        let deadline = started_at
+            + if has_writers {
+                self.options.max_pause
+            } else {
+                SCAN_WITHOUT_WRITERS_LIMIT
+            };
         let mut scanned = None;
         let held = pause::while_frozen(pause, deadline, || {
             let pass = Pass::Paused {
@@ -365,7 +372,9 @@ impl<S: Read + Write> Sender<S> {
                 ),
             );
         });
-        self.pauses.push(started_at.elapsed());
+        if has_writers {
+            self.pauses.push(started_at.elapsed());
+        }
         let held = held.and(pause.verify());
 
         // After such an error the mirror is wrong, and a failed pause must not hide that.

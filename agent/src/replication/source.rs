@@ -359,7 +359,10 @@ impl Connection {
     }
 }
 
-async fn locate(context: &Context, name: &VolumeName) -> Result<SourceVolume, SourceError> {
+pub(super) async fn locate(
+    context: &Context,
+    name: &VolumeName,
+) -> Result<SourceVolume, SourceError> {
     let path = if name.kind() == VolumeKind::Named {
         let found = Box::pin(context.docker.volume_path(name.as_str())).await?;
         found.ok_or_else(|| SourceError::Missing(name.clone()))?

@@ -68,9 +68,9 @@ pub struct Restore {
 }
 
 /// ```text
-/// move      (Standby)    -> Copying -> Stopping -> Finishing -> Removing
-/// failover   Standby     -> Fencing -> Promoting -------------> Removing
-/// restore    Downloading -> Fencing -> Promoting -------------> Removing
+/// move      (Standby)    -> Copying -> Stopping -> Finishing ---> Removing
+/// failover   Standby     -> Fencing -> (LastSync) -> Promoting -> Removing
+/// restore    Downloading -> Fencing -> Promoting ---------------> Removing
 /// ```
 ///
 /// The home changes with the last arrow. Before that, it has all its data.
@@ -88,6 +88,8 @@ pub enum ReplicationStep {
     Downloading,
     /// The leader waits until the tasks on the former home have stopped.
     Fencing(Initiator),
+    /// The target copies what is still readable on a disk that has failed.
+    LastSync(Initiator),
     /// The target puts the volumes in their places, as they were at its last point.
     Promoting(Initiator),
     /// The copy stays as it is. See [`super::kept`].
@@ -230,13 +232,16 @@ impl ReplicationStep {
         matches!(self, Self::Copying | Self::Stopping | Self::Finishing)
     }
 
-    /// Whether the copy gets changes from the source.
+    /// Whether the copy follows its source, and so must first keep what that has lost.
     pub fn syncs(self) -> bool {
         self == Self::Standby || self.is_move()
     }
 
     pub fn is_failover(self) -> bool {
-        matches!(self, Self::Fencing(_) | Self::Promoting(_))
+        matches!(
+            self,
+            Self::Fencing(_) | Self::LastSync(_) | Self::Promoting(_)
+        )
     }
 
     /// Whether the target is about to become the home.
@@ -282,6 +287,11 @@ impl Replication {
             Some(_) => format!("being restored on {target_name}"),
             None => format!("moving to {target_name}"),
         }
+    }
+
+    /// Whether a standby is about to replace its home, and no kept copy or snapshot.
+    pub fn is_standby_taking_over(&self) -> bool {
+        self.step.is_failover() && self.kept.is_none() && self.restore.is_none()
     }
 
     pub fn overlaps(&self, volumes: &BTreeSet<VolumeName>) -> bool {

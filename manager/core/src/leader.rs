@@ -332,7 +332,7 @@ impl Leader {
                     self.plan_due = true;
                 }
             }
-            Input::Home { session, report } => self.home_reported(session, report),
+            Input::Home { session, report } => self.home_reported(session, report, now),
             Input::FirewallProblems { session, problems } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.reported.set_firewall_problems(node, problems);
@@ -378,9 +378,9 @@ impl Leader {
         std::mem::take(&mut self.sessions.out)
     }
 
-    fn home_reported(&mut self, session: SessionId, report: HomeReport) {
+    fn home_reported(&mut self, session: SessionId, report: HomeReport, now: Stamp) {
         if let Some(node) = self.sessions.node(session) {
-            self.reported.set_home(node, report);
+            self.reported.set_home(&self.state, node, report, now.at);
             self.planner.on_replications_reported();
             self.plan_due = true;
         }

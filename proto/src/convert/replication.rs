@@ -5,7 +5,7 @@ use super::field::{Field, enums, same_messages};
 use crate::{limits, v1};
 use common::ReplicationId;
 use common::volume::VolumeName;
-use common::volume::home_report::HomeReport;
+use common::volume::home_report::{DiskFailure, HomeReport};
 use common::volume::replication::{
     CopyProgress, Installation, Loss, PointTime, ReplicatedVolume, ReplicationFailure,
     ReplicationOrder, ReplicationReport, ReplicationWork, Rescue, Rescued, Restore, RestoreOrder,
@@ -33,6 +33,7 @@ same_messages! {
 
 enums! {
     "standby.failover": v1::FailoverMode = FailoverMode { Manual Auto }
+    "home.disk": v1::DiskFailure = DiskFailure { ReadOnly Missing Unreadable }
     "order.work": v1::replication_order::Work = ReplicationWork {
         Sync Keep Finish Download Promote Remove
     }

@@ -131,7 +131,8 @@ impl<'a> Scan<'a> {
         let makes_files_clean = matches!(self.pass, Pass::Check | Pass::Copy);
         if makes_files_clean && self.mirror.listed_count() > SINGLE_FLUSHES_MAX {
             for source in sources {
-                rustix::fs::syncfs(&source.folder).map_err(|it| source.volume.error(it))?;
+                source::unless_read_only(rustix::fs::syncfs(&source.folder))
+                    .map_err(|it| source.volume.error(it))?;
             }
             self.is_flushed = true;
         }

@@ -5,7 +5,9 @@
 
 use super::error::SendError;
 use crate::format::block;
+use rustix::fs::MemfdFlags;
 use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -83,7 +85,11 @@ impl Scratch {
             Some(file) => file,
             None => {
                 let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-                let created = rustix::fs::open(&self.folder, flags, Mode::RUSR | Mode::WUSR)?;
+                let created = match rustix::fs::open(&self.folder, flags, Mode::RUSR | Mode::WUSR) {
+                    // The last copy from a failed card is worth the memory.
+                    Err(Errno::ROFS) => rustix::fs::memfd_create("scratch", MemfdFlags::CLOEXEC)?,
+                    created => created?,
+                };
                 self.file.insert(created.into())
             }
         };

@@ -190,6 +190,15 @@ pub(super) fn open_listed(
     opened.map(File::from)
 }
 
+/// Takes the result of a flush. A disk that has turned read-only refuses that, but its files no
+/// longer change, and need their copy more than ever.
+pub(super) fn unless_read_only(flushed: Result<(), Errno>) -> Result<(), Errno> {
+    match flushed {
+        Err(Errno::ROFS) => Ok(()),
+        other => other,
+    }
+}
+
 pub(super) fn times(status: &Statx) -> FileTimes {
     FileTimes {
         created_nanos: nanos(created(status)),

@@ -250,6 +250,11 @@ impl Pause for FreezeWriters<'_> {
         Ok(())
     }
 
+    fn has_writers(&self) -> bool {
+        let mut writers = self.pause.iter().flat_map(|it| &it.writers);
+        writers.any(|it| it.pid.is_some())
+    }
+
     fn freeze(&mut self, deadline: Instant) -> Result<(), PauseError> {
         self.freezer()?.freeze(deadline)
     }

@@ -33,9 +33,9 @@ pub(super) struct Setup {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct SourceVolume {
+pub(crate) struct SourceVolume {
     pub(super) name: VolumeName,
-    pub(super) path: PathBuf,
+    pub(crate) path: PathBuf,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

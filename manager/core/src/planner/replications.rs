@@ -4,6 +4,7 @@
 //! leader continues where the previous one has stopped. This stage stops and starts no task: a step
 //! that stops tasks forbids every node to them, and the eviction and the scheduler do the rest.
 
+pub(crate) mod failed_disks;
 pub(crate) mod failover;
 mod lag;
 pub(crate) mod leases;
@@ -115,12 +116,13 @@ pub(crate) fn decide(
     groups: &[VolumeGroup],
     replication: &Replication,
 ) -> Option<Decision> {
+    let group = groups.iter().find(|it| it.is_copied_by(replication));
+
     if replication.step.is_move() {
-        let group = groups.iter().find(|it| it.is_copied_by(replication));
         return Some(moves::decide(draft, group, replication));
     }
     if replication.step.is_failover() {
-        return Some(failover::decide(draft, replication));
+        return Some(failover::decide(draft, group, replication));
     }
     if replication.step == ReplicationStep::Downloading {
         return Some(restores::while_downloading(draft, replication));
@@ -164,12 +166,7 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     }
 
     for group in groups.iter().filter(|it| it.changing_home(state).is_none()) {
-        if is_up(draft, group.home) {
-            times.extend(lag::record(draft, group));
-            times.extend(standbys::reconcile(draft, group));
-        } else {
-            times.extend(failover::start_if_due(draft, group));
-        }
+        times.extend(plan_group(draft, group));
     }
 
     leases::reconcile(draft, &groups);
@@ -178,6 +175,25 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
         drain_if_empty(draft, &groups, *node);
     }
     times
+}
+
+/// Plans for a group that is not changing its home. Returns when to check again.
+fn plan_group(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+    let lags_at = if is_up(draft, group.home) {
+        lag::record(draft, group)
+    } else {
+        None
+    };
+
+    // What a failed disk still has is worth a new standby, but no existing one may go.
+    let needs_first_standby =
+        is_up(draft, group.home) && failover::candidates(draft, group).is_empty();
+
+    let due_at = match failover::failed_since(draft, group) {
+        Some(since) if !needs_first_standby => failover::start_if_due(draft, group, since),
+        Some(_) | None => standbys::reconcile(draft, group),
+    };
+    lags_at.into_iter().chain(due_at).min()
 }
 
 /// Starts or finishes the rescue of what the home has lost, if the target has reported that.

@@ -5,6 +5,7 @@
 use super::{Answer, conflict, invalid, risks, volumes};
 use crate::planner::anonymous_volumes;
 use crate::planner::draft::Draft;
+use crate::planner::replications::failed_disks;
 use crate::planner::replications::{failover, target};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
@@ -452,6 +453,12 @@ fn failover_risks(
 
     if !state.is_up(group.home) {
         risks.extend(unleased_writer_risks(draft, group, volumes));
+    } else if let Some(disk) = failed_disks::of_group(draft, group)
+        && chosen.replication.kept.is_none()
+    {
+        risks.push(format!(
+            "{disk} on {home}: the standby first gets those changes, if they can be read"
+        ));
     } else {
         let name = group.name();
         risks.push(format!(

@@ -439,6 +439,7 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
                 | ReplicationStep::Stopping
                 | ReplicationStep::Finishing
                 | ReplicationStep::Downloading
+                | ReplicationStep::LastSync(_)
                 | ReplicationStep::Promoting(_)
                 | ReplicationStep::Kept => return None,
             }

@@ -157,9 +157,12 @@ impl ReplicationChange {
 
 /// Returns the orders of the replications in which the node takes part.
 pub fn orders(state: &State, node: NodeId) -> Vec<ReplicationOrder> {
+    // The source of a failover goes on reporting on its disk, and may sync once more.
+    let needs_source = |it: &Replication| it.step.syncs() || it.is_standby_taking_over();
+
     state
         .replications()
-        .filter(|it| it.target == node || (it.source == node && it.step.syncs()))
+        .filter(|it| it.target == node || (it.source == node && needs_source(it)))
         .map(|it| order(state, it))
         .collect()
 }
@@ -169,7 +172,9 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
         ReplicationStep::Standby if state.awaits_search(replication.target) => {
             ReplicationWork::Keep
         }
-        ReplicationStep::Standby | ReplicationStep::Copying => ReplicationWork::Sync,
+        ReplicationStep::Standby | ReplicationStep::Copying | ReplicationStep::LastSync(_) => {
+            ReplicationWork::Sync
+        }
         ReplicationStep::Downloading => ReplicationWork::Download,
         ReplicationStep::Stopping | ReplicationStep::Fencing(_) | ReplicationStep::Kept => {
             ReplicationWork::Keep
@@ -477,7 +482,8 @@ impl State {
 
     fn check_step(&self, replication: &Replication, next: ReplicationStep) -> Result<(), Conflict> {
         use ReplicationStep::{
-            Copying, Downloading, Fencing, Finishing, Kept, Promoting, Removing, Standby, Stopping,
+            Copying, Downloading, Fencing, Finishing, Kept, LastSync, Promoting, Removing, Standby,
+            Stopping,
         };
         let Replication {
             volumes, source, ..
@@ -491,10 +497,10 @@ impl State {
                     .try_for_each(|it| self.check_not_moving(it))?;
                 true
             }
-            (Copying, Stopping) | (Fencing(_), Promoting(_)) => {
+            (Copying, Stopping) | (Fencing(_) | LastSync(_), Promoting(_)) => {
                 !self.is_target_removing(replication)
             }
-            (Stopping, Finishing) => {
+            (Stopping, Finishing) | (Fencing(_), LastSync(_)) => {
                 volume_groups::tasks_using(self, *source, volumes).count() == 0
             }
             (Downloading, Fencing(_)) | (Standby | Kept, Removing) | (Standby, Standby) => true,
@@ -668,7 +674,10 @@ impl State {
             {
                 ReplicationStep::Removing
             }
-            ReplicationStep::Copying | ReplicationStep::Stopping | ReplicationStep::Fencing(_)
+            ReplicationStep::Copying
+            | ReplicationStep::Stopping
+            | ReplicationStep::Fencing(_)
+            | ReplicationStep::LastSync(_)
                 if is_standby =>
             {
                 ReplicationStep::Standby
@@ -683,6 +692,7 @@ impl State {
             | ReplicationStep::Stopping
             | ReplicationStep::Finishing
             | ReplicationStep::Fencing(_)
+            | ReplicationStep::LastSync(_)
             | ReplicationStep::Promoting(_) => ReplicationStep::Kept,
             ReplicationStep::Standby | ReplicationStep::Kept | ReplicationStep::Removing => {
                 return Err(Conflict::Outdated);

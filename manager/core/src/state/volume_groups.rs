@@ -18,6 +18,8 @@ pub struct VolumeGroup {
     pub home: NodeId,
     /// The volumes on the home that skep can copy. There is at least one.
     pub volumes: BTreeSet<VolumeName>,
+    /// Those of them to which a service may write.
+    pub written: BTreeSet<VolumeName>,
     /// What else ties the same tasks to a node, such as a device. It stays where it is.
     pub anchors: BTreeSet<VolumeName>,
     /// The services that mount the volumes.
@@ -316,8 +318,17 @@ impl Graph {
             let writing = uses.iter().filter(|it| it.is_writable);
             let policies = uses.iter().filter_map(|it| Some((it.service, it.policy?)));
 
+            let is_written = |name: &&VolumeName| {
+                self.uses
+                    .get(name)
+                    .into_iter()
+                    .flatten()
+                    .any(|it| it.is_writable)
+            };
+
             VolumeGroup {
                 home,
+                written: volumes.iter().filter(is_written).cloned().collect(),
                 anchors: &with_home - &volumes,
                 services: uses.iter().map(|it| it.service).collect(),
                 writers: writing.map(|it| it.service).collect(),

@@ -189,6 +189,12 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         let blocks = view.reported.firewall_problems(node.id).iter();
         problems.extend(blocks.map(|it| of_firewall(node, it)));
         problems.extend(super::writers::problems(view, node));
+
+        if let Some(failure) = view.reported.system_disk_failure(node.id) {
+            let text = format!("the disk of skep or Docker on node {name} is {failure}");
+            let command = format!("ssh -t {name} sudo dmesg --level crit,err");
+            problems.push(problem(ProblemKind::NodeWarning, name, text, command));
+        }
     }
     problems
 }

@@ -3,11 +3,12 @@
 use super::ClusterView;
 use crate::planner::draft::Draft;
 use crate::planner::replications::failover::{self, Obstacle};
-use crate::planner::replications::leases;
 use crate::planner::replications::{self, Decision, moves};
+use crate::planner::replications::{failed_disks, leases};
 use crate::state::lookup::{node_name, service_name};
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use common::NodeId;
+use common::Timestamp;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::formats::text::quoted;
 use common::formats::units::{display_age, display_duration};
@@ -244,8 +245,8 @@ fn of_group(draft: &Draft<'_>, groups: &[VolumeGroup], group: &VolumeGroup) -> O
     }
 
     let policy = group.standby_policy(state).map(|(policy, _)| policy);
-    if failover::down_since(draft, group).is_some() {
-        return of_down_home(draft, group, policy);
+    if let Some(since) = failover::failed_since(draft, group) {
+        return of_failed_home(draft, group, policy, since);
     }
 
     if let Some(problem) = of_missing_data(draft, group) {
@@ -266,24 +267,35 @@ fn problem(kind: ProblemKind, group: &VolumeGroup, summary: String) -> Problem {
     }
 }
 
-fn of_down_home(
+fn of_failed_home(
     draft: &Draft<'_>,
     group: &VolumeGroup,
     policy: Option<StandbyPolicy>,
+    since: Timestamp,
 ) -> Option<Problem> {
     let state = draft.state;
-    let newest = *failover::candidates(draft, group).first()?;
-    let down_since = failover::down_since(draft, group)?;
     if group.services.is_empty() {
         return None;
     }
 
     let name = group.name();
     let home = state.holder_name(name, group.home);
+    let failed_disk = failed_disks::of_group(draft, group);
+    let failure = match failed_disk {
+        Some(disk) => format!("{disk} on {home}"),
+        None => format!("{name} is on {home}, which is down"),
+    };
+
+    // A node that is down has a problem of its own.
+    let Some(newest) = failover::candidates(draft, group).first().copied() else {
+        let summary = format!("{failure}, and {}", Obstacle::NoStandby);
+        return failed_disk.map(|_| problem(ProblemKind::Standby, group, summary));
+    };
+
     let standby = node_name(state, newest.replication.target);
 
     let automatic = policy.filter(StandbyPolicy::is_automatic);
-    let outlook = match automatic.map(|it| failover::plan_automatic(draft, group, it, down_since)) {
+    let outlook = match automatic.map(|it| failover::plan_automatic(draft, group, it, since)) {
         None => format!("{standby} has a standby"),
         Some(Ok((due_at, standby))) => {
             let standby = node_name(state, standby.target);
@@ -296,7 +308,7 @@ fn of_down_home(
         Some(Err(obstacle)) => format!("there is no automatic failover, because {obstacle}"),
     };
 
-    let summary = format!("{name} is on {home}, which is down; {outlook}");
+    let summary = format!("{failure}; {outlook}");
     Some(Problem {
         command: format!("skep volume failover {}", quoted(name)),
         ..problem(ProblemKind::FailoverPossible, group, summary)

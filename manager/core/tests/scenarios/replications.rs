@@ -131,6 +131,32 @@ fn only_time_with_a_writer_puts_a_standby_behind() {
     );
 }
 
+#[test]
+fn a_disk_that_stays_read_only_fails_over_after_its_writer_and_a_last_sync() {
+    let after = |commands| with_automatic_failover(&format!("a read-only data\nplan\n{commands}"));
+
+    assert_eq!(after("advance 1m"), "data on b: Standby");
+    assert_eq!(after("advance 1h"), "data on b: Fencing(Policy)");
+    assert_eq!(after("advance 3m\nplan\na confirms"), "data on b: Standby");
+    assert_eq!(
+        after("advance 3m\nplan\ndb.1 shutdown"),
+        "data on b: LastSync(Policy)"
+    );
+    assert_eq!(
+        after("advance 3m\nplan\ndb.1 shutdown\nplan\nb refused"),
+        "data on b: Promoting(Policy)"
+    );
+}
+
+#[test]
+fn a_failed_system_disk_counts_only_if_the_task_does_not_run() {
+    let after =
+        |commands| with_automatic_failover(&format!("a read-only\nadvance 3m\nplan\n{commands}"));
+
+    assert_eq!(after(""), "data on b: Standby");
+    assert_ne!(after("db.1 failed"), "data on b: Standby");
+}
+
 /// The previous standby can never sync again, and may have newer data than the machine.
 #[test]
 fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {

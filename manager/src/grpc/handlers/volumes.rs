@@ -190,6 +190,7 @@ fn copy(cluster: ClusterView<'_>, copy: CopyView) -> v1::VolumeCopy {
         ReplicationStep::Fencing(_) | ReplicationStep::Promoting(_) if !copy.is_restore => {
             CopyState::FailingOver
         }
+        ReplicationStep::LastSync(_) => CopyState::FailingOver,
         ReplicationStep::Downloading
         | ReplicationStep::Fencing(_)
         | ReplicationStep::Promoting(_) => CopyState::Restoring,

@@ -93,7 +93,7 @@ impl Scan<'_> {
         };
 
         if action == Action::FlushAndRead && !self.is_flushed {
-            file.sync_data().map_err(|it| self.error(it))?;
+            source::unless_read_only(rustix::fs::fdatasync(&file)).map_err(|it| self.error(it))?;
         }
         self.read_blocks(&file, found)?;
         self.summary.read_time += started_at.elapsed();

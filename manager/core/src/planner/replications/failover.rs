@@ -1,7 +1,7 @@
 //! A failover makes a standby the home. It loses what was written after the standby's last point.
 
 use super::target::{self, Unsuitable};
-use super::{Decision, is_up, leases, push};
+use super::{Decision, failed_disks, is_up, leases, push};
 use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
 use crate::planner::eviction::RECONNECT_WAIT;
@@ -13,7 +13,7 @@ use crate::state::{State, kept_copies};
 use common::formats::units::display_duration;
 use common::task::Task;
 use common::volume::kept::KeptReason;
-use common::volume::replication::{Initiator, Replication, ReplicationStep};
+use common::volume::replication::{Initiator, Replication, ReplicationFailure, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{PathState, VolumeName};
 use common::{Name, NodeId, Timestamp};
@@ -88,6 +88,14 @@ pub(crate) fn down_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Times
     }
 }
 
+/// Returns since when the home is down, or its disk has failed.
+pub(crate) fn failed_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+    match failed_disks::of_group(draft, group) {
+        Some(_) => draft.reported.disks_failed_at(group.home),
+        None => down_since(draft, group),
+    }
+}
+
 /// Whether the home reports that it lacks a volume which it has had, such as with a new card.
 pub(crate) fn is_missing_at_home(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
     let is_missing = |it| draft.reported.volume_state(group.home, it) == Some(PathState::Missing);
@@ -109,12 +117,12 @@ pub(crate) fn has_followed_deletion(
         && copies.any(|it| it.reason == KeptReason::Emptied && it.version == standby.version)
 }
 
-/// Returns when an automatic failover starts and to which standby, if the home stays down.
+/// Returns when an automatic failover starts and to which standby, unless the home recovers.
 pub(crate) fn plan_automatic<'a>(
     draft: &Draft<'a>,
     group: &VolumeGroup,
     policy: StandbyPolicy,
-    down_since: Timestamp,
+    failed_since: Timestamp,
 ) -> Result<(Timestamp, &'a Replication), Obstacle> {
     let state = draft.state;
 
@@ -126,13 +134,19 @@ pub(crate) fn plan_automatic<'a>(
     let standby = choose_standby(draft, group, policy)?;
     check_no_migration(state, group)?;
 
+    // A home that is up needs no lease, because it reports when its tasks have stopped.
+    let earliest = failed_since + policy.failover_after;
+    if is_up(draft, group.home) {
+        return Ok((earliest, standby));
+    }
+
     let Some(lease) = lease else {
         let home = state.holder_name(group.name(), group.home);
         return Err(Obstacle::NoLease { home });
     };
 
     // After an election, the home may not have found the new leader yet.
-    let due_at = (down_since + policy.failover_after)
+    let due_at = earliest
         .max(draft.reported.leader_since + RECONNECT_WAIT)
         .max(draft.reported.leases_expire_at(group.home, lease));
     Ok((due_at, standby))
@@ -179,16 +193,29 @@ pub(crate) fn choose_standby<'a>(
     Err(obstacle.unwrap_or(Obstacle::NoStandby))
 }
 
-/// Starts an automatic failover of a group whose home is down. Returns when to check again.
-pub(super) fn start_if_due(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+/// Starts an automatic failover of a group whose home has failed. Returns when to check again.
+pub(super) fn start_if_due(
+    draft: &mut Draft<'_>,
+    group: &VolumeGroup,
+    failed_since: Timestamp,
+) -> Option<Timestamp> {
     let (policy, _) = group.standby_policy(draft.state)?;
     // Data that no service needs can wait for its home.
     if !policy.is_automatic() || group.services.is_empty() {
         return None;
     }
 
-    match plan_automatic(draft, group, policy, down_since(draft, group)?) {
+    match plan_automatic(draft, group, policy, failed_since) {
         Ok((due_at, _)) if due_at > draft.now.at => Some(due_at),
+        // This plan starts to keep what the home has lost, which must end first.
+        Ok((_, standby))
+            if draft
+                .reported
+                .replication_report(standby)
+                .is_some_and(|it| it.loss.is_some()) =>
+        {
+            None
+        }
         Ok((_, standby)) => {
             let change = ReplicationChange::SetStep {
                 id: standby.id,
@@ -209,40 +236,68 @@ pub(super) fn start_if_due(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option
     }
 }
 
-pub(super) fn decide(draft: &Draft<'_>, replication: &Replication) -> Decision {
+/// `group` is `None` unless the replication has exactly the volumes of a group, from its home.
+pub(super) fn decide(
+    draft: &Draft<'_>,
+    group: Option<&VolumeGroup>,
+    replication: &Replication,
+) -> Decision {
+    use ReplicationStep::{Fencing, LastSync, Promoting};
+
+    let (Fencing(initiator) | LastSync(initiator) | Promoting(initiator)) = replication.step else {
+        unreachable!("the step belongs to a failover");
+    };
     let source = node_name(draft.state, replication.source);
     let target = node_name(draft.state, replication.target);
     let is_target_up = is_up(draft, replication.target);
-
-    let is_automatic = matches!(
-        replication.step,
-        ReplicationStep::Fencing(Initiator::Policy) | ReplicationStep::Promoting(Initiator::Policy)
-    );
-    let report = draft.reported.replication_report(replication);
-    let failure = report.and_then(|it| it.failure.as_ref());
+    let has_failed_disk = group.is_some_and(|it| failed_disks::of_group(draft, it).is_some());
 
     // The home has newer data. Only a promotion that goes well is not worth interrupting.
-    let is_promoting = replication.step.installs() && is_target_up && failure.is_none();
-    if is_automatic && is_up(draft, replication.source) && !is_promoting {
-        return Decision::Abort(format!("{source} is up again"));
+    let has_recovered = is_up(draft, replication.source) && !has_failed_disk;
+    let is_promoting =
+        replication.step.installs() && is_target_up && failure_of(draft, replication).is_none();
+    if initiator == Initiator::Policy && has_recovered && !is_promoting {
+        return Decision::Abort(format!("{source} works again"));
     }
 
-    if let ReplicationStep::Fencing(initiator) = replication.step {
-        if !is_target_up {
-            return Decision::Abort(format!("{target} is down"));
-        }
-        if initiator == Initiator::Rejoin
-            && let Some(decision) = check_rejoined_home(draft, replication)
-        {
-            return decision;
-        }
-        return while_fencing(draft, replication, initiator);
+    if replication.step.installs() {
+        return while_promoting(draft, replication, initiator);
+    }
+    if !is_target_up {
+        return Decision::Abort(format!("{target} is down"));
+    }
+    if replication.step == LastSync(initiator) {
+        return failed_disks::while_syncing(draft, replication, initiator);
     }
 
+    if initiator == Initiator::Rejoin
+        && let Some(decision) = check_rejoined_home(draft, replication)
+    {
+        return decision;
+    }
+    if let Some(decision) = wait_for_writers(draft, replication, initiator) {
+        return decision;
+    }
+
+    let can_sync =
+        has_failed_disk && initiator != Initiator::Rejoin && replication.is_standby_taking_over();
+    Decision::Continue(if can_sync {
+        LastSync(initiator)
+    } else {
+        Promoting(initiator)
+    })
+}
+
+fn while_promoting(draft: &Draft<'_>, replication: &Replication, initiator: Initiator) -> Decision {
     if let Some(installation) = draft.reported.replication_result(replication) {
         return Decision::Complete(installation);
     }
-    match failure {
+
+    let target = node_name(draft.state, replication.target);
+    let is_target_up = is_up(draft, replication.target);
+    let is_automatic = initiator == Initiator::Policy;
+
+    match failure_of(draft, replication) {
         _ if !is_target_up => Decision::wait(format!("waiting for {target}, which is down")),
         Some(failure)
             if failure.is_target_unsuitable && replication.restore.is_none() && !is_automatic =>
@@ -253,6 +308,14 @@ pub(super) fn decide(draft: &Draft<'_>, replication: &Replication) -> Decision {
         None if replication.restore.is_some() => Decision::wait("restoring the snapshot"),
         None => Decision::wait("putting the volumes in their places"),
     }
+}
+
+fn failure_of<'a>(draft: &Draft<'a>, replication: &Replication) -> Option<&'a ReplicationFailure> {
+    draft
+        .reported
+        .replication_report(replication)?
+        .failure
+        .as_ref()
 }
 
 /// Returns `None` once the home has reported that it has none of the data.
@@ -281,40 +344,59 @@ fn check_rejoined_home(draft: &Draft<'_>, replication: &Replication) -> Option<D
     })
 }
 
-fn while_fencing(draft: &Draft<'_>, replication: &Replication, initiator: Initiator) -> Decision {
+/// Returns `None` once nothing is left to wait for.
+fn wait_for_writers(
+    draft: &Draft<'_>,
+    replication: &Replication,
+    initiator: Initiator,
+) -> Option<Decision> {
     let state = draft.state;
     let volumes = &replication.volumes;
     let homes: BTreeSet<_> = volumes.iter().filter_map(|it| state.home(it)).collect();
 
     for home in homes {
         for task in volume_groups::tasks_using(state, home, volumes) {
-            // This task only reads, its data lease has expired, or a user has accepted the risk.
-            if !is_up(draft, home) && !is_at_most_one(draft, task) {
-                continue;
-            }
+            let is_writer = volume_groups::tied_mounts(state, task, volumes)
+                .iter()
+                .any(|it| it.source.is_writable);
 
-            let until = at_most_one::end(draft, task);
+            let until = if is_up(draft, home) || is_at_most_one(draft, task) {
+                at_most_one::end(draft, task)
+            } else if initiator == Initiator::Policy && is_writer {
+                // A home with a failed disk may go down after its failover has begun.
+                let Some(until) = lease_end(draft, task, home) else {
+                    let home = node_name(state, home);
+                    return Some(Decision::Abort(Obstacle::NoLease { home }.to_string()));
+                };
+                Some(until)
+            } else {
+                // Nothing can stop this task. It only reads, or a user has accepted that.
+                continue;
+            };
+
             if until.is_none_or(|it| it > draft.now.at) {
                 let reason = format!("waiting until {} has stopped", slot_name(state, task));
-                return Decision::Wait { reason, until };
+                return Some(Decision::Wait { reason, until });
             }
         }
     }
 
-    if state.is_target_removing(replication) {
+    state.is_target_removing(replication).then(|| {
         let target = node_name(state, replication.target);
-        return Decision::wait(format!("waiting until {target} has removed its old copy"));
-    }
-    Decision::Continue(ReplicationStep::Promoting(initiator))
+        Decision::wait(format!("waiting until {target} has removed its old copy"))
+    })
+}
+
+/// Returns when the task's data lease has expired, if its node stays down.
+fn lease_end(draft: &Draft<'_>, task: &Task, node: NodeId) -> Option<Timestamp> {
+    let length = draft.state.confirmed_lease(task)?;
+    Some(draft.reported.leases_expire_at(node, length))
 }
 
 /// Whether a task on a node that is down may still run after a failover by hand. That does not
 /// wait for a data lease, which can last for hours.
 pub(crate) fn may_outlast_failover(draft: &Draft<'_>, task: &Task, node: NodeId) -> bool {
-    let lease = draft.state.confirmed_lease(task);
-    let has_expired =
-        lease.is_some_and(|it| draft.reported.leases_expire_at(node, it) <= draft.now.at);
-
+    let has_expired = lease_end(draft, task, node).is_some_and(|it| it <= draft.now.at);
     !has_expired && !is_at_most_one(draft, task)
 }
 

@@ -68,5 +68,11 @@ fn can_write(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
     volume_groups::tasks_using(state, group.home, &group.volumes)
         .filter(|it| it.status.state == TaskState::Running)
         .flat_map(|it| volume_groups::tied_mounts(state, it, &group.volumes))
-        .any(|it| it.source.is_writable)
+        .filter(|it| it.source.is_writable)
+        .any(|it| {
+            draft
+                .reported
+                .volume_failure(group.home, &it.name)
+                .is_none()
+        })
 }

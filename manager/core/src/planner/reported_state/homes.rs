@@ -1,22 +1,65 @@
 //! What the homes of volumes have reported about themselves.
 
 use super::ReportedState;
-use common::volume::home_report::HomeReport;
-use common::{NodeId, Version};
+use crate::state::State;
+use common::volume::VolumeName;
+use common::volume::home_report::{DiskFailure, HomeReport};
+use common::{NodeId, Timestamp, Version};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Received {
     report: HomeReport,
+    /// When the report has last got a failure that it did not have before.
+    failed_at: Timestamp,
 }
 
 impl ReportedState {
-    pub fn set_home(&mut self, node: NodeId, report: HomeReport) {
+    pub fn set_home(
+        &mut self,
+        state: &State,
+        node: NodeId,
+        mut report: HomeReport,
+        now: Timestamp,
+    ) {
+        report
+            .failed_volumes
+            .retain(|it, _| state.home(it) == Some(node));
+
         let received = self.homes.entry(node).or_default();
+        let before = &received.report;
+
+        let has_new_failure = report
+            .failed_volumes
+            .keys()
+            .any(|it| !before.failed_volumes.contains_key(it))
+            || (report.system_disk.is_some() && before.system_disk.is_none());
+        if has_new_failure {
+            received.failed_at = now;
+        }
+
         received.report = report;
     }
 
     pub(crate) fn forget_home(&mut self, node: NodeId) {
         self.homes.remove(&node);
+    }
+
+    pub(crate) fn volume_failure(&self, node: NodeId, volume: &VolumeName) -> Option<DiskFailure> {
+        self.homes
+            .get(&node)?
+            .report
+            .failed_volumes
+            .get(volume)
+            .copied()
+    }
+
+    pub(crate) fn system_disk_failure(&self, node: NodeId) -> Option<DiskFailure> {
+        self.homes.get(&node)?.report.system_disk
+    }
+
+    /// All current failures of the node's disks have lasted since this time.
+    pub(crate) fn disks_failed_at(&self, node: NodeId) -> Option<Timestamp> {
+        Some(self.homes.get(&node)?.failed_at)
     }
 
     /// Returns the version of the data leases that the node enforces.

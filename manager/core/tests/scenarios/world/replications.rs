@@ -9,6 +9,7 @@
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
 //! a confirms               the node enforces the data leases that were ordered last
+//! a read-only data         the disk of the volume has failed; without a volume, that of Docker
 //! b old-image              the node connects, and remembers no milestone
 //! a docker-run data        a container outside the cluster writes to the volume
 //! kept                     prints the kept copies, and whether they expire
@@ -20,7 +21,8 @@
 
 use super::World;
 use common::ReplicationId;
-use common::volume::home_report::HomeReport;
+use common::volume::VolumeName;
+use common::volume::home_report::{DiskFailure, HomeReport};
 use common::volume::replication::{
     Installation, Loss, PointTime, ReplicationFailure, ReplicationReport, Rescued,
 };
@@ -66,6 +68,17 @@ impl World {
                 self.planner.on_volumes_reported(node);
             }
             [node, "confirms"] => self.report_home(node, HomeReport::default()),
+            [node, "read-only", volumes @ ..] => {
+                let failed = volumes
+                    .iter()
+                    .map(|it| (VolumeName::new(*it), DiskFailure::ReadOnly));
+                let report = HomeReport {
+                    failed_volumes: failed.collect(),
+                    system_disk: volumes.is_empty().then_some(DiskFailure::ReadOnly),
+                    ..HomeReport::default()
+                };
+                self.report_home(node, report);
+            }
             [node, "installed"] => self.report_installations(node),
             [node, "docker-run", volume] => self.report_other_writer(node, volume),
             ["use-kept"] => {
@@ -142,7 +155,8 @@ impl World {
             .map(|it| it.version)
             .unwrap_or_default();
 
-        self.reported.set_home(node, report);
+        let now = self.stamp().at;
+        self.reported.set_home(&self.state, node, report, now);
         self.planner.on_replications_reported();
     }
 

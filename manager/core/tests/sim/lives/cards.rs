@@ -6,6 +6,7 @@ use super::Life;
 use super::steps::DiskFault;
 use crate::agent;
 use agent_core::replication::{self, OnDisk, Step};
+use common::volume::home_report::DiskFailure;
 use common::volume::replication::{
     Installation, Loss, PointTime, ReplicationFailure, ReplicationOrder, ReplicationReport, Rescue,
     Rescued,
@@ -101,6 +102,7 @@ impl Life {
         for node in Vec::from_iter(self.cards.keys().copied()) {
             self.follow_engine(node);
             if self.is_working(node) && self.world.one_in(2) {
+                self.check_disk(node);
                 self.carry_out_orders_on(node);
             }
         }
@@ -112,6 +114,28 @@ impl Life {
         let card = self.cards.get_mut(&node).expect("each machine has a card");
         card.places
             .retain(|name, _| name.kind() != VolumeKind::Named || existing.contains(name.as_str()));
+    }
+
+    /// The agent reports the volumes that it should send, and that no task could write to.
+    fn check_disk(&mut self, node: NodeId) {
+        let is_read_only = self.cards[&node].fault == Some(DiskFault::ReadOnly);
+        let machine = self.world.machine_mut(node);
+        let sent = machine
+            .agent
+            .replications
+            .iter()
+            .filter(|it| it.target != node)
+            .flat_map(|it| &it.volumes);
+
+        let mut failed = BTreeMap::new();
+        for name in sent.map(|it| &it.name) {
+            if !machine.engine.has_volume(name.as_str()) {
+                failed.insert(name.clone(), DiskFailure::Missing);
+            } else if is_read_only {
+                failed.insert(name.clone(), DiskFailure::ReadOnly);
+            }
+        }
+        machine.agent.home.failed_volumes = failed;
     }
 
     pub(super) fn is_working(&self, node: NodeId) -> bool {

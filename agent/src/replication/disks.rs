@@ -1,0 +1,153 @@
+//! Finds the disks that have failed. The checks use only the kernel's caches while a disk works, so
+//! they neither write to a card nor keep a hard disk spinning.
+
+use super::source::{SourceError, locate};
+use super::{Context, Orders, on_host_thread};
+use common::volume::VolumeName;
+use common::volume::home_report::{DiskFailure, HomeReport};
+use rustix::fs::{Access, Mode, OFlags};
+use rustix::io::Errno;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::sync::watch;
+
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+struct Disks {
+    context: Context,
+    /// The paths that the engine has named, so that it is not asked for each check.
+    paths: BTreeMap<VolumeName, PathBuf>,
+    data_root: Option<PathBuf>,
+}
+
+/// Reports on the volumes that this node sends to others. Without such volumes, it sleeps.
+pub(super) async fn report(
+    context: Context,
+    mut orders: watch::Receiver<Orders>,
+    home: watch::Sender<HomeReport>,
+) {
+    let mut disks = Disks {
+        context,
+        paths: BTreeMap::new(),
+        data_root: None,
+    };
+
+    loop {
+        let volumes: Vec<VolumeName> = orders
+            .borrow_and_update()
+            .values()
+            .flat_map(|it| &it.volumes)
+            .map(|it| it.name.clone())
+            .collect();
+
+        let mut failed_volumes = BTreeMap::new();
+        for volume in &volumes {
+            if let Some(failure) = disks.check_volume(volume).await {
+                failed_volumes.insert(volume.clone(), failure);
+            }
+        }
+        let system_disk = if volumes.is_empty() {
+            None
+        } else {
+            disks.check_system().await
+        };
+
+        home.send_if_modified(|report| {
+            let is_news =
+                report.failed_volumes != failed_volumes || report.system_disk != system_disk;
+            report.failed_volumes = failed_volumes;
+            report.system_disk = system_disk;
+            is_news
+        });
+
+        tokio::select! {
+            Ok(()) = orders.changed() => disks.paths.clear(),
+            () = tokio::time::sleep(CHECK_EVERY), if !volumes.is_empty() => {}
+            else => return,
+        }
+    }
+}
+
+impl Disks {
+    async fn check_volume(&mut self, name: &VolumeName) -> Option<DiskFailure> {
+        let path = match self.paths.remove(name) {
+            Some(path) => path,
+            None => match locate(&self.context, name).await {
+                Ok(found) => found.path,
+                Err(SourceError::Missing(_)) => return Some(DiskFailure::Missing),
+                // The heartbeats report an engine that does not answer.
+                Err(_) => return None,
+            },
+        };
+
+        // After a failure the engine is asked again, because its data root may have moved.
+        let failure = check(path.clone()).await;
+        if failure != Some(DiskFailure::Missing) {
+            self.paths.insert(name.clone(), path);
+        }
+        failure
+    }
+
+    async fn check_system(&mut self) -> Option<DiskFailure> {
+        if let Some(failure) = check(self.context.data_dir.clone()).await {
+            return Some(failure);
+        }
+
+        let data_root = match self.data_root.take() {
+            Some(path) => path,
+            None => {
+                Box::pin(self.context.docker.free_space())
+                    .await
+                    .ok()?
+                    .folder
+            }
+        };
+        let failure = check(data_root.clone()).await;
+        self.data_root = (failure != Some(DiskFailure::Missing)).then_some(data_root);
+        failure
+    }
+}
+
+/// Returns why a task could not write to the folder or file. A full disk has not failed.
+pub(super) async fn check(path: PathBuf) -> Option<DiskFailure> {
+    match on_host_thread(move || probe(&path)).await.ok()? {
+        Err(Errno::ROFS) => Some(DiskFailure::ReadOnly),
+        Err(Errno::NOENT | Errno::NOTDIR) => Some(DiskFailure::Missing),
+        Err(Errno::IO | Errno::UCLEAN | Errno::BADMSG) => Some(DiskFailure::Unreadable),
+        Ok(()) | Err(_) => None,
+    }
+}
+
+fn probe(path: &Path) -> Result<(), Errno> {
+    rustix::fs::access(path, Access::WRITE_OK)?;
+
+    // After a disk is unplugged, ext4 still answers `stat` from its cache, but not this.
+    if rustix::fs::getxattr(path, "user.skep", &mut [0_u8; 0]) == Err(Errno::IO) {
+        return Err(Errno::IO);
+    }
+
+    // In newer kernels, `errors=remount-ro` leaves the mount `rw`. Only a write shows the truth.
+    if ext4_error_count(path).is_some_and(|it| it > 0) {
+        let folder = path.ancestors().find(|it| it.is_dir()).unwrap_or(path);
+        let nameless_file = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+        rustix::fs::open(folder, nameless_file, Mode::empty())?;
+    }
+    Ok(())
+}
+
+/// Returns how many errors the file system has had since its last `fsck`.
+fn ext4_error_count(path: &Path) -> Option<u64> {
+    let device = rustix::fs::stat(path).ok()?.st_dev;
+    let major = rustix::fs::major(device);
+    let minor = rustix::fs::minor(device);
+    let device = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+
+    let folder = Path::new("/sys/fs/ext4").join(device.file_name()?);
+    fs::read_to_string(folder.join("errors_count"))
+        .ok()?
+        .trim()
+        .parse()
+        .ok()
+}

@@ -1,0 +1,94 @@
+//! A home has also failed if it is up, but its tasks cannot use their data. A worn card usually
+//! ends like that: it turns read-only, and the board goes on answering.
+
+use super::{Decision, is_up};
+use crate::planner::draft::Draft;
+use crate::state::homes;
+use crate::state::volume_groups::VolumeGroup;
+use common::ServiceId;
+use common::task::{DesiredState, TaskState};
+use common::volume::VolumeName;
+use common::volume::home_report::DiskFailure;
+use common::volume::replication::{Initiator, Replication, ReplicationStep};
+use std::time::Duration;
+
+/// A read from a failing disk can hang.
+const STALL_LIMIT: Duration = Duration::from_secs(120);
+/// The first attempt may only have met a connection from before a restart.
+const ATTEMPTS_MAX: u32 = 2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FailedDisk<'a> {
+    #[error("{0} is {1}")]
+    OfVolume(&'a VolumeName, DiskFailure),
+    #[error("the disk of skep or Docker is {0}")]
+    OfSystem(DiskFailure),
+}
+
+/// Returns `None` if the home works, or if it is down.
+pub(crate) fn of_group<'a>(draft: &Draft<'_>, group: &'a VolumeGroup) -> Option<FailedDisk<'a>> {
+    if !is_up(draft, group.home) {
+        return None;
+    }
+
+    for volume in &group.volumes {
+        // A disk with films may be mounted read-only on purpose.
+        let is_written = group
+            .written
+            .iter()
+            .any(|it| it == volume || homes::contains_path(volume, it));
+
+        if let Some(failure) = draft.reported.volume_failure(group.home, volume)
+            && (is_written || failure != DiskFailure::ReadOnly)
+        {
+            return Some(FailedDisk::OfVolume(volume, failure));
+        }
+    }
+
+    // A task with its data on another disk works until it has to start again.
+    let failure = draft.reported.system_disk_failure(group.home)?;
+    let is_affected = group
+        .services
+        .iter()
+        .any(|it| lacks_running_task(draft, *it));
+    is_affected.then_some(FailedDisk::OfSystem(failure))
+}
+
+fn lacks_running_task(draft: &Draft<'_>, service: ServiceId) -> bool {
+    let is_job = draft
+        .service(service)
+        .is_none_or(|it| it.spec.mode.is_job());
+    let wanted = || {
+        draft
+            .tasks_of(service)
+            .filter(|it| it.desired <= DesiredState::Running)
+    };
+
+    !is_job && wanted().next().is_some() && wanted().all(|it| it.status.state != TaskState::Running)
+}
+
+/// If the last sync fails, the standby takes over with its previous point.
+pub(super) fn while_syncing(
+    draft: &Draft<'_>,
+    replication: &Replication,
+    initiator: Initiator,
+) -> Decision {
+    let has_ended = draft
+        .reported
+        .replication_report(replication)
+        .is_some_and(|report| {
+            let attempts = report.failure.as_ref().map_or(0, |it| it.attempts);
+            report.has_caught_up || report.loss.is_some() || attempts >= ATTEMPTS_MAX
+        });
+
+    let progress_at = draft.reported.replication_progress_at(replication.id);
+    let until = progress_at.max(replication.since.at) + STALL_LIMIT;
+    if has_ended || until <= draft.now.at || !is_up(draft, replication.source) {
+        return Decision::Continue(ReplicationStep::Promoting(initiator));
+    }
+
+    Decision::Wait {
+        reason: "copying what is still readable".to_owned(),
+        until: Some(until),
+    }
+}
