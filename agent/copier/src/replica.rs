@@ -56,6 +56,11 @@ impl Replica {
         self.store.manifest.as_ref().map(|it| it.point)
     }
 
+    /// Returns the file that the replica in this folder has for as long as it has a point.
+    pub fn point_file(folder: &Path) -> PathBuf {
+        folder.join(layout::POINT)
+    }
+
     /// Returns the size of all files of the point.
     pub fn size_bytes(&self) -> u64 {
         let roots = self.store.manifest.iter().flat_map(|it| &it.roots);

@@ -14,6 +14,7 @@ use agent_core::replication::{self, Step};
 use common::formats::units::{display_bytes, display_duration};
 use common::time::backoff::doubled;
 use common::volume::VolumeName;
+use common::volume::home_report::DiskFailure;
 use common::volume::replication::{
     CopyProgress, Installation, Loss, PointTime, ReplicationFailure, ReplicationOrder,
     ReplicationWork,
@@ -68,6 +69,8 @@ enum TargetError {
     Loss(Loss),
     #[error("the node no longer has {} (mount its disk, or use another copy)", .0.describe())]
     Missing(VolumeName),
+    #[error("the copy is {0} (check the disk of its node)")]
+    FailedDisk(DiskFailure),
     #[error("cannot reach the home: {0}")]
     Unreachable(String),
     #[error(transparent)]
@@ -243,6 +246,8 @@ impl Target {
     async fn sync(&mut self, order: &ReplicationOrder) -> Result<bool, TargetError> {
         self.finish_pending_sync().await?;
 
+        self.verify().await?;
+
         // The home may have restarted while the link was idle.
         if self.link.as_ref().is_some_and(Link::has_ended) {
             self.close_link().await;
@@ -270,6 +275,21 @@ impl Target {
         .await;
 
         self.finish_pending_sync().await
+    }
+
+    /// A sync without changes does not touch the copy, and would renew the age of one that is gone.
+    async fn verify(&mut self) -> Result<(), TargetError> {
+        if self.report.report.point.is_none() {
+            return Ok(());
+        }
+        let Some(failure) = self.storage.check_point().await else {
+            return Ok(());
+        };
+
+        if failure != DiskFailure::ReadOnly {
+            self.forget_point().await;
+        }
+        Err(TargetError::FailedDisk(failure))
     }
 
     /// Waits for the answer of the source. Returns whether the copy has reached a new point.
@@ -407,6 +427,7 @@ impl TargetError {
             self,
             TargetError::Occupied(_)
                 | TargetError::Missing(_)
+                | TargetError::FailedDisk(_)
                 | TargetError::NoSpace { .. }
                 | TargetError::Replica(
                     ReplicaError::DiskFull(_)

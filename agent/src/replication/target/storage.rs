@@ -7,9 +7,10 @@
 use super::TargetError;
 use crate::engine::docker::Docker;
 use crate::replication::{
-    Context, copies_folder, free_bytes, has_data, name_in_copy, on_host_thread,
+    Context, copies_folder, disks, free_bytes, has_data, name_in_copy, on_host_thread,
 };
 use agent_core::replication::{OnDisk, is_blocked, leaves_alone};
+use common::volume::home_report::DiskFailure;
 use common::volume::replication::{
     Installation, ReplicatedVolume, ReplicationOrder, ReplicationWork, Rescue, Rescued,
 };
@@ -71,6 +72,10 @@ impl Storage {
             Err(error) => Err(error.into()),
         })
         .await
+    }
+
+    pub(super) async fn check_point(&self) -> Option<DiskFailure> {
+        disks::check(Replica::point_file(&self.link)).await
     }
 
     /// Moves the lost volumes into a new copy beside this one.

@@ -157,6 +157,18 @@ fn a_failed_system_disk_counts_only_if_the_task_does_not_run() {
     assert_ne!(after("db.1 failed"), "data on b: Standby");
 }
 
+#[test]
+fn the_next_standby_takes_over_from_one_that_fails_to() {
+    let commands = "standby data two\nplan\nx synced\ny synced\nz synced\nadvance 5s\nb synced
+        down a\nplan\nadvance 3m\nplan\ndown b";
+
+    let found = with_automatic_failover(commands);
+    assert!(
+        found.starts_with("data on b: Kept") && found.ends_with("Promoting(Policy)"),
+        "{found}"
+    );
+}
+
 /// The previous standby can never sync again, and may have newer data than the machine.
 #[test]
 fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {

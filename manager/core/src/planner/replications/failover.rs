@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// A node becomes suitable without an event, such as when it has been up for long enough.
 const OBSTACLE_CHECK_EVERY: Duration = Duration::from_secs(2);
+/// After so many failures, another standby takes over if there is one.
+const PROMOTION_ATTEMPTS: u32 = 3;
 /// A machine that has got its certificate connects within seconds.
 const REJOIN_LIMIT: Duration = Duration::from_secs(120);
 
@@ -261,7 +263,7 @@ pub(super) fn decide(
     }
 
     if replication.step.installs() {
-        return while_promoting(draft, replication, initiator);
+        return while_promoting(draft, group, replication, initiator);
     }
     if !is_target_up {
         return Decision::Abort(format!("{target} is down"));
@@ -288,7 +290,12 @@ pub(super) fn decide(
     })
 }
 
-fn while_promoting(draft: &Draft<'_>, replication: &Replication, initiator: Initiator) -> Decision {
+fn while_promoting(
+    draft: &Draft<'_>,
+    group: Option<&VolumeGroup>,
+    replication: &Replication,
+    initiator: Initiator,
+) -> Decision {
     if let Some(installation) = draft.reported.replication_result(replication) {
         return Decision::Complete(installation);
     }
@@ -297,7 +304,17 @@ fn while_promoting(draft: &Draft<'_>, replication: &Replication, initiator: Init
     let is_target_up = is_up(draft, replication.target);
     let is_automatic = initiator == Initiator::Policy;
 
+    let has_next_standby = is_automatic
+        && group.is_some_and(|group| {
+            let policy = group.standby_policy(draft.state);
+            policy.is_some_and(|(it, _)| choose_standby(draft, group, it).is_ok())
+        });
+
     match failure_of(draft, replication) {
+        _ if !is_target_up && has_next_standby => Decision::Abort(format!("{target} is down")),
+        Some(failure) if failure.attempts >= PROMOTION_ATTEMPTS && has_next_standby => {
+            Decision::Abort(failure.text.clone())
+        }
         _ if !is_target_up => Decision::wait(format!("waiting for {target}, which is down")),
         Some(failure)
             if failure.is_target_unsuitable && replication.restore.is_none() && !is_automatic =>

@@ -5,7 +5,7 @@
 //! failover data
 //! cancel data
 //! rejoin a
-//! standby data manual      also: auto, off, and reset, which removes the policy
+//! standby data manual      also: auto, two, off, and reset, which removes the policy
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
 //! a confirms               the node enforces the data leases that were ordered last
@@ -99,7 +99,11 @@ impl World {
 
     fn set_standby_policy(&mut self, volume: &str, setting: &str) {
         let update = StandbyPolicyUpdate {
-            copies: Some(u32::from(setting != "off")),
+            copies: Some(match setting {
+                "off" => 0,
+                "two" => 2,
+                _ => 1,
+            }),
             failover: (setting == "auto").then_some(FailoverMode::Auto),
             ..StandbyPolicyUpdate::default()
         };
