@@ -49,6 +49,7 @@ use proto::{v1, v1::open_stream::Request};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use tokio::sync::Notify;
 use tokio::sync::{mpsc, watch};
 
 /// At most this many pending events are handled before their results are reported in one message.
@@ -190,6 +191,8 @@ pub fn start<C: ContainerEngine>(
         outbox: Outbox::default(),
         membership,
         is_removed,
+        home: home.subscribe(),
+        handed_over: Arc::default(),
         leaving: None,
         node: config.node,
         streams: Streams::new(scope.child("streams"), credentials),
@@ -209,6 +212,9 @@ pub fn start<C: ContainerEngine>(
         engine: agent.engine.health.clone(),
         is_removed: agent.is_removed.subscribe(),
         offline: offline_status,
+        home,
+        handed_over: Arc::clone(&agent.handed_over),
+        last_sync: agent.replications.as_ref().map(Replications::last_sync),
         stops,
         disconnects,
     };
@@ -269,6 +275,8 @@ struct Agent<C> {
     membership: watch::Sender<Membership>,
     /// Becomes true once a manager has removed this node.
     is_removed: watch::Sender<bool>,
+    home: watch::Receiver<HomeReport>,
+    handed_over: Arc<Notify>,
     /// Is `Some` while all containers are being removed, and lists who waits for that.
     leaving: Option<Vec<Done>>,
     networks: Networks,
@@ -439,6 +447,7 @@ impl<C: ContainerEngine> Agent<C> {
                 self.save_tasks();
             }
             SessionEvent::StreamRequested(request) => self.open_stream(request),
+            SessionEvent::VolumesHandedOver => self.handed_over.notify_one(),
             SessionEvent::NodeRemoved => {
                 self.leave(None);
                 self.is_removed.send_replace(true);
@@ -453,7 +462,13 @@ impl<C: ContainerEngine> Agent<C> {
 
         match event {
             OfflineEvent::PollDue => {
-                for input in offline.poll(&self.worker, &mut self.executor.configs) {
+                let inputs = offline.poll(&self.worker, &mut self.executor.configs);
+
+                // A shutdown stops the writers on purpose.
+                if self.home.borrow().is_shutting_down {
+                    return;
+                }
+                for input in inputs {
                     self.decide(input);
                 }
             }

@@ -33,6 +33,9 @@ use tokio::time::Instant;
 
 const STOP_GRACE: Duration = Duration::from_secs(5);
 const DISCONNECT_LIMIT: Duration = Duration::from_secs(2);
+/// These two must fit into `TimeoutStopSec` of the systemd units.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(60);
+const LAST_SYNC_LIMIT: Duration = Duration::from_secs(60);
 const RENEW_RETRY_FIRST: Duration = Duration::from_secs(1);
 const RENEW_RETRY_MAX: Duration = Duration::from_secs(10);
 const MANAGER_RETRY_FIRST: Duration = Duration::from_secs(1);
@@ -439,6 +442,10 @@ where
 
     async fn shut_down(&mut self, reason: ShutdownReason) {
         if let Some(member) = self.member.take() {
+            if reason == ShutdownReason::MachineShutdown {
+                member.agent.hand_over_volumes(HAND_OVER_LIMIT).await;
+            }
+
             let disconnect_reason = match reason {
                 ShutdownReason::Restart => DisconnectReason::Restart,
                 ShutdownReason::MachineShutdown => DisconnectReason::ShutDown,
@@ -448,6 +455,11 @@ where
                 .disconnect(disconnect_reason, DISCONNECT_LIMIT)
                 .await;
             self.managers.hand_over().await;
+
+            // This follows the disconnect, so that the leader does not replace the stopped tasks.
+            if reason == ShutdownReason::MachineShutdown {
+                member.agent.sync_standbys(LAST_SYNC_LIMIT).await;
+            }
             stop(&member.scope).await;
         }
         self.managers.stop(RaftLog::Keep).await;

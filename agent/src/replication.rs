@@ -7,11 +7,13 @@
 
 mod backups;
 mod disks;
+mod last_sync;
 mod source;
 mod target;
 mod unlisted;
 
 pub(crate) use backups::Backup;
+pub(crate) use last_sync::LastSync;
 pub(crate) use source::run_if_requested;
 pub(crate) use source::thaw_after_crash;
 
@@ -80,6 +82,7 @@ pub(crate) struct Replications {
     node: NodeId,
     /// The orders whose source this node is.
     to_send: watch::Sender<Orders>,
+    is_last_sync_due: watch::Sender<bool>,
     /// Each order whose target this node is has a task, which ends when its sender is dropped.
     to_receive: BTreeMap<ReplicationId, watch::Sender<ReplicationOrder>>,
     reports: watch::Sender<Reports>,
@@ -111,6 +114,7 @@ impl Replications {
             node: context.peers.credentials().current().node,
             context,
             to_send,
+            is_last_sync_due: watch::Sender::default(),
             to_receive: BTreeMap::new(),
             reports,
             installing: Arc::default(),
@@ -124,6 +128,7 @@ impl Replications {
             self.scope.clone(),
             self.context.clone(),
             orders,
+            self.is_last_sync_due.clone(),
         ))
     }
 
@@ -144,6 +149,14 @@ impl Replications {
                 Some(running) => send_if_new(running, order),
                 None => self.start_target(order),
             }
+        }
+    }
+
+    pub(crate) fn last_sync(&self) -> LastSync {
+        LastSync {
+            context: self.context.clone(),
+            orders: self.to_send.subscribe(),
+            is_due: self.is_last_sync_due.clone(),
         }
     }
 

@@ -2,9 +2,14 @@
 
 use crate::membership::Membership;
 use crate::network::Networks;
+use crate::replication::LastSync;
 use crate::{agent::session::Disconnect, waiting::send_and_wait};
+use common::Version;
+use common::volume::home_report::HomeReport;
 pub use proto::v1::disconnect::Reason as DisconnectReason;
+use std::sync::Arc;
 use std::{convert::Infallible, time::Duration};
+use tokio::sync::Notify;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// The agent drops this sender when no container is left.
@@ -20,11 +25,44 @@ pub struct AgentHandle {
     pub is_removed: watch::Receiver<bool>,
     /// It is `Some` while the node has no leader, and keeps its tasks running by itself.
     pub(crate) offline: watch::Receiver<Option<proto::v1::OfflineStatus>>,
+    pub(super) home: watch::Sender<HomeReport>,
+    pub(super) handed_over: Arc<Notify>,
+    /// A fake engine has no volumes to sync.
+    pub(super) last_sync: Option<LastSync>,
     pub(super) stops: mpsc::Sender<Done>,
     pub(super) disconnects: mpsc::Sender<Disconnect>,
 }
 
 impl AgentHandle {
+    /// Announces the shutdown of the machine, and waits while the leader moves its data with
+    /// `failover: auto` to the standbys.
+    pub(crate) async fn hand_over_volumes(&self, limit: Duration) {
+        self.home.send_modify(|it| it.is_shutting_down = true);
+
+        // Such data has leases.
+        if self.home.borrow().lease_version == Version::default() {
+            return;
+        }
+
+        let mut offline = self.offline.clone();
+        tokio::select! {
+            () = self.handed_over.notified() => {}
+            _ = offline.wait_for(Option::is_some) => {}
+            () = tokio::time::sleep(limit) => tracing::warn!("the volumes did not move in time"),
+        }
+    }
+
+    /// Stops the writers of the data that stays, and brings its standbys up to date.
+    pub(crate) async fn sync_standbys(&self, limit: Duration) {
+        if let Some(last_sync) = &self.last_sync
+            && tokio::time::timeout(limit, Box::pin(last_sync.run()))
+                .await
+                .is_err()
+        {
+            tracing::warn!("the standbys did not get the last changes in time");
+        }
+    }
+
     /// Tells the leader that this node disconnects, and waits until the leader has received it.
     /// Returns at once if no manager is connected.
     pub async fn disconnect(&self, reason: DisconnectReason, limit: Duration) {

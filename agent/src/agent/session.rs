@@ -72,6 +72,8 @@ pub(crate) enum SessionEvent {
     Membership(Membership),
     ScaledServices(BTreeMap<ServiceId, ScalingMetrics>),
     StreamRequested(StreamRequest),
+    /// The machine may go on with its shutdown.
+    VolumesHandedOver,
     NodeRemoved,
 }
 

@@ -28,6 +28,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, io};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -86,6 +87,7 @@ pub(super) struct Service {
     scope: Scope,
     context: Context,
     orders: watch::Receiver<Orders>,
+    is_last_sync_due: watch::Sender<bool>,
 }
 
 /// One connection of a target.
@@ -97,17 +99,23 @@ struct Connection {
     to_target: ToTarget,
     /// Both directions of the connection write to the process.
     to_process: Mutex<OwnedWriteHalf>,
+    /// See [`super::LastSync`].
+    is_last_sync_due: watch::Receiver<bool>,
+    /// The current sync has begun after the last one was due.
+    is_in_last_sync: AtomicBool,
 }
 
 pub(super) fn service(
     scope: Scope,
     context: Context,
     orders: watch::Receiver<Orders>,
+    is_last_sync_due: watch::Sender<bool>,
 ) -> VolumeSourceServer<Service> {
     let service = Service {
         scope,
         context,
         orders,
+        is_last_sync_due,
     };
     VolumeSourceServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
 }
@@ -144,6 +152,7 @@ impl VolumeSource for Service {
         let serving = serve(
             self.context.clone(),
             self.orders.clone(),
+            self.is_last_sync_due.subscribe(),
             order,
             from_target,
             to_target,
@@ -171,6 +180,7 @@ async fn wait_for_order(
 async fn serve(
     context: Context,
     orders: watch::Receiver<Orders>,
+    is_last_sync_due: watch::Receiver<bool>,
     order: ReplicationOrder,
     from_target: Streaming<v1::ToVolumeSource>,
     to_target: ToTarget,
@@ -178,7 +188,15 @@ async fn serve(
     let run_dir = context.run_dir.clone();
     let mut child = None;
 
-    let served = Connection::run(context, orders, &order, from_target, &to_target, &mut child);
+    let served = Connection::run(
+        context,
+        orders,
+        is_last_sync_due,
+        &order,
+        from_target,
+        &to_target,
+        &mut child,
+    );
     if let Err(error) = served.await {
         drop(
             send(
@@ -202,6 +220,7 @@ impl Connection {
     async fn run(
         context: Context,
         orders: watch::Receiver<Orders>,
+        is_last_sync_due: watch::Receiver<bool>,
         order: &ReplicationOrder,
         from_target: Streaming<v1::ToVolumeSource>,
         to_target: &ToTarget,
@@ -226,6 +245,8 @@ impl Connection {
             paths: volumes.iter().map(|it| it.path.clone()).collect(),
             to_target: to_target.clone(),
             to_process: Mutex::new(to_process),
+            is_last_sync_due,
+            is_in_last_sync: AtomicBool::new(false),
             orders,
             context,
         };
@@ -249,9 +270,31 @@ impl Connection {
             ended = connection.follow_target(from_target, content_to_process) => ended,
             ended = connection.follow_process(from_process) => ended,
             ended = forward_content => ended,
+            ended = connection.ask_for_last_sync() => ended,
             _ = orders.wait_for(|it| !it.contains_key(&order.id)) => Err(SourceError::NoOrder),
             () = to_target.closed() => Ok(()),
         }
+    }
+
+    /// Returns only if the target is not going to sync.
+    async fn ask_for_last_sync(&self) -> Result<(), SourceError> {
+        let mut is_due = self.is_last_sync_due.clone();
+        is_due
+            .wait_for(|it| *it)
+            .await
+            .map_err(|_| SourceError::NoOrder)?;
+
+        let work = self.orders.borrow().get(&self.id).map(|it| it.work);
+        if !matches!(work, Some(ReplicationWork::Sync | ReplicationWork::Finish)) {
+            return Ok(());
+        }
+
+        send(
+            &self.to_target,
+            from_volume_source::Of::SyncNow(v1::SyncNow {}),
+        )
+        .await?;
+        std::future::pending().await
     }
 
     async fn follow_target(
@@ -285,6 +328,9 @@ impl Connection {
     /// The target chooses the time of a sync. Whether the tasks have stopped, and how long they may
     /// be frozen, is not its decision.
     async fn check(&self, request: v1::SyncRequest) -> Result<ToProcess, SourceError> {
+        self.is_in_last_sync
+            .store(*self.is_last_sync_due.borrow(), Ordering::Relaxed);
+
         let time_ms = request.wall_millis;
         if !request.is_final {
             let order = wait_for_order(&self.orders, self.id, |_| true).await?;
@@ -332,7 +378,13 @@ impl Connection {
                 FromProcess::Failure(text) => Of::Failure(text),
                 FromProcess::Loss(loss) => Of::Loss((&loss).into()),
             };
+
+            let is_last =
+                !matches!(message, Of::Progress(_)) && self.is_in_last_sync.load(Ordering::Relaxed);
             send(&self.to_target, message).await?;
+            if is_last {
+                break;
+            }
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ use common::volume::replication::{
     ReplicationWork,
 };
 use copier::{InstallError, ReplicaError};
+use futures_util::future::OptionFuture;
 use link::{Event, Link};
 use proto::v1;
 use runtime::supervisor::Scope;
@@ -104,6 +105,8 @@ pub(super) struct Target {
     link: Option<Link>,
     /// The sync that the source is working on. It may be of an earlier order.
     pending: Option<PendingSync>,
+    /// The source has asked for a sync that has not begun yet.
+    is_sync_due: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -131,6 +134,7 @@ impl Target {
             report: Report::default(),
             link: None,
             pending: None,
+            is_sync_due: false,
         }
     }
 
@@ -311,6 +315,7 @@ impl Target {
                     self.on_synced(pending, synced);
                     return Ok(synced.is_consistent);
                 }
+                Event::SyncNow => self.is_sync_due = true,
                 Event::Failed(error) => {
                     self.pending = None;
                     return Err(error);
@@ -413,9 +418,16 @@ impl Target {
         });
     }
 
+    /// Ends early if the source asks for a sync.
     async fn sleep(&mut self, time: Duration) -> Result<(), TargetError> {
+        if std::mem::take(&mut self.is_sync_due) {
+            return Ok(());
+        }
+
+        let event = OptionFuture::from(self.link.as_mut().map(Link::next));
         tokio::select! {
             () = tokio::time::sleep(time) => Ok(()),
+            Some(Event::SyncNow) = event => Ok(()),
             _ = self.orders.changed() => Err(TargetError::Interrupted),
         }
     }

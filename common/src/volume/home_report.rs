@@ -12,6 +12,8 @@ pub struct HomeReport {
     pub failed_volumes: BTreeMap<VolumeName, DiskFailure>,
     /// The failure of a disk with the data of skep or Docker Engine.
     pub system_disk: Option<DiskFailure>,
+    /// The machine shuts down, and waits until the standbys that may do so have taken over.
+    pub is_shutting_down: bool,
 }
 
 string_enum! {

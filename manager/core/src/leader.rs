@@ -27,6 +27,7 @@ pub use sessions::{AgentCommand, Digests, Disconnect, Heartbeat, Hello, Membersh
 use crate::leader::liveness::Liveness;
 use crate::planner::draft::{Draft, ObservationResult};
 use crate::planner::pending_reason::PendingReason;
+use crate::planner::replications::shutdown;
 use crate::planner::reported_state::{ReportedState, SessionRefusal};
 use crate::planner::{CREATED_PER_PLAN_MAX, Planner, eviction};
 use crate::state::State;
@@ -611,6 +612,11 @@ impl Leader {
 
         if heartbeat.engine_failure.is_empty() && !self.sessions.is_disconnecting(session) {
             self.node_is_up(node, UpSignal::HealthyEngine);
+        }
+
+        let draft = Draft::new(&self.state, &self.reported, now, &mut self.ids);
+        if shutdown::has_handed_over(&draft, node) {
+            self.sessions.send(session, AgentCommand::VolumesHandedOver);
         }
     }
 

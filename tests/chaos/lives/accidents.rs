@@ -123,6 +123,14 @@ impl Life<'_> {
         self.power_off(board);
     }
 
+    pub(super) fn shut_down(&self, board: usize) -> Played {
+        ensure!(self.lab.host(board).is_on(), "the board is off");
+
+        eprintln!("# rasp{board} is shut down");
+        self.lab.shut_down(board);
+        Ok(())
+    }
+
     pub(super) fn toggle_cable(&mut self, board: usize) {
         if self.pulled_cables.remove(&board) {
             eprintln!("# the cable of rasp{board} is plugged in");

@@ -146,6 +146,7 @@ impl Life<'_> {
             Step::NewCard(which) => self.start_new_card(self.board(which))?,
             Step::BreakDisk(which, fault) => self.break_disk(self.board(which), fault)?,
             Step::Unplug(which) => self.unplug(self.board(which)),
+            Step::ShutDown(which) => self.shut_down(self.board(which))?,
             Step::ToggleCable(which) => self.toggle_cable(self.board(which)),
             Step::Blackout => self.black_out(self.boards.clone()),
             Step::BlackoutWithOneSurvivor(which) => self.black_out([self.board(which)]),

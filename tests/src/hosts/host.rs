@@ -352,6 +352,17 @@ impl Host {
         }
     }
 
+    pub(super) fn stop_services(&self) {
+        if self.daemon_runs() {
+            self.write_file("/run/skep/machine-stops", b"");
+            self.signal(DAEMON, Signal::SIGTERM);
+        }
+        self.kill_engine(Signal::SIGTERM);
+
+        // This fails on a card that has turned read-only.
+        self.run(&["sync", "--file-system", "/var/lib/docker"]);
+    }
+
     pub(super) fn power_off(&self) {
         if let Some(machine) = lock(&self.machine).take() {
             machine.kill();

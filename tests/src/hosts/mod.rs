@@ -120,6 +120,12 @@ impl Lab {
         self.host(index).power_off();
     }
 
+    /// Like `poweroff`: stops skep, then Docker Engine with its containers, and then the power.
+    pub fn shut_down(&self, index: usize) {
+        self.host(index).stop_services();
+        self.power_off(index);
+    }
+
     /// Boots a host from its disk. Starts the skep daemon if it ran when the power was turned off.
     pub fn power_on(&self, index: usize) {
         let host = self.host(index);

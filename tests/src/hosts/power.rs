@@ -15,8 +15,8 @@ use super::poll;
 
 const BOOT_LIMIT: Duration = Duration::from_secs(20);
 const PROGRAM_START_LIMIT: Duration = Duration::from_secs(10);
-/// A process on a slow disk may take long to end, even after SIGKILL.
-const PROGRAM_END_LIMIT: Duration = Duration::from_secs(60);
+/// A process on a slow disk may take long to end, even after SIGKILL. systemd gives skep as long.
+const PROGRAM_END_LIMIT: Duration = Duration::from_secs(150);
 const FREEZER: &str = "/sys/fs/cgroup/freezer";
 
 #[derive(Debug)]

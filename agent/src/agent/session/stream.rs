@@ -457,6 +457,7 @@ impl Session {
                     request,
                 })
             }
+            Of::VolumesHandedOver(v1::Empty {}) => SessionEvent::VolumesHandedOver,
             Of::Removed(v1::Empty {}) => SessionEvent::NodeRemoved,
         };
         Ok(Some(event))

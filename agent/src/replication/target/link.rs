@@ -28,6 +28,8 @@ const MESSAGES_MAX: usize = 8;
 pub(super) enum Event {
     Progress(CopyProgress),
     Synced(v1::Synced),
+    /// The source shuts down.
+    SyncNow,
     /// This sync has failed, and the link may serve for another one.
     Failed(TargetError),
     Ended(TargetError),
@@ -160,6 +162,7 @@ async fn follow_source(
                 Err(_) => continue,
             },
             Some(Of::Synced(synced)) => Event::Synced(synced),
+            Some(Of::SyncNow(v1::SyncNow {})) => Event::SyncNow,
             Some(Of::Failure(text)) => Event::Failed(TargetError::Source(text)),
             Some(Of::Loss(loss)) => Event::Failed(match loss.try_into() {
                 Ok(loss) => TargetError::Loss(loss),

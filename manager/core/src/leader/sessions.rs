@@ -106,6 +106,8 @@ pub enum AgentCommand {
     Replications(Vec<ReplicationOrder>),
     /// The node reports what it has at these paths, at once and after each change.
     InspectPaths(BTreeSet<String>),
+    /// The node has said that it shuts down, and no volume is left that would move before that.
+    VolumesHandedOver,
     StatusesCommitted(u64),
     Membership(Membership),
     Removed,

@@ -11,6 +11,7 @@ pub(crate) mod leases;
 pub(crate) mod moves;
 pub(crate) mod removal;
 mod restores;
+pub(crate) mod shutdown;
 pub(crate) mod standbys;
 pub(crate) mod target;
 
@@ -179,6 +180,11 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
 
 /// Plans for a group that is not changing its home. Returns when to check again.
 fn plan_group(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+    if let Some(standby) = shutdown::next_home(draft, group) {
+        draft.push(ReplicationChange::step(standby, ReplicationStep::Copying));
+        return None;
+    }
+
     let lags_at = if is_up(draft, group.home) {
         lag::record(draft, group)
     } else {

@@ -13,8 +13,7 @@ use crate::machine::Membership;
 use crate::watchdog;
 use crate::world::{SimEvent, World};
 use agent_core::container::{
-    ContainerEvent, ContainerEventKind, ContainerId, ListedContainer, Operation, OperationFailure,
-    Outcome,
+    ContainerEvent, ContainerEventKind, ListedContainer, Operation, OperationFailure, Outcome,
 };
 use agent_core::lease::BootTime;
 use agent_core::leased_state;
@@ -103,6 +102,7 @@ pub(crate) struct Agent {
     /// `crate::lives` carries them out.
     pub(crate) replications: Vec<ReplicationOrder>,
     pub(crate) home: HomeReport,
+    pub(crate) has_handed_over: bool,
     is_leaving: bool,
     /// Nodes that do not respond to this one.
     unresponsive_since: BTreeMap<NodeId, u64>,
@@ -140,6 +140,7 @@ impl Agent {
             inspected_paths: BTreeSet::new(),
             replications: Vec::new(),
             home: HomeReport::default(),
+            has_handed_over: false,
             is_leaving: false,
             unresponsive_since: BTreeMap::new(),
         }
@@ -523,6 +524,7 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
                 .leases
                 .set_assigned_version(version);
         }
+        AgentCommand::VolumesHandedOver => agent.has_handed_over = true,
         AgentCommand::InspectPaths(paths) => {
             agent.inspected_paths = paths;
             report_paths(world, node);

@@ -11,6 +11,7 @@ pub(super) struct Received {
     report: HomeReport,
     /// When the report has last got a failure that it did not have before.
     failed_at: Timestamp,
+    shutdown_at: Timestamp,
 }
 
 impl ReportedState {
@@ -36,6 +37,9 @@ impl ReportedState {
         if has_new_failure {
             received.failed_at = now;
         }
+        if !before.is_shutting_down {
+            received.shutdown_at = now;
+        }
 
         received.report = report;
     }
@@ -60,6 +64,14 @@ impl ReportedState {
     /// All current failures of the node's disks have lasted since this time.
     pub(crate) fn disks_failed_at(&self, node: NodeId) -> Option<Timestamp> {
         Some(self.homes.get(&node)?.failed_at)
+    }
+
+    pub(crate) fn shutting_down_since(&self, node: NodeId) -> Option<Timestamp> {
+        let received = self.homes.get(&node)?;
+        received
+            .report
+            .is_shutting_down
+            .then_some(received.shutdown_at)
     }
 
     /// Returns the version of the data leases that the node enforces.

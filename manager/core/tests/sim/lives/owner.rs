@@ -101,6 +101,7 @@ impl Life {
                 self.tell(format!("# node{} is unplugged", node.0));
                 faults::lose_machine(&mut self.world, node);
             }
+            Step::ShutDown(which) => self.shut_down(self.node(which)),
             Step::ToggleCable(which) => {
                 let node = self.node(which);
                 self.tell(format!(
@@ -148,6 +149,19 @@ impl Life {
 
         let detail = format!("these do not run: {:?}", self.stalled_services());
         self.world.report_violation(Rule::Replicas, detail);
+    }
+
+    /// The machine waits for a shorter time than a real one, so that some moves are cut off.
+    fn shut_down(&mut self, node: NodeId) {
+        self.tell(format!("# node{} is shut down", node.0));
+        self.world.machine_mut(node).agent.home.is_shutting_down = true;
+
+        for _ in 0..self.world.between(1, 15) {
+            if !self.world.machine(node).agent.has_handed_over {
+                self.run_for(1);
+            }
+        }
+        faults::shut_down(&mut self.world, node);
     }
 
     /// The board must run its tasks again by itself, as it would under Docker alone.

@@ -34,6 +34,7 @@ pub(super) enum Step {
     NewCard(Which),
     BreakDisk(Which, DiskFault),
     Unplug(Which),
+    ShutDown(Which),
     /// The network cable is pulled, or plugged in again. The node's tasks go on writing.
     ToggleCable(Which),
     Blackout,
@@ -187,6 +188,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::NewCard(node)],
         vec![Step::BreakDisk(node, fault)],
         vec![Step::Unplug(node)],
+        vec![Step::ShutDown(node)],
         vec![Step::Blackout, Step::BlackoutWithOneSurvivor(node)],
         vec![Step::ToggleCable(node)],
         vec![Step::ToggleCable(Which::Home)],

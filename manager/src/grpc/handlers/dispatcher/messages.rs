@@ -209,6 +209,7 @@ pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::Manage
             words: paths.into_iter().collect(),
         }),
         AgentCommand::LeaseVersion(version) => Of::LeaseVersion(version.0),
+        AgentCommand::VolumesHandedOver => Of::VolumesHandedOver(v1::Empty {}),
         AgentCommand::StatusesCommitted(number) => Of::TaskReportsCommitted(number),
         AgentCommand::Membership(membership) => Of::Membership(write_membership(&membership)),
         AgentCommand::ScaledServices(services) => Of::ScaledServices((&services).into()),
