@@ -226,7 +226,10 @@ pub fn set_policy(
     given: &str,
     update: Option<StandbyPolicyUpdate>,
 ) -> Answer<Vec<Change>> {
-    let group = find_group(state, given)?;
+    let joined = find_group(state, given)?;
+    let volume = &volumes::find(state, given)?.name;
+    let group = volume_groups::unjoined_group_of(state, volume).unwrap_or(joined);
+
     let current = group.standby_policy(state);
 
     if let Some((_, PolicyOrigin::Service(service))) = current {

@@ -1,5 +1,9 @@
 //! Volumes that share a task form a group. A group has one home, is copied at one point in time,
 //! and moves as a whole. Groups are derived from the specs of the services.
+//!
+//! The groups of a stack that have standbys are joined further: see [`stacks`].
+
+mod stacks;
 
 use crate::state::State;
 use crate::state::homes::{self, FIRST_SLOT, TaskVolume};
@@ -26,8 +30,12 @@ pub struct VolumeGroup {
     pub services: BTreeSet<ServiceId>,
     /// Those of them that may write to the volumes.
     pub writers: BTreeSet<ServiceId>,
+    /// Its service has such volumes for each slot.
+    is_of_one_replica: bool,
     /// The service that asks for the most standbys, with its policy.
     of_spec: Option<(ServiceId, StandbyPolicy)>,
+    /// The policy of a group that was joined from several.
+    of_stack: Option<(StandbyPolicy, PolicyOrigin)>,
 }
 
 /// Where the standby policy of a group is set. An earlier variant overrides the later ones.
@@ -44,6 +52,7 @@ pub enum PolicyOrigin {
 struct Use {
     service: ServiceId,
     is_writable: bool,
+    is_per_slot: bool,
     policy: Option<StandbyPolicy>,
 }
 
@@ -67,10 +76,17 @@ pub fn groups(state: &State) -> Vec<VolumeGroup> {
             seen.extend(connected);
         }
     }
-    groups
+    stacks::join(state, groups)
 }
 
 pub fn group_of(state: &State, volume: &VolumeName) -> Option<VolumeGroup> {
+    groups(state)
+        .into_iter()
+        .find(|it| it.volumes.contains(volume))
+}
+
+/// Returns the group that the volume would have without the rest of its stack.
+pub(crate) fn unjoined_group_of(state: &State, volume: &VolumeName) -> Option<VolumeGroup> {
     let graph = Graph::of(state);
     let groups = graph.split_by_home(state, &graph.connected_to(volume));
     groups.into_iter().find(|it| it.volumes.contains(volume))
@@ -113,6 +129,9 @@ impl VolumeGroup {
     }
 
     pub fn standby_policy(&self, state: &State) -> Option<(StandbyPolicy, PolicyOrigin)> {
+        if self.of_stack.is_some() {
+            return self.of_stack;
+        }
         if let Some((service, policy)) = self.of_spec {
             return Some((policy, PolicyOrigin::Service(service)));
         }
@@ -258,6 +277,7 @@ impl Graph {
                 self.uses.entry(mount.name.clone()).or_default().push(Use {
                     service: service.id,
                     is_writable: mount.source.is_writable,
+                    is_per_slot: mount.source.is_per_slot(),
                     policy: spec.standby_policies.get(mount.source.text).copied(),
                 });
             }
@@ -333,6 +353,8 @@ impl Graph {
                 services: uses.iter().map(|it| it.service).collect(),
                 writers: writing.map(|it| it.service).collect(),
                 of_spec: policies.max_by_key(|(_, it)| it.copies),
+                of_stack: None,
+                is_of_one_replica: uses.iter().any(|it| it.is_per_slot),
                 volumes,
             }
         };
