@@ -10,6 +10,7 @@ pub(crate) mod filter;
 pub(crate) mod images;
 mod rank;
 pub(crate) mod spread;
+mod stack_affinity;
 mod task_group;
 mod volume_affinity;
 mod zones;
@@ -336,6 +337,7 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
 
     rank::count_service(draft, group, &mut candidates);
     zones::annotate(draft, group, &mut candidates);
+    stack_affinity::annotate(draft, group, &mut candidates);
     images::annotate(draft, group, &mut candidates);
     let volumes = homes::volumes(draft.state, group.service, group.spec, homes::FIRST_SLOT);
     volume_affinity::annotate_removals(draft, &volumes, &mut candidates);

@@ -29,6 +29,8 @@ pub(crate) struct Candidate {
     /// The node's engine is slow, so the task goes there only for its data or as the last choice.
     pub(crate) is_overloaded: bool,
     pub(crate) volume_affinity: VolumeAffinity,
+    /// The task is a single replica, and the node does not have its stack's data.
+    pub(crate) is_away_from_stack: bool,
     /// Why the node does not suit the service as a sidecar, or as the owner of a network.
     pub(crate) sidecar_refusal: Option<Box<Refusal>>,
     pub(crate) address_error: Option<Box<AllocationError>>,

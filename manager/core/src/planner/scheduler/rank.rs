@@ -26,6 +26,7 @@ struct Rank {
     lacks_memory: bool,
     /// This is no filter, or a cluster in which all nodes are slow would start nothing.
     is_overloaded: bool,
+    is_away_from_stack: bool,
     zone_tasks: Vec<u32>,
     service_tasks: u32,
     share_permille: u64,
@@ -84,6 +85,7 @@ fn rank(candidate: &Candidate, zones: &Zones) -> Rank {
         failures: candidate.recent_failures / FAILURES_TOLERATED,
         lacks_memory: candidate.lacks_memory,
         is_overloaded: candidate.is_overloaded,
+        is_away_from_stack: candidate.is_away_from_stack,
         zone_tasks: zones.tasks(candidate),
         service_tasks: candidate.service_tasks,
         share_permille: share_permille(candidate),

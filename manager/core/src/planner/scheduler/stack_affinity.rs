@@ -1,0 +1,65 @@
+//! A service with a single replica prefers the node with its stack's data.
+//!
+//! A web server is useless without its database. On two boards, either one could take the site
+//! down. On one, the site runs whenever that board does, as it would under Docker alone.
+
+use super::TaskGroup;
+use super::candidate::Candidate;
+use crate::planner::draft::Draft;
+use crate::state::homes;
+use common::NodeId;
+use common::service::{Mode, Service};
+use std::collections::BTreeSet;
+
+pub(super) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
+    let service = group.service;
+    if service.spec.stack.is_none() || !is_single(service) {
+        return;
+    }
+
+    let preferred = preferred_nodes(draft, service);
+    for candidate in candidates {
+        candidate.is_away_from_stack = !preferred.contains(&candidate.node);
+    }
+}
+
+fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
+    let state = draft.state;
+    let members: Vec<_> = state
+        .active_services()
+        .filter(|it| it.spec.stack == service.spec.stack && is_single(it))
+        .collect();
+
+    let mut with_data = Vec::new();
+    let mut homes = BTreeSet::new();
+    for member in &members {
+        for volume in homes::volumes_of_service(state, member) {
+            if volume.tie.sets_home() {
+                with_data.push(member);
+                homes.extend(draft.home(&volume.name));
+            }
+        }
+    }
+    if with_data.is_empty() || !homes.is_empty() {
+        return homes;
+    }
+
+    // In a first deployment, the data follows the task that gets its node first.
+    let allowed: BTreeSet<NodeId> = draft
+        .nodes()
+        .filter(|node| with_data.iter().any(|it| it.spec.task.allows(node)))
+        .map(|it| it.id)
+        .collect();
+    let in_use: BTreeSet<NodeId> = members
+        .iter()
+        .flat_map(|it| draft.tasks_of(it.id))
+        .filter(|it| it.is_live())
+        .filter_map(|it| it.placement.node())
+        .filter(|it| allowed.contains(it))
+        .collect();
+    if in_use.is_empty() { allowed } else { in_use }
+}
+
+fn is_single(service: &Service) -> bool {
+    service.spec.mode == (Mode::Replicated { replicas: 1 }) && !service.spec.scales_out()
+}
