@@ -1,6 +1,7 @@
 //! Crash loop back-off: a slot whose tasks keep failing, or keep taking their nodes down, gets new
 //! tasks at growing intervals. It is derived from the slot's history.
 
+use crate::state::homes;
 use common::node::{Availability, Node};
 use common::service::Service;
 use common::task::{DesiredState, Failure, Task};
@@ -27,6 +28,13 @@ pub(crate) fn next_start<'a>(
         .iter()
         .any(|it| it.created.at < service.stop.started_at)
     {
+        return None;
+    }
+
+    // A database must be back after the fourth power cut as fast as after the first. It stays on
+    // its node, so it cannot take others down.
+    let has_data = homes::has_sources(&service.spec.task);
+    if has_data && last.status.failure == Some(Failure::MachineRestarted) {
         return None;
     }
 
