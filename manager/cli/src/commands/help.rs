@@ -32,7 +32,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 10] = [
         "Security",
         &["operator", "autolock", "unlock", "unlock-key", "ca"],
     ),
-    ("Recovery", &["backup", "restore", "rejoin"]),
+    ("Recovery", &["backup", "restore", "rejoin", "takeover"]),
     (
         "Monitoring",
         &["status", "dashboard", "alert", "events", "top", "stats"],

@@ -34,6 +34,7 @@ mod short_names;
 mod stack;
 mod stats;
 mod swarm;
+mod takeover;
 mod tasks;
 mod top;
 mod volume;

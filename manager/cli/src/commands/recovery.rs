@@ -2,6 +2,7 @@
 
 use super::backup::target::{self, SshFlags};
 use super::membership::MembershipFlags;
+use super::takeover::{self, Takeover};
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
@@ -51,6 +52,12 @@ Examples:
   skep rejoin --replace-state                       # this manager's database is damaged
   skep rejoin --manager-token TOKEN 192.168.1.10    # this machine has a new SD card")]
     Rejoin(RejoinOptions),
+    /// Continue on this manager without the nodes that are lost, with the standbys of their data
+    ///
+    /// It asks before it becomes the only manager, and again with what each standby lacks. A node
+    /// that returns becomes a worker, and its data a kept copy.
+    #[command(mut_arg("yes", |it| it.help("Do not ask whether the other nodes are off")))]
+    Takeover(Takeover),
 }
 
 #[derive(Debug, Args)]
@@ -88,6 +95,7 @@ pub(super) async fn run(client: &Client, command: RecoveryCommand) -> Result<(),
             let recovery = Recovery { source, membership };
             recover(client, recovery, yes).await
         }
+        RecoveryCommand::Takeover(given) => Box::pin(takeover::run(client, given)).await,
         RecoveryCommand::Rejoin(options) => rejoin(client, options).await,
     }
 }

@@ -125,7 +125,9 @@ fn check_demotion(state: &State, node: &Node, answers: impl Fn(NodeId) -> bool) 
 /// Warns if the new role leaves the cluster with an even number of managers.
 fn even_managers(state: &State, node: &Node, role: Role) -> Option<String> {
     let managers = other_managers(state, node).count() + usize::from(role == Role::Manager);
-    if managers % 2 == 1 {
+
+    // Of two boards, each needs the state in order to take over from the other.
+    if managers % 2 == 1 || state.node_count() == 2 {
         return None;
     }
 

@@ -7,6 +7,7 @@ use super::{
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::SessionRefusal;
+use crate::state::State;
 use common::Version;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::cluster::event::ObjectKind;
@@ -14,6 +15,7 @@ use common::doctor::Check;
 use common::formats::units::{display_age, display_bytes};
 use common::node::load::{NodeLoad, is_clock_wrong, is_disk_almost_full};
 use common::node::{Availability, DownReason, Node, NodeState};
+use common::node::{NodeKind, Role};
 use common::service::Service;
 use common::service::schedule::RunState;
 use common::service::update::UpdateFailure;
@@ -41,7 +43,8 @@ pub struct Quorum {
 
 /// Returns all problems of the cluster, the most urgent first.
 pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
-    let mut problems = Vec::from_iter(of_quorum(quorum));
+    let mut problems = Vec::from_iter(of_quorum(view.state, quorum));
+    problems.extend(of_two_boards(view.state));
     problems.extend(of_old_state(view));
     problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
 
@@ -70,6 +73,11 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
         problems.retain(|it| it.kind != ProblemKind::FailoverPossible);
     }
 
+    // Without a leader, the nodes report nothing, so all else may be long over.
+    if quorum.voters > 1 && quorum.reachable * 2 <= quorum.voters && !quorum.has_leader {
+        problems.retain(|it| it.kind == ProblemKind::Quorum);
+    }
+
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));
     problems
 }
@@ -90,26 +98,48 @@ fn problem(
     }
 }
 
-fn of_quorum(quorum: Quorum) -> Option<Problem> {
+fn of_quorum(state: &State, quorum: Quorum) -> Option<Problem> {
     let Quorum {
         reachable,
         voters,
         has_leader,
     } = quorum;
     let needed = voters / 2 + 1;
-    let text = if reachable < needed || !has_leader {
-        format!("no leader: changes and failover need {needed} of {voters} managers")
-    } else if reachable == needed && voters > 1 {
-        "the cluster loses its quorum if one more manager fails".to_owned()
-    } else {
-        return None;
-    };
+    let list = "skep node ls --filter role=manager";
 
+    if reachable < needed || !has_leader {
+        let text = format!("no leader: changes and failover need {needed} of {voters} managers");
+        if reachable >= needed {
+            return Some(problem(ProblemKind::Quorum, "", text, list));
+        }
+
+        let text = format!("{text}. Start the others, or go on without them if they are lost");
+        return Some(problem(ProblemKind::Quorum, "", text, "skep takeover"));
+    }
+
+    // Two boards cannot do better than two managers.
+    let text = "the cluster loses its quorum if one more manager fails".to_owned();
+    (reachable == needed && voters > 1 && state.node_count() > 2)
+        .then(|| problem(ProblemKind::Quorum, "", text, list))
+}
+
+/// A standby on the second of two boards helps only if that board also has the cluster's state.
+fn of_two_boards(state: &State) -> Option<Problem> {
+    if state.node_count() != 2 {
+        return None;
+    }
+    let worker = state.nodes().find(|it| {
+        it.spec.role == Role::Worker && it.kind == NodeKind::Full && state.is_up(it.id)
+    })?;
+    state.standbys_on(worker.id).next()?;
+
+    let name = worker.name.as_str();
+    let text = format!("node {name} has standbys, but only a manager can take over");
     Some(problem(
-        ProblemKind::Quorum,
-        "",
+        ProblemKind::NodeWarning,
+        name,
         text,
-        "skep node ls --filter role=manager",
+        format!("skep node promote {name}"),
     ))
 }
 

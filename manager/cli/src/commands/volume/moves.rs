@@ -176,7 +176,7 @@ pub(in crate::commands) async fn empty_node(
 }
 
 /// Waits until the volumes have new homes, and their services run there.
-async fn follow_with_services(
+pub(in crate::commands) async fn follow_with_services(
     client: &Client,
     before: Vec<VolumeView>,
     waiting: &WaitFlags,

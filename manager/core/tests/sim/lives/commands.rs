@@ -35,7 +35,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "it makes the same changes as a command that is played",
-        "service create, service update, add, volume prune, backup setup, dashboard",
+        "service create, service update, add, volume prune, backup setup, dashboard, takeover",
     ),
     ("each life begins with it", "init, daemon"),
     (

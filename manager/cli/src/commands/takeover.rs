@@ -1,0 +1,195 @@
+//! `skep takeover`: this manager continues the cluster and its data without the lost nodes.
+//!
+//! It is `init --force-new-cluster`, and then `volume failover` for each volume that needs it. Both
+//! are skipped if they are done, so the command can be repeated.
+
+use super::backup::with_progress;
+use super::confirmation::ConfirmFlag;
+use super::volume::moves;
+use super::waiting::WaitFlags;
+use crate::error::CliError;
+use crate::terminal::out;
+use clap::Args;
+use client::{Client, Membership, POLL_INTERVAL, Recovery, RecoverySource, Risks};
+use common::node::{Availability, Role};
+use proto::v1::{VolumeView, node_status::State};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A new leader gives the nodes time to connect, before it counts them as down.
+const NODES_LIMIT: Duration = Duration::from_secs(120);
+/// A standby that reports no point in this time is incomplete.
+const STANDBYS_LIMIT: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Args)]
+pub(super) struct Takeover {
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    waiting: WaitFlags,
+}
+
+pub(super) async fn run(client: &Client, given: Takeover) -> Result<(), CliError> {
+    let quiet = &client.silent();
+
+    if quiet.current_volumes(&[]).await?.is_none() {
+        become_only_manager(quiet, given.confirm).await?;
+    }
+
+    let mut stranded =
+        with_progress("looking for the data of lost nodes", find_stranded(quiet)).await?;
+    if stranded.is_empty() {
+        return out::line("No service waits for data on a node that is down.");
+    }
+
+    // A group that has just changed has a standby for each of its former parts.
+    while !stranded.is_empty() {
+        fail_over(client, stranded, &given).await?;
+        if given.waiting.detach {
+            break;
+        }
+        stranded = find_stranded(quiet).await?;
+    }
+    Ok(())
+}
+
+async fn become_only_manager(client: &Client, confirm: ConfirmFlag) -> Result<(), CliError> {
+    check_alone(client).await?;
+
+    let mut others = client.nodes(&[]).await?.value;
+    others.retain(|it| it.spec.role == Role::Manager && !it.is_self);
+    let others: Vec<&str> = others.iter().map(|it| it.name.as_str()).collect();
+    confirm.confirm(&risks(&others))?;
+
+    // The question may have been open for a long time.
+    check_alone(client).await?;
+
+    let recovery = Recovery {
+        source: RecoverySource::OwnState { before_entry: None },
+        membership: Membership {
+            advertise_addr: None,
+            listen_addr: None,
+            name: None,
+            availability: Availability::Active,
+        },
+    };
+    with_progress("becoming the only manager", client.recover(recovery)).await?;
+    out::line("This node is now the only manager.")
+}
+
+async fn check_alone(client: &Client) -> Result<(), CliError> {
+    match client.daemon_status().await?.offline {
+        Some(_) => Ok(()),
+        None => Err(CliError::failed(
+            "this node has had a leader in the last seconds: see `skep status`, and try again",
+        )),
+    }
+}
+
+fn risks(other_managers: &[&str]) -> Vec<String> {
+    let names = other_managers.join(", ");
+    let mut risks = vec![format!(
+        "this node becomes the only manager. Continue only if you have seen that {names} is off or \
+         broken: a node that has just lost its network still runs its tasks, and what they write \
+         is not merged"
+    )];
+
+    // One of two managers can neither commit nor lead by itself.
+    if other_managers.len() > 1 {
+        risks.push(format!(
+            "changes that only {names} have are lost. Start them one at a time, until each is \
+             listed as a ready worker: together they would form a second cluster"
+        ));
+    }
+    risks
+}
+
+/// Returns one volume of each group that services need, and whose home is down.
+async fn find_stranded(client: &Client) -> Result<Vec<VolumeView>, CliError> {
+    wait_for_nodes(client).await?;
+
+    let deadline = Instant::now() + STANDBYS_LIMIT;
+    loop {
+        let mut volumes = client.volumes(&[]).await?;
+        volumes.sort_by_key(|volume| volume.copies.iter().all(|it| it.point.is_none()));
+
+        let mut stranded: Vec<VolumeView> = Vec::new();
+        for volume in volumes {
+            let is_lost = volume
+                .holders
+                .iter()
+                .any(|it| it.is_home && (it.node_down || it.node_removed));
+            let is_listed = stranded.iter().any(|it| it.group.contains(&volume.name));
+            if is_lost && !is_listed && !volume.services.is_empty() {
+                stranded.push(volume);
+            }
+        }
+
+        let mut copies = stranded.iter().flat_map(|it| &it.copies);
+        if copies.all(|it| it.node_down || it.point.is_some()) || Instant::now() >= deadline {
+            return Ok(stranded);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until each node has connected to the leader, or is down.
+async fn wait_for_nodes(client: &Client) -> Result<(), CliError> {
+    let deadline = Instant::now() + NODES_LIMIT;
+
+    while Instant::now() < deadline {
+        if let Ok(nodes) = client.nodes(&[]).await
+            && nodes.value.iter().all(|it| {
+                let is_down = it.state == State::Down;
+                if it.is_self {
+                    !is_down && it.is_connected == Some(true)
+                } else {
+                    is_down || it.is_connected == Some(true)
+                }
+            })
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(CliError::failed(
+        "some nodes are neither ready nor down: see `skep node ls`, and try again",
+    ))
+}
+
+/// Asks once for all volumes. Only a leader knows what each standby lacks.
+async fn fail_over(
+    client: &Client,
+    stranded: Vec<VolumeView>,
+    given: &Takeover,
+) -> Result<(), CliError> {
+    let mut possible = Vec::new();
+    let mut losses = Vec::new();
+    let mut failures = Vec::new();
+
+    for volume in stranded {
+        match client
+            .fail_over_volume(&volume.name, None, Risks::Refuse)
+            .await
+        {
+            Err(client::Error::Unconfirmed { risks }) => {
+                losses.extend(risks);
+                possible.push(volume);
+            }
+            Err(error) => failures.push(error.to_string()),
+            Ok(()) => {}
+        }
+    }
+    if possible.is_empty() {
+        return Err(CliError::Failed(failures.join("\n")));
+    }
+    out::warnings(&failures);
+
+    given.confirm.confirm(&losses)?;
+    for volume in &possible {
+        client
+            .fail_over_volume(&volume.name, None, Risks::Accept)
+            .await?;
+    }
+    moves::follow_with_services(client, possible, &given.waiting).await
+}
