@@ -25,6 +25,7 @@ mod login;
 mod membership;
 mod network;
 mod node;
+mod offline;
 mod operator;
 mod rebalance;
 mod recovery;

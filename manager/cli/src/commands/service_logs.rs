@@ -2,6 +2,7 @@
 
 mod merge;
 
+use super::offline;
 use crate::args::format::Format;
 use crate::args::moment::Moment;
 use crate::error::CliError;
@@ -78,6 +79,22 @@ struct Tail(Option<u32>);
 #[error("expected a number of lines or `all`")]
 struct BadTail;
 
+impl LogFlags {
+    /// Returns those that `docker logs` has too.
+    fn for_docker(&self) -> Vec<String> {
+        let now = runtime::clock::wall();
+
+        let mut flags = vec![
+            format!("--follow={}", self.follow),
+            format!("--timestamps={}", self.timestamps),
+        ];
+        flags.extend(self.tail.0.map(|it| format!("--tail={it}")));
+        flags.extend(self.since.map(|it| format!("--since={}", it.seconds(now))));
+        flags.extend(self.until.map(|it| format!("--until={}", it.seconds(now))));
+        flags
+    }
+}
+
 fn parse_tail(text: &str) -> Result<Tail, BadTail> {
     if text == "all" {
         return Ok(Tail(None));
@@ -88,6 +105,12 @@ fn parse_tail(text: &str) -> Result<Tail, BadTail> {
 }
 
 pub(super) async fn run(client: &Client, given: Logs) -> Result<(), CliError> {
+    if matches!(given.flags.format, Format::Table)
+        && let Some(own) = offline::tasks(client, &given.targets).await
+    {
+        return offline::print_logs(&own, &given.flags.for_docker()).await;
+    }
+
     let targets = super::short_names::expand_all(client, &given.targets).await?;
     print(client, targets, &given.flags).await
 }

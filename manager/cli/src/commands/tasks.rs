@@ -1,10 +1,12 @@
 //! The lists of tasks that the commands `ps` print.
 
+use super::offline;
 use super::short_names::{self, ShortNames};
 use crate::args::filter::TaskFilter;
 use crate::args::format::{Format, ListFormat};
 use crate::args::objects::Ls;
 use crate::error::CliError;
+use crate::render::status;
 use crate::render::tasks::{self, Width};
 use crate::terminal::out;
 use clap::Args;
@@ -39,6 +41,17 @@ pub(super) struct Ps {
 }
 
 pub(super) async fn ps(client: &Client, given: Ps) -> Result<(), CliError> {
+    let list = &given.style.list;
+    if let ListFormat::Plain(format) = list.format
+        && list.filters.is_empty()
+        && let Some(own) = offline::tasks(client, &given.services).await
+    {
+        if list.quiet {
+            return out::lines(own.tasks.iter().map(offline::id));
+        }
+        return out::write(status::offline_page(&own, format, out::columns()));
+    }
+
     let services = if given.services.is_empty() {
         ShortNames::load(client).await?.of_project()
     } else {

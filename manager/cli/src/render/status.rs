@@ -19,7 +19,11 @@ pub(crate) fn page(
     match (format, offline) {
         (Format::Table, None) => as_text(status, columns),
         (Format::Table, Some(offline)) => {
-            as_text(status, columns) + "\n" + &offline_as_text(offline, columns)
+            // The counts of nodes and services are those from when there last was a leader.
+            let problems: Vec<&Problem> = status.problems.iter().collect();
+            section("Needs attention:", &problems, columns)
+                + "\n"
+                + &offline_as_text(offline, columns)
         }
         (Format::Json, _) => as_json(status, offline),
     }
@@ -37,13 +41,16 @@ pub(crate) fn offline_page(
     }
 }
 
-fn offline_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
+pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
     let time = display_duration(Duration::from_secs(offline.duration_millis / 1_000));
-    let summary = format!(
+    format!(
         "This node has had no leader for at least {time}. It restarts its own tasks, but nothing \
          can be deployed or moved until a majority of the managers is back."
-    );
-    let text = wrapped("", &summary, columns);
+    )
+}
+
+fn offline_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
+    let text = wrapped("", &offline_summary(offline), columns);
     if offline.tasks.is_empty() {
         return text;
     }
@@ -54,7 +61,7 @@ fn offline_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
         .iter()
         .map(|it| vec![it.container.clone(), it.state.clone()]);
     let tasks = table(std::iter::once(heading).chain(rows));
-    format!("{text}\n{tasks}\n`docker logs CONTAINER` shows the output of a task.\n")
+    format!("{text}\n{tasks}")
 }
 
 fn offline_as_json(offline: &OfflineStatus) -> Value {
