@@ -7,6 +7,7 @@ pub(crate) mod logs;
 pub(crate) mod offline;
 pub(crate) mod operations;
 mod paths;
+mod reboot;
 pub(crate) mod session;
 mod settings;
 pub(crate) mod streams;
@@ -663,6 +664,12 @@ impl<C: ContainerEngine> Agent<C> {
             }
             Some(Request::Examine(request)) => return self.examine(requested.id, *request),
             Some(Request::ListWriters(_)) => return self.list_writers(requested.id),
+            Some(Request::Reboot(_)) if self.containers.docker().is_some() => {
+                let answers = self.session.answers.clone();
+                return self
+                    .streams
+                    .answer_in_session(requested.id, answers, reboot::begin());
+            }
             Some(Request::Ping(_)) => {
                 let answers = self.session.answers.clone();
                 let pong = std::future::ready(v1::frame::Of::Complete(v1::Empty {}));

@@ -22,6 +22,32 @@ pub struct NodeChange {
 }
 
 impl Client {
+    /// Starts to reboot the nodes one at a time. `None` means all nodes.
+    pub async fn reboot_nodes(&self, names: Option<Vec<String>>) -> Result<(), Error> {
+        let request = v1::RebootNodesRequest {
+            all: names.is_none(),
+            nodes: names.unwrap_or_default(),
+        };
+        let response = self.control().await?.reboot_nodes(request).await?;
+        self.read(response);
+        Ok(())
+    }
+
+    pub async fn cancel_reboots(&self) -> Result<(), Error> {
+        let response = self.control().await?.cancel_reboots(v1::Empty {}).await?;
+        self.read(response);
+        Ok(())
+    }
+
+    pub async fn reboot_status(&self) -> Result<v1::RebootStatus, Error> {
+        let response = self
+            .control()
+            .await?
+            .get_reboot_status(v1::Empty {})
+            .await?;
+        Ok(self.read(response))
+    }
+
     /// Lists nodes. No names mean all nodes.
     pub async fn nodes(&self, names: &[String]) -> Result<Answer<Vec<NodeView>>, Error> {
         let request = v1::ListNodesRequest {

@@ -12,4 +12,5 @@ pub mod image_search;
 pub mod image_updates;
 pub mod log_reader;
 pub mod prefetch;
+pub mod reboots;
 pub mod spare_copies;

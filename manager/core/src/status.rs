@@ -12,6 +12,7 @@ mod kept_copies;
 mod node;
 mod problems;
 mod rebalancing;
+pub mod reboots;
 mod replications;
 mod service;
 mod stall_reason;

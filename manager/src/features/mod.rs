@@ -30,6 +30,7 @@ pub(crate) mod networks;
 pub(crate) mod nodes;
 pub(crate) mod operators;
 pub(crate) mod rebalancing;
+pub(crate) mod reboots;
 pub(crate) mod registries;
 pub(crate) mod replications;
 mod retry;

@@ -28,6 +28,7 @@ mod node;
 mod offline;
 mod operator;
 mod rebalance;
+mod reboot;
 mod recovery;
 mod service;
 mod service_logs;

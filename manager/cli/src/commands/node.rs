@@ -1,6 +1,7 @@
 //! `skep node …`.
 
 use super::confirmation::ConfirmFlag;
+use super::reboot::{self, Reboot};
 use super::recovery;
 use super::tasks::TaskListFlags;
 use super::volume::moves;
@@ -67,6 +68,11 @@ Examples:
         /// Name, ID or ID prefix of the node, or `self`
         node: String,
     },
+    /// Reboot nodes one at a time, and stop at the first problem
+    ///
+    /// The next node follows when all services run and all standbys are in sync. Data with
+    /// `failover: auto` moves to its standby first. Other services with data wait for their node.
+    Reboot(Reboot),
     /// Promote workers to managers
     Promote(RoleChange),
     /// Demote managers to workers
@@ -153,6 +159,7 @@ pub(super) async fn run(client: &Client, command: NodeCommand) -> Result<(), Cli
             };
             update(client, given).await
         }
+        NodeCommand::Reboot(given) => reboot::run(client, given).await,
         NodeCommand::Promote(given) => set_role(client, given, Role::Manager).await,
         NodeCommand::Demote(given) => set_role(client, given, Role::Worker).await,
         NodeCommand::Rm {

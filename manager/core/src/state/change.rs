@@ -1,5 +1,6 @@
 //! Changes to the cluster state: the entries of the Raft log.
 
+use super::reboots::RebootChange;
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::BackupChange;
@@ -244,6 +245,7 @@ pub enum Change {
     Dashboard(DashboardChange),
     AddFloatingAddress(FloatingAddress),
     RemoveFloatingAddress(Ipv4Addr),
+    Reboot(RebootChange),
 }
 
 /// Changes to configs and secrets.

@@ -44,6 +44,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Volume(_)
         | Change::Replication(_)
         | Change::Backup(_)
+        | Change::Reboot(_)
         | Change::Domain(_)
         | Change::Dashboard(_)
         | Change::AddFloatingAddress(_)

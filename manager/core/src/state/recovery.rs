@@ -135,6 +135,7 @@ impl State {
         self.interrupt_home_changes();
         self.keep_all_copies();
         self.lift_all_leases();
+        self.tables.reboots = Arc::default();
 
         let volumes: BTreeSet<VolumeName> = self
             .volumes()

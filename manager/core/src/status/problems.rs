@@ -67,6 +67,7 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     problems.extend(super::floating_addresses::problems(view.state));
     problems.extend(domains::problems(view));
     problems.extend(of_versions(view));
+    problems.extend(super::reboots::problem(view, quorum));
 
     // The homes only seem to be down, and have newer data than this leader knows of.
     if problems.iter().any(|it| it.kind == ProblemKind::OldState) {

@@ -169,6 +169,29 @@ fn the_next_standby_takes_over_from_one_that_fails_to() {
     );
 }
 
+#[test]
+fn a_home_that_shuts_down_tries_one_move_to_a_standby_that_stays() {
+    let after = |commands| with_automatic_failover(&format!("advance 1s\n{commands}"));
+
+    assert_eq!(after("a shuts-down"), "data on b: Copying");
+    assert_eq!(after("b shuts-down\na shuts-down"), "data on b: Standby");
+    assert_eq!(
+        after("a shuts-down\nplan\ncancel data\nb synced"),
+        "data on b: Standby"
+    );
+}
+
+#[test]
+fn the_next_reboot_waits_for_the_node_and_its_standby() {
+    let first = format!("{WITH_STANDBY}\nadvance 1m\nreboot-all\nreboot-step\nadvance 1s");
+    let step = |commands| output_after("", &format!("{first}\n{commands}\nplan\nreboot-step"));
+
+    assert_eq!(step("advance 1m"), "None");
+    assert!(step("down a\nadvance 11m").contains("a is not ready"));
+    assert_eq!(step("down a\nup a\nadvance 1m\nb cut-off"), "None");
+    assert!(step("down a\nup a\nadvance 1m\nb synced").contains("Next"));
+}
+
 /// The previous standby can never sync again, and may have newer data than the machine.
 #[test]
 fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {

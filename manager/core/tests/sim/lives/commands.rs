@@ -37,6 +37,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "it makes the same changes as a command that is played",
         "service create, service update, add, volume prune, backup setup, dashboard, takeover",
     ),
+    ("a life shuts its boards down itself", "node reboot"),
     ("each life begins with it", "init, daemon"),
     (
         "it concerns neither a volume, nor a member, nor where a task with data runs",
