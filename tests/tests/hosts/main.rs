@@ -19,6 +19,7 @@ mod docker_socket;
 mod doctor;
 mod domains;
 mod engine;
+mod failover;
 mod failures;
 mod floating_addresses;
 mod homes;

@@ -1,0 +1,226 @@
+//! Data outlives the usual accidents of a home: a switch that reboots, a blackout, a shutdown, a
+//! card that turns read-only, and the loss of one of two boards.
+
+use std::thread::sleep;
+use std::time::Duration;
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, skep};
+use tests::hosts::{Host, Lab, Signal};
+use tests::ledger::{Ledger, Settings};
+
+/// The first board only manages, so that the test can always ask it.
+fn deploy<'a>(lab: &'a Lab, standby: &str) -> Ledger<'a> {
+    let settings = Settings {
+        standby,
+        constraint: "node.hostname != rasp1",
+        stop: Duration::from_millis(300),
+    };
+    let ledger = Ledger::deploy(lab, "app", settings);
+
+    lab.wait_for("the standby is complete", WAIT_LIMIT, || {
+        ledger.standby_complete_until().is_some()
+    });
+    ledger
+}
+
+fn wait_for_status(lab: &Lab, host: &Host, text: &str) {
+    lab.wait_for(text, 2 * WAIT_LIMIT, || {
+        host.skep(&["status", "--format", "json"])
+            .stdout
+            .contains(text)
+    });
+}
+
+fn wait_until_healthy(lab: &Lab) {
+    wait_for_status(lab, lab.host(1), r#""Problems":[]"#);
+}
+
+fn wait_for_run(lab: &Lab, ledger: &Ledger<'_>, number: usize) {
+    lab.wait_for("the ledger starts again", 3 * WAIT_LIMIT, || {
+        ledger.runs().len() >= number
+    });
+    ledger.wait_for_commit();
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_running_task_gets_a_lease_with_the_third_manager_and_outlasts_a_switch_reboot() {
+    let lab = boot("data-lease", 3);
+    form(&lab, 1);
+    let ledger = deploy(&lab, "{every: 2s, failover: auto, failover_after: 40s}");
+    let home = ledger.home().expect("it has a home");
+
+    let plan = skep(&lab, "stack plan -c /root/ledger.yml app").stdout;
+    assert!(plan.contains("only by command"), "{plan}");
+    wait_for_status(&lab, lab.host(1), "fewer than three managers");
+
+    skep(&lab, "node promote rasp2 rasp3").ok();
+    wait_until_healthy(&lab);
+
+    lab.cut_all();
+    sleep(Duration::from_secs(12));
+    lab.heal_all();
+    wait_until_healthy(&lab);
+    assert_eq!(ledger.runs().len(), 1);
+
+    // Only the watchdog can stop the task now. The ledger would report a second writer.
+    home.kill_daemon(Signal::SIGSTOP);
+    wait_for_run(&lab, &ledger, 2);
+    assert_eq!(containers(home, "app_db"), [""; 0]);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_takes_over_after_a_blackout_that_is_longer_than_its_largest_loss() {
+    let lab = boot("long-blackout", 3);
+    form(&lab, 3);
+    let ledger = deploy(
+        &lab,
+        "{every: 2s, failover: auto, failover_after: 1s, max_loss: 15s}",
+    );
+    let home = ledger.home().expect("it has a home").index();
+    wait_until_healthy(&lab);
+
+    let synced = ledger.last_commit();
+    ledger.wait_for_standby();
+    (1..=3).for_each(|it| lab.power_off(it));
+    sleep(Duration::from_secs(16));
+    (1..=3)
+        .filter(|it| *it != home)
+        .for_each(|it| lab.power_on(it));
+
+    wait_for_run(&lab, &ledger, 2);
+    assert!(ledger.runs()[1].found >= synced.count);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_gets_all_commits_from_a_card_that_turns_read_only() {
+    let lab = Lab::with_cards("read-only", 3, 2_000);
+    form(&lab, 3);
+    let ledger = deploy(&lab, "{every: 1h, failover: auto, failover_after: 1s}");
+    wait_until_healthy(&lab);
+    ledger.wait_for_commit();
+
+    let fail = "device=$(findmnt -nvo SOURCE /var/lib/docker | tail -n 1)
+        mount -o remount,errors=remount-ro /var/lib/docker
+        echo worn >/sys/fs/ext4/${device#/dev/}/trigger_fs_error";
+    ledger.home().expect("it has a home").shell(fail).ok();
+
+    wait_for_run(&lab, &ledger, 2);
+    assert_eq!(ledger.lost_commits(0).len(), 0);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_home_that_shuts_down_hands_its_data_over() {
+    let lab = boot("hand-over", 3);
+    form(&lab, 3);
+    let ledger = deploy(&lab, "{every: 1h, failover: auto, failover_after: 1h}");
+    wait_until_healthy(&lab);
+
+    lab.shut_down(ledger.home().expect("it has a home").index());
+    wait_for_run(&lab, &ledger, 2);
+    assert_eq!(ledger.lost_commits(0).len(), 0);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_whose_files_are_gone_is_made_again_although_the_data_is_idle() {
+    let lab = boot("lost-standby", 3);
+    form(&lab, 1);
+    let ledger = deploy(&lab, "{every: 2s}");
+    let standby = lab.host(2 + 3 - ledger.home().expect("it has a home").index());
+
+    skep(&lab, "service scale app_db=0").ok();
+    ledger.wait_for_standby();
+    standby.shell("rm -r /var/lib/docker/.skep-copies/*").ok();
+
+    lab.wait_for("it is back", WAIT_LIMIT, || {
+        standby
+            .shell("ls /var/lib/docker/.skep-copies/*/point")
+            .is_ok()
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn either_of_two_boards_carries_on_and_one_command_takes_over() {
+    let lab = boot("two-boards", 2);
+    form(&lab, 2);
+    let [survivor, home] = [1, 2].map(|it| lab.host(it));
+
+    home.docker(&["volume", "create", "app_rows"]).ok();
+    let settings = Settings {
+        standby: "{every: 1h, failover: auto, failover_after: 1s}",
+        constraint: "node.platform.os == linux",
+        stop: Duration::from_millis(300),
+    };
+    let ledger = Ledger::deploy(&lab, "app", settings);
+    lab.wait_for("the standby is complete", WAIT_LIMIT, || {
+        ledger.standby_complete_until().is_some()
+    });
+
+    // For longer than any lease would last.
+    lab.power_off(1);
+    sleep(Duration::from_secs(12));
+    ledger.wait_for_commit();
+    assert_eq!(ledger.runs().len(), 1);
+    assert!(home.skep(&["ps"]).ok().contains("running"));
+    home.skep(&["logs", "-n", "1", "db"]).ok();
+
+    lab.power_on(1);
+    let booted_at = runtime::clock::wall();
+    lab.wait_for("the standby has synced", WAIT_LIMIT, || {
+        ledger
+            .standby_complete_until()
+            .is_some_and(|it| it.0 + 5_000 > booted_at.0)
+    });
+    ledger.wait_for_commit();
+
+    lab.shut_down(2);
+    wait_for_status(&lab, survivor, "skep takeover");
+    wait_for_status(&lab, survivor, "Offline");
+    assert!(skep(&lab, "takeover").refused().contains("rasp2 is off"));
+    skep(&lab, "takeover --yes").ok();
+    wait_for_run(&lab, &ledger, 2);
+    assert_eq!(ledger.lost_commits(0).len(), 0);
+
+    lab.power_on(2);
+    lab.wait_for("the other board is back", 2 * WAIT_LIMIT, || {
+        ready(survivor) == 2
+    });
+    wait_for_status(&lab, survivor, "skep node promote rasp2");
+    assert!(
+        skep(&lab, "volume kept ls")
+            .ok()
+            .contains("before a failover")
+    );
+    assert_eq!(ledger.runs().len(), 2);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_services_of_a_stack_share_a_node_and_a_standby() {
+    let compose = r#"
+services:
+  db: {image: "box:1", command: [stamps, /data], volumes: ["rows:/data"]}
+  web: {image: "box:1", command: [stamps, /data], volumes: ["uploads:/data"]}
+  cache: {image: "box:1", command: [http, "80"]}
+volumes:
+  rows: {x-standby: {every: 2s}}
+  uploads: {x-standby: true}
+"#;
+    let lab = boot("stack-group", 2);
+    form(&lab, 1);
+    lab.host(1).write_file("/root/app.yml", compose.as_bytes());
+    skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
+
+    let mut nodes = skep(&lab, "stack ps --format {{.Node}} app").lines();
+    nodes.dedup();
+    assert_eq!(nodes.len(), 1, "{nodes:?}");
+
+    lab.wait_for("they are synced together", WAIT_LIMIT, || {
+        let uploads = skep(&lab, "volume inspect app_uploads").ok();
+        uploads.contains("app_rows") && uploads.contains("every 2s")
+    });
+}
