@@ -6,6 +6,7 @@ pub mod browser;
 pub mod calls;
 pub mod cluster;
 pub mod counters;
+pub mod database;
 pub mod disk;
 pub mod domains;
 pub mod hosts;

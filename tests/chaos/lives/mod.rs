@@ -4,7 +4,6 @@
 //! has the rules. Each step is printed as a command or a comment.
 
 mod accidents;
-mod database;
 mod file;
 mod ledger;
 mod owner;
@@ -14,7 +13,6 @@ mod view;
 
 use anyhow::ensure;
 use common::IdGen;
-use database::Database;
 use file::File;
 use ledger::Ledger;
 use owner::Admission;
@@ -24,6 +22,7 @@ use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use steps::{Edit, Step, Which};
+use tests::database::Database;
 use tests::hosts::{Engine, Lab};
 use view::View;
 

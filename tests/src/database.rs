@@ -1,23 +1,23 @@
 //! SQLite or Postgres from this machine's packages: their image, and the rows in their files.
 
+use crate::hosts::{binary, run};
+use crate::images::Image;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
 use tempfile::TempDir;
-use tests::hosts::{binary, run};
-use tests::images::Image;
 
 const SCRIPT: &str = include_str!("database.sh");
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Database {
+pub enum Database {
     Sqlite,
     Postgres,
 }
 
 impl Database {
-    pub(super) fn of_seed(seed: u64) -> Database {
+    pub fn of_seed(seed: u64) -> Database {
         if seed.is_multiple_of(2) {
             Database::Sqlite
         } else {
@@ -25,7 +25,7 @@ impl Database {
         }
     }
 
-    pub(super) fn image(self) -> Image {
+    pub fn image(self) -> Image {
         let template = self.run_script("template", scratch_folder().path());
         let errors = String::from_utf8_lossy(&template.stderr);
         assert!(template.status.success(), "no {self:?}: {errors}");
@@ -45,12 +45,12 @@ impl Database {
 
     /// Returns the rows that the database finds in a copy of a volume's directory. Files that are
     /// missing or damaged have no rows.
-    pub(super) fn rows_in_directory(self, directory: &str) -> Vec<String> {
+    pub fn rows_in_directory(self, directory: &str) -> Vec<String> {
         self.read(copy_of(&format!("{directory}/db")).path())
     }
 
     /// Does the same for a folder in `.skep-copies`.
-    pub(super) fn rows_in_replica(self, replica: &str, volume: &str) -> Vec<String> {
+    pub fn rows_in_replica(self, replica: &str, volume: &str) -> Vec<String> {
         let scratch = copy_of(replica);
         let from = scratch.path().display().to_string();
         let to = format!("{from}/exported");
