@@ -8,6 +8,7 @@ mod kernel;
 mod packages;
 mod removal;
 mod restarts;
+mod shutdown;
 mod units;
 
 use crate::cluster;
@@ -33,6 +34,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         description: "install.sh refuses changed files, and a release with another key",
         layout: packages::NEW_MACHINE,
         run: packages::tampering,
+    },
+    Scenario {
+        name: "reboot-all",
+        description: "`skep node reboot --all` and `poweroff` lose no row of a busy service",
+        layout: shutdown::LAYOUT,
+        run: shutdown::reboot_all,
     },
     Scenario {
         name: "sandbox",
