@@ -21,7 +21,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-use steps::{Edit, Step, Which};
+use steps::{Death, DiskFault, Edit, Step, Which};
 use tests::database::Database;
 use tests::hosts::{Engine, Lab};
 use view::View;
@@ -146,6 +146,14 @@ impl Life<'_> {
             Step::BreakDisk(which, fault) => self.break_disk(self.board(which), fault)?,
             Step::Unplug(which) => self.unplug(self.board(which)),
             Step::ShutDown(which) => self.shut_down(self.board(which))?,
+            Step::LoseHome(death) => {
+                let home = self.board(Which::Home);
+                match death {
+                    Death::InLongBlackout => self.black_out(&self.boards - &[home].into()),
+                    Death::ReadOnlyDisk => self.break_disk(home, DiskFault::ReadOnly)?,
+                    Death::Shutdown => self.shut_down(home)?,
+                }
+            }
             Step::ToggleCable(which) => self.toggle_cable(self.board(which)),
             Step::Blackout => self.black_out(self.boards.clone()),
             Step::BlackoutWithOneSurvivor(which) => self.black_out([self.board(which)]),

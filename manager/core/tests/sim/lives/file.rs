@@ -92,6 +92,7 @@ impl File {
             failover: self.failover,
             // Some deployments make the lease longer, and some shorter.
             failover_after: Duration::from_secs(if self.version % 3 == 2 { 25 } else { 1 }),
+            max_loss: Some(Duration::from_secs(30)),
             ..StandbyPolicy::default()
         };
         let mut database = task("db:1");

@@ -8,7 +8,6 @@ use common::cluster::alert::ProblemKind;
 use common::volume::replication::ReplicationStep;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use manager_core::state::State;
-use manager_core::status;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
@@ -181,15 +180,7 @@ impl Life {
             return;
         };
 
-        let quorum = status::Quorum {
-            reachable: 1,
-            voters: 1,
-            has_leader: true,
-        };
-        let problems = self
-            .view()
-            .map(|it| status::problems(it, quorum))
-            .unwrap_or_default();
+        let problems = self.problems().unwrap_or_default();
         if !problems.iter().any(|it| it.kind == ProblemKind::OldData) {
             let detail = format!(
                 "{} has old data, and the status does not say so",

@@ -3,13 +3,14 @@
 use super::Life;
 use super::cards::{Card, OCCUPIED};
 use super::commands::{request, volume_removal};
-use super::steps::{DiskFault, Step, Which};
+use super::steps::{Death, DiskFault, Step, Which};
 use crate::bootstrap;
 use crate::checks::Rule;
 use crate::machine::{Machine, Membership};
 use crate::{agent, faults};
 use common::backup::{BackupRepository, BackupSettings, Snapshot};
 use common::cluster::FEATURE_LEVEL;
+use common::cluster::alert::Problem;
 use common::node::{Node, Role};
 use common::service::Service;
 use common::volume::replication::ReplicationStep;
@@ -24,6 +25,7 @@ use manager_core::requests::{recovery, volumes, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
+use manager_core::state::volume_groups;
 use manager_core::status;
 use std::collections::BTreeMap;
 
@@ -102,6 +104,7 @@ impl Life {
                 faults::lose_machine(&mut self.world, node);
             }
             Step::ShutDown(which) => self.shut_down(self.node(which)),
+            Step::LoseHome(death) => self.lose_home(death),
             Step::ToggleCable(which) => {
                 let node = self.node(which);
                 self.tell(format!(
@@ -151,12 +154,68 @@ impl Life {
         self.world.report_violation(Rule::Replicas, detail);
     }
 
+    /// If the status is quiet about data with `failover: auto`, a standby must really take over.
+    fn lose_home(&mut self, death: Death) {
+        self.heal();
+        self.run_for(2 * REPORT_SECONDS);
+
+        let rows = VolumeName::new(self.file.rows);
+        let home = self.node(Which::Home);
+        let is_promised = self.promises_failover(&rows);
+
+        match death {
+            Death::ReadOnlyDisk => self.break_disk(home, DiskFault::ReadOnly),
+            Death::Shutdown => self.shut_down(home),
+            Death::InLongBlackout => {
+                self.tell(format!(
+                    "# a long blackout, after which node{} does not boot",
+                    home.0
+                ));
+                for node in self.cards.keys() {
+                    faults::lose_machine(&mut self.world, *node);
+                }
+                self.run_for(60);
+                faults::power_on(&mut self.world);
+                faults::lose_machine(&mut self.world, home);
+            }
+        }
+
+        for _ in 0..RECOVERY_ROUNDS {
+            if !is_promised || self.node(Which::Home) != home {
+                return;
+            }
+            self.run_for(RECOVERY_ROUND_SECONDS);
+        }
+        let detail = format!("no standby has taken {rows} over: {:?}", self.problems());
+        self.world.report_violation(Rule::Replicas, detail);
+    }
+
+    fn promises_failover(&self, volume: &VolumeName) -> bool {
+        let state = self.world.log.state();
+        let group = volume_groups::group_of(state, volume)
+            .filter(|it| !it.writers.is_empty() && it.exists(state));
+        let policy = group.and_then(|it| it.standby_policy(state));
+
+        policy.is_some_and(|(it, _)| it.is_automatic())
+            && self.problems().is_some_and(|it| it.is_empty())
+    }
+
+    /// Returns `None` while there is no leader.
+    pub(super) fn problems(&self) -> Option<Vec<Problem>> {
+        let quorum = status::Quorum {
+            reachable: 1,
+            voters: 1,
+            has_leader: true,
+        };
+        Some(status::problems(self.view()?, quorum))
+    }
+
     /// The machine waits for a shorter time than a real one, so that some moves are cut off.
     fn shut_down(&mut self, node: NodeId) {
         self.tell(format!("# node{} is shut down", node.0));
         self.world.machine_mut(node).agent.home.is_shutting_down = true;
 
-        for _ in 0..self.world.between(1, 15) {
+        for _ in 0..self.world.between(1, 8) {
             if !self.world.machine(node).agent.has_handed_over {
                 self.run_for(1);
             }

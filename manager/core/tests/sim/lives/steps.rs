@@ -35,6 +35,8 @@ pub(super) enum Step {
     BreakDisk(Which, DiskFault),
     Unplug(Which),
     ShutDown(Which),
+    /// The home of a healthy cluster fails, and stays so until a standby has had time to take over.
+    LoseHome(Death),
     /// The network cable is pulled, or plugged in again. The node's tasks go on writing.
     ToggleCable(Which),
     Blackout,
@@ -61,6 +63,13 @@ pub(super) enum DiskFault {
     ReadOnly,
     /// The node starts without the disk that has its bind mounts and its copies.
     Missing,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Death {
+    InLongBlackout,
+    ReadOnlyDisk,
+    Shutdown,
 }
 
 /// A node, by its part at the time of the step. So a step keeps its meaning in a shorter life.
@@ -189,6 +198,9 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::BreakDisk(node, fault)],
         vec![Step::Unplug(node)],
         vec![Step::ShutDown(node)],
+        [Death::InLongBlackout, Death::ReadOnlyDisk, Death::Shutdown]
+            .map(Step::LoseHome)
+            .to_vec(),
         vec![Step::Blackout, Step::BlackoutWithOneSurvivor(node)],
         vec![Step::ToggleCable(node)],
         vec![Step::ToggleCable(Which::Home)],
