@@ -8,7 +8,8 @@
 //!    its previous point.
 //!
 //! So a commit always follows one scan in which no writer ran, and which read every file that was
-//! not clean. [`stamp`] explains when a file is clean.
+//! not clean. [`stamp`] explains when a file is clean. Where the file system has
+//! [reflinks](scan::reflinks), taking one counts as reading the file.
 
 mod deletion;
 mod erasure;
@@ -31,6 +32,7 @@ use crate::pause::{self, Pause, PauseError};
 use deletion::Deletion;
 use error::SendError;
 use mirror::Mirror;
+use scan::reflinks::Reflink;
 use scan::{Pass, Scan, Summary};
 use source::{Source, Volume};
 use spool::Spool;
@@ -255,9 +257,13 @@ impl<S: Read + Write> Sender<S> {
             self.remove_deleted(&paused)?;
 
             if !paused.is_incomplete {
+                self.read_reflinks(paused.reflinks, round, on_progress)?;
                 return self.commit(paused.roots, time_ms);
             }
-            self.copy(Pass::Copy, round, paused.dirty_bytes, on_progress)?;
+
+            let reflink_bytes: u64 = paused.reflinks.into_iter().map(|it| it.stored_bytes).sum();
+            let expected_bytes = paused.dirty_bytes + reflink_bytes;
+            self.copy(Pass::Copy, round, expected_bytes, on_progress)?;
             if !is_short {
                 break;
             }
@@ -316,6 +322,27 @@ impl<S: Read + Write> Sender<S> {
                 total_bytes: expected_bytes.max(read_bytes),
             });
         })
+    }
+
+    fn read_reflinks(
+        &mut self,
+        reflinks: Vec<Reflink>,
+        round: u32,
+        on_progress: &mut dyn FnMut(Progress),
+    ) -> Result<(), SendError> {
+        let expected_bytes: u64 = reflinks.iter().map(|it| it.stored_bytes).sum();
+        let mut on_read = |read_bytes| {
+            on_progress(Progress {
+                round,
+                read_bytes,
+                total_bytes: expected_bytes.max(read_bytes),
+            });
+        };
+        let mut send = |it: &Request<'_>| Ok(self.connection.send(it)?);
+
+        let scan = Scan::new(Pass::Copy, &mut self.mirror, &mut send, &mut on_read);
+        self.read_bytes += scan.read_reflinks(reflinks)?;
+        Ok(())
     }
 
     /// Scans outside a pause, and sends each block at once.

@@ -5,6 +5,7 @@
 
 mod files;
 mod inner;
+pub(super) mod reflinks;
 
 use super::error::SendError;
 use super::mirror::{Mirror, Output};
@@ -18,6 +19,7 @@ use crate::format::{self, FormatError};
 use crate::pause::PauseError;
 use crate::xattrs;
 use inner::InnerCount;
+use reflinks::Reflink;
 use rustix::fs::{Dir, FileType, Statx};
 use rustix::io::Errno;
 use rustix::time::Timespec;
@@ -66,6 +68,8 @@ pub(super) struct Summary {
     pub(super) dirty_bytes: u64,
     pub(super) read_bytes: u64,
     pub(super) read_time: Duration,
+    /// The files that a pause has left to be read after it. They do not count as dirty.
+    pub(super) reflinks: Vec<Reflink>,
 }
 
 pub(super) struct Scan<'a> {

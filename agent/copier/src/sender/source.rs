@@ -18,7 +18,13 @@ use std::path::{Path, PathBuf};
 
 /// On ext4, XFS, Btrfs and F2FS, the first write through `mmap` after a flush changes the ctime. On
 /// tmpfs it does not, and FAT has no ctime. On such file systems, each pause reads all files.
-const FILE_SYSTEMS_WITH_STAMPS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
+const FILE_SYSTEMS_WITH_STAMPS: [u32; 4] = [EXT4, XFS, BTRFS, F2FS];
+const FILE_SYSTEMS_WITH_REFLINKS: [u32; 2] = [XFS, BTRFS];
+
+const EXT4: u32 = 0xef53;
+const XFS: u32 = 0x5846_5342;
+const BTRFS: u32 = 0x9123_683e;
+const F2FS: u32 = 0xf2f5_2010;
 
 /// A volume that is a single file is copied as a folder with only that file, and with this suffix.
 pub(crate) const FILE_SUFFIX: &str = ".file";
@@ -42,6 +48,7 @@ pub(super) struct Source<'a> {
     pub(super) file: Option<&'a OsStr>,
     pub(super) status: Statx,
     pub(super) has_reliable_stamps: bool,
+    pub(super) may_have_reflinks: bool,
     index: u32,
 }
 
@@ -94,6 +101,7 @@ impl<'a> Source<'a> {
             status: status_of(folder.as_fd())?,
             folder,
             has_reliable_stamps: FILE_SYSTEMS_WITH_STAMPS.contains(&file_system),
+            may_have_reflinks: FILE_SYSTEMS_WITH_REFLINKS.contains(&file_system),
             index,
         })
     }

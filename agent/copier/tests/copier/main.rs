@@ -8,6 +8,7 @@ mod freezer;
 mod full_disk;
 mod hostile_container;
 mod install;
+mod large_files;
 mod lost_source;
 mod mmap;
 mod power_cuts;

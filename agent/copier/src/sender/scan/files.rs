@@ -1,10 +1,10 @@
 //! The part of a scan that decides whether to read a regular file, and reads it.
 
-use super::{Found, Pass, Scan};
+use super::{Found, Pass, Scan, reflinks};
 use crate::format::block::{self, BLOCK_BYTES};
 use crate::format::entry::Content;
 use crate::sender::error::SendError;
-use crate::sender::source;
+use crate::sender::source::{self, Inode};
 use crate::sender::stamp::{self, Stamp, State};
 use rustix::fs::Statx;
 use std::fs::File;
@@ -48,6 +48,15 @@ impl Scan<'_> {
 
         let state = next_state(self.pass, object.state, found, stamp);
         object.state = state;
+
+        let pass = self.pass;
+        match pass {
+            Pass::Paused {
+                budget_bytes: 1.., ..
+            } if self.take_reflink(found, stamp)? => return Ok(content),
+            Pass::Check => reflinks::flush_ahead(found),
+            Pass::List | Pass::Copy | Pass::Paused { .. } | Pass::Stopped => {}
+        }
         self.summary.dirty_bytes += stored_bytes(found.status);
 
         let action = self.choose_action(state, found.status);
@@ -95,21 +104,33 @@ impl Scan<'_> {
         if action == Action::FlushAndRead && !self.is_flushed {
             source::unless_read_only(rustix::fs::fdatasync(&file)).map_err(|it| self.error(it))?;
         }
-        self.read_blocks(&file, found)?;
+        self.read_blocks(
+            &file,
+            found.source.inode(found.status),
+            found.status.stx_size,
+        )?;
         self.summary.read_time += started_at.elapsed();
 
         if !self.pass.allows_writers() {
-            let status = source::status_of(file.as_fd()).map_err(|it| self.error(it))?;
-            if Stamp::of(&status, &self.mirror.hasher) != stamp {
-                return Err(SendError::OtherWriter(self.path.clone()));
-            }
+            self.check_unchanged(&file, stamp)?;
         }
         Ok(true)
     }
 
-    fn read_blocks(&mut self, file: &File, found: Found<'_>) -> Result<(), SendError> {
-        let inode = found.source.inode(found.status);
-        let size_bytes = found.status.stx_size;
+    pub(super) fn check_unchanged(&self, file: &File, stamp: Stamp) -> Result<(), SendError> {
+        let status = source::status_of(file.as_fd()).map_err(|it| self.error(it))?;
+        if Stamp::of(&status, &self.mirror.hasher) != stamp {
+            return Err(SendError::OtherWriter(self.path.clone()));
+        }
+        Ok(())
+    }
+
+    pub(super) fn read_blocks(
+        &mut self,
+        file: &File,
+        inode: Inode,
+        size_bytes: u64,
+    ) -> Result<(), SendError> {
         let blocks = block::count(size_bytes);
         self.buffer.resize(READ_BYTES, 0);
 

@@ -26,6 +26,13 @@ impl Mount {
         Self::new("ext4", options, image, &image.with_extension("mounted"))
     }
 
+    /// The image is sparse, and has the smallest size that XFS accepts.
+    pub(crate) fn formatted(file_system: &str, image: &Path, path: &Path) -> Self {
+        File::create(image).unwrap().set_len(300 << 20).unwrap();
+        run(Command::new(format!("mkfs.{file_system}")).arg(image));
+        Self::new(file_system, "loop", image, path)
+    }
+
     pub(crate) fn in_memory(file_system: &str, path: &Path) -> Self {
         Self::new(file_system, "defaults", Path::new("none"), path)
     }
