@@ -5,12 +5,13 @@
 //!    it keeps their changed blocks, thaws, sends them and commits.
 //! 3. Otherwise it thaws, copies the changed files while the writers run, and returns to step 2.
 //! 4. The last round may read for the whole `max_pause`. If that is not enough, the replica keeps
-//!    its previous point.
+//!    its previous point. A round that cannot succeed is left out, and a [`back_off`] follows.
 //!
 //! So a commit always follows one scan in which no writer ran, and which read every file that was
 //! not clean. [`stamp`] explains when a file is clean. Where the file system has
 //! [reflinks](scan::reflinks), taking one counts as reading the file.
 
+mod back_off;
 mod deletion;
 mod erasure;
 pub(crate) mod error;
@@ -29,11 +30,12 @@ use crate::format::connection::{Connection, ConnectionError};
 use crate::format::entry::{self, Manifest, Point, Root};
 use crate::format::messages::{Reply, Request};
 use crate::pause::{self, Pause, PauseError};
+use back_off::BackOff;
 use deletion::Deletion;
 use error::SendError;
 use mirror::Mirror;
 use scan::reflinks::Reflink;
-use scan::{Pass, Scan, Summary};
+use scan::{DirtyFile, Pass, Scan, Summary};
 use source::{Source, Volume};
 use spool::Spool;
 use std::collections::BTreeSet;
@@ -46,6 +48,8 @@ use std::time::{Duration, Instant};
 const SHORT_ROUNDS: u32 = 4;
 /// The long round is repeated only if it has met a deletion.
 const ROUNDS_MAX: u32 = SHORT_ROUNDS + 3;
+/// The first copy fills the kernel's cache, so only the second one shows how fast a pause reads.
+const FIRST_PREDICTED_ROUND: u32 = 3;
 /// A short pause reads for about this long.
 const SHORT_READ_TIME: Duration = Duration::from_millis(50);
 /// This is the budget of a short pause until the speed is measured.
@@ -96,10 +100,21 @@ pub enum Outcome {
 pub struct Report {
     pub outcome: Outcome,
     pub pauses: Vec<Duration>,
+    /// After [`Outcome::TooBusy`], a `max_pause` that would do, unless the cause was another one.
+    pub needed_pause: Option<Duration>,
     /// The space that the files of the volumes take.
     pub size_bytes: u64,
     pub read_bytes: u64,
     pub sent_bytes: u64,
+}
+
+/// How a pause has ended.
+enum Paused {
+    Scanned(Summary),
+    /// It has reached `max_pause`.
+    TooLong,
+    /// A writer has started, or another program has thawed one.
+    Disturbed,
 }
 
 /// The sending side of one connection. Connecting makes both sides read all data once, so a sender
@@ -112,6 +127,7 @@ pub struct Sender<S> {
     /// The replica's point.
     manifest: Option<Manifest>,
     budget_bytes: u64,
+    back_off: Option<BackOff>,
     has_ended: bool,
     /// These three are for the report of the current call.
     pauses: Vec<Duration>,
@@ -158,6 +174,7 @@ impl<S: Read + Write> Sender<S> {
             spool,
             manifest,
             budget_bytes: FIRST_BUDGET_BYTES,
+            back_off: None,
             has_ended: false,
             pauses: Vec::new(),
             size_bytes: 0,
@@ -209,6 +226,11 @@ impl<S: Read + Write> Sender<S> {
         Ok(Report {
             outcome,
             pauses: self.pauses.clone(),
+            needed_pause: self
+                .back_off
+                .as_ref()
+                .filter(|_| outcome == Outcome::TooBusy)
+                .map(|it| it.needed_pause),
             size_bytes: self.size_bytes,
             read_bytes: self.read_bytes,
             sent_bytes: self.connection.sent_bytes() - sent_bytes_before,
@@ -229,24 +251,56 @@ impl<S: Read + Write> Sender<S> {
             return Ok(Outcome::Unchanged(point));
         }
 
-        for round in 1..=ROUNDS_MAX {
-            let is_short = round <= SHORT_ROUNDS;
+        if self.is_backing_off(pause, &checked)? {
+            return Ok(Outcome::TooBusy);
+        }
+        self.back_off = None;
+
+        let started_at = Instant::now();
+        let mut short_budget_bytes = u64::MAX;
+        let mut copied = Summary::default();
+        let mut needed_pause = Duration::ZERO;
+
+        // The replica checks its free space in round 1, so only attempts that copy count.
+        let mut round = 1;
+
+        for attempt in 1..=ROUNDS_MAX {
+            let is_short = attempt <= SHORT_ROUNDS;
             let budget_bytes = if is_short {
-                self.budget_bytes
+                self.budget_bytes.min(short_budget_bytes)
             } else {
                 u64::MAX
             };
 
-            let Some(paused) = self.scan_in_pause(pause, budget_bytes)? else {
+            let pause_count = self.pauses.len();
+            let paused = match self.scan_in_pause(pause, budget_bytes)? {
+                Paused::Scanned(paused) => paused,
+                Paused::TooLong if !is_short => {
+                    return Ok(self.give_up(needed_pause, checked.largest_dirty, started_at));
+                }
+                // The disk is slower than the budget assumes. A pause that only lists may fit.
+                Paused::TooLong if budget_bytes > 0 => {
+                    self.budget_bytes = 2 * MEASURED_BYTES_MIN;
+                    short_budget_bytes = 0;
+                    continue;
+                }
                 // Further pauses would fail too. Copying still shortens the last round of a move.
-                self.copy(Pass::Copy, round, checked.dirty_bytes, on_progress)?;
-                break;
+                Paused::TooLong => {
+                    self.copy(Pass::Copy, round, checked.dirty_bytes, on_progress)?;
+                    let list_started_at = Instant::now();
+                    self.scan(Pass::List, &mut |_| {})?;
+                    return Ok(self.give_up(list_started_at.elapsed(), None, started_at));
+                }
+                Paused::Disturbed => {
+                    self.copy(Pass::Copy, round, checked.dirty_bytes, on_progress)?;
+                    break;
+                }
             };
 
             // A deletion may have begun since the check. A few files must not prevent all points.
             let is_deleting = match Deletion::between(&checked.roots, &paused.roots) {
                 None => false,
-                Some(Deletion::Small) => round < ROUNDS_MAX,
+                Some(Deletion::Small) => attempt < ROUNDS_MAX,
                 Some(Deletion::Large) => true,
             };
             if is_deleting && self.outlives_connection() {
@@ -261,14 +315,73 @@ impl<S: Read + Write> Sender<S> {
                 return self.commit(paused.roots, time_ms);
             }
 
+            // Without writers no pause is recorded, and none is too long.
+            if let Some(pause_time) = self.pauses.get(pause_count)
+                && round >= FIRST_PREDICTED_ROUND
+            {
+                needed_pause = *pause_time
+                    + copied.time_to_read(paused.dirty_bytes.saturating_sub(paused.read_bytes));
+
+                let is_catching_up = paused.dirty_bytes < copied.dirty_bytes / 2;
+                if needed_pause > self.options.max_pause && !is_catching_up {
+                    return Ok(self.give_up(needed_pause, paused.largest_dirty, started_at));
+                }
+            }
+
             let reflink_bytes: u64 = paused.reflinks.into_iter().map(|it| it.stored_bytes).sum();
             let expected_bytes = paused.dirty_bytes + reflink_bytes;
-            self.copy(Pass::Copy, round, expected_bytes, on_progress)?;
+            copied = self.copy(Pass::Copy, round, expected_bytes, on_progress)?;
+            round += 1;
             if !is_short {
                 break;
             }
         }
         Ok(Outcome::TooBusy)
+    }
+
+    /// A sync without writers always succeeds, and may be the last one before a shutdown.
+    fn is_backing_off(
+        &mut self,
+        pause: &mut dyn Pause,
+        checked: &Summary,
+    ) -> Result<bool, SendError> {
+        let Some(back_off) = &mut self.back_off else {
+            return Ok(false);
+        };
+        if back_off.has_ended(
+            self.options.max_pause,
+            checked.largest_dirty,
+            Instant::now(),
+        ) {
+            return Ok(false);
+        }
+
+        pause.prepare()?;
+        let has_writers = pause.has_writers();
+        // This releases what `prepare` holds. Nothing was read, so a new writer does no harm.
+        drop(pause.verify());
+        Ok(has_writers)
+    }
+
+    fn give_up(
+        &mut self,
+        estimate: Duration,
+        busy_file: Option<DirtyFile>,
+        started_at: Instant,
+    ) -> Outcome {
+        // The margin is for a disk whose speed varies, and for files that grow.
+        let max_pause = self.options.max_pause;
+        let needed_pause = estimate.max(max_pause) * 3 / 2;
+
+        let now = Instant::now();
+        self.back_off = Some(BackOff::new(
+            needed_pause,
+            max_pause,
+            busy_file,
+            now - started_at,
+            now,
+        ));
+        Outcome::TooBusy
     }
 
     /// Checks the volumes, and waits while files keep disappearing. Otherwise a slow `rm -r` would
@@ -351,25 +464,32 @@ impl<S: Read + Write> Sender<S> {
         let previous = self.protected().to_vec();
         erasure::check_origins(&previous, &sources)?;
 
-        let mut send = |it: &Request<'_>| Ok(self.connection.send(it)?);
-        let summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(
+        let mut send_time = Duration::ZERO;
+        let mut send = |it: &Request<'_>| {
+            let started_at = Instant::now();
+            self.connection.send(it)?;
+            send_time += started_at.elapsed();
+            Ok(())
+        };
+        let mut summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(
             &sources,
             &self.options.inner_volumes,
             &previous,
         )?;
         self.connection.flush()?;
 
+        // A pause does not wait for the network, so that is no part of the speed.
+        summary.read_time = summary.read_time.saturating_sub(send_time);
         self.read_bytes += summary.read_bytes;
         self.size_bytes = summary.size_bytes;
         Ok(summary)
     }
 
-    /// Returns `None` if the pause has ended before the scan.
     fn scan_in_pause(
         &mut self,
         pause: &mut dyn Pause,
         budget_bytes: u64,
-    ) -> Result<Option<Summary>, SendError> {
+    ) -> Result<Paused, SendError> {
         let sources = Source::open_all(&self.options.volumes)?;
         let previous = self.protected().to_vec();
         erasure::check_origins(&previous, &sources)?;
@@ -402,6 +522,7 @@ impl<S: Read + Write> Sender<S> {
         if has_writers {
             self.pauses.push(started_at.elapsed());
         }
+        let is_overdue = Instant::now() >= deadline;
         let held = held.and(pause.verify());
 
         // After such an error the mirror is wrong, and a failed pause must not hide that.
@@ -414,11 +535,16 @@ impl<S: Read + Write> Sender<S> {
         self.spool.drain(&mut self.connection)?;
 
         match held.map_err(SendError::Pause).and(scanned) {
-            Ok(summary) => Ok(summary.inspect(|it| self.measure(it))),
+            Ok(summary) => {
+                let summary = summary.expect("a pause that has held has run the scan");
+                self.measure(&summary);
+                Ok(Paused::Scanned(summary))
+            }
             Err(error) => {
                 self.mirror.discard_listed();
                 match error {
-                    SendError::Pause(PauseError::Expired) => Ok(None),
+                    SendError::Pause(PauseError::Expired) if is_overdue => Ok(Paused::TooLong),
+                    SendError::Pause(PauseError::Expired) => Ok(Paused::Disturbed),
                     other => Err(other),
                 }
             }

@@ -17,7 +17,8 @@ use super::{COPIES, Context, Orders, on_host_thread};
 use crate::engine::EngineError;
 use crate::engine::docker::Writer;
 use crate::transfer::REQUEST_BYTES_MAX;
-use common::formats::units::{display_bytes, display_duration};
+use agent_core::replication::too_busy::TooBusy;
+use common::formats::units::display_bytes;
 use common::volume::replication::{ReplicationOrder, ReplicationWork};
 use common::volume::{VolumeKind, VolumeName};
 use common::{ReplicationId, Version};
@@ -65,12 +66,8 @@ pub(super) enum SourceError {
     /// The process that reads the data has sent this text.
     #[error("{0}")]
     Reading(String),
-    #[error(
-        "the data has too many changes or files for a pause of {} (allow more with `skep backup \
-         setup --max-pause`)",
-        display_duration(*.0)
-    )]
-    TooBusy(Duration),
+    #[error("{}", .0.describe_for_backup())]
+    TooBusy(TooBusy),
     #[error(
         "the disk has {} free, and a temporary copy needs {} more (free space there)",
         display_bytes(*free_bytes),
@@ -370,10 +367,12 @@ impl Connection {
                     is_consistent,
                     size_bytes,
                     pause,
+                    needed_pause,
                 } => Of::Synced(v1::Synced {
                     is_consistent,
                     size_bytes,
                     pause_millis: common::time::millis(pause),
+                    needed_pause_millis: needed_pause.map(common::time::millis),
                 }),
                 FromProcess::Failure(text) => Of::Failure(text),
                 FromProcess::Loss(loss) => Of::Loss((&loss).into()),

@@ -10,8 +10,9 @@ mod storage;
 
 use super::{Context, FREE_BYTES_MIN, Report, Reports, describe};
 use crate::engine::EngineError;
+use agent_core::replication::too_busy::TooBusy;
 use agent_core::replication::{self, Step};
-use common::formats::units::{display_bytes, display_duration};
+use common::formats::units::display_bytes;
 use common::time::backoff::doubled;
 use common::volume::VolumeName;
 use common::volume::home_report::DiskFailure;
@@ -58,11 +59,8 @@ enum TargetError {
         volume: VolumeName,
         container: String,
     },
-    #[error(
-        "the data has too many changes or files for a pause of {} (allow a longer one)",
-        display_duration(*.0)
-    )]
-    TooBusy(Duration),
+    #[error("{}", .0.describe_for_standby())]
+    TooBusy(TooBusy),
     /// The source has sent this text.
     #[error("{0}")]
     Source(String),
@@ -229,14 +227,18 @@ impl Target {
     async fn keep_in_sync(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
         loop {
             let started_at = Instant::now();
-            let is_consistent = self.sync(order).await?;
+            let synced = self.sync(order).await?;
 
             self.report.report.has_caught_up = true;
-            if is_consistent {
+            if synced.is_consistent {
                 self.report.report.failure = None;
                 self.publish();
             } else {
-                self.record_failure(order, &TargetError::TooBusy(order.max_pause));
+                let too_busy = TooBusy {
+                    max_pause: order.max_pause,
+                    needed_pause: synced.needed_pause_millis.map(Duration::from_millis),
+                };
+                self.record_failure(order, &TargetError::TooBusy(too_busy));
             }
 
             // After a sync that takes most of the interval, the disks get as long for their tasks.
@@ -246,8 +248,8 @@ impl Target {
         }
     }
 
-    /// Brings the copy up to date. Returns whether it has reached a consistent point.
-    async fn sync(&mut self, order: &ReplicationOrder) -> Result<bool, TargetError> {
+    /// Brings the copy up to date, and returns the answer of the source.
+    async fn sync(&mut self, order: &ReplicationOrder) -> Result<v1::Synced, TargetError> {
         self.finish_pending_sync().await?;
 
         self.verify().await?;
@@ -296,8 +298,8 @@ impl Target {
         Err(TargetError::FailedDisk(failure))
     }
 
-    /// Waits for the answer of the source. Returns whether the copy has reached a new point.
-    async fn finish_pending_sync(&mut self) -> Result<bool, TargetError> {
+    /// Waits for the answer of the source, if a sync is under way.
+    async fn finish_pending_sync(&mut self) -> Result<v1::Synced, TargetError> {
         while let (Some(link), Some(pending)) = (&mut self.link, self.pending) {
             let event = tokio::select! {
                 event = link.next() => event,
@@ -313,7 +315,7 @@ impl Target {
                 }
                 Event::Synced(synced) => {
                     self.on_synced(pending, synced);
-                    return Ok(synced.is_consistent);
+                    return Ok(synced);
                 }
                 Event::SyncNow => self.is_sync_due = true,
                 Event::Failed(error) => {
@@ -323,7 +325,7 @@ impl Target {
                 Event::Ended(error) => return Err(self.close_link().await.unwrap_or(error)),
             }
         }
-        Ok(false)
+        Ok(v1::Synced::default())
     }
 
     async fn on_progress(&mut self, progress: CopyProgress) -> Result<(), TargetError> {

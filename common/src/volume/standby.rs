@@ -10,7 +10,7 @@ const COPIES_MAX: u32 = 8;
 const EVERY_MIN: Duration = Duration::from_secs(2);
 const MAX_PAUSE_MIN: Duration = Duration::from_millis(10);
 /// In a longer pause, health checks and the clients of most programs would give up.
-const MAX_PAUSE_MAX: Duration = Duration::from_secs(10);
+pub const MAX_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The default of `max_loss` is the interval, and this much for transfers and restarts.
 const LOSS_BEYOND_INTERVAL: Duration = Duration::from_secs(600);
 

@@ -66,10 +66,18 @@ pub(super) struct Summary {
     pub(super) size_bytes: u64,
     /// The size of the files that were not clean.
     pub(super) dirty_bytes: u64,
+    /// The largest file that is still not clean.
+    pub(super) largest_dirty: Option<DirtyFile>,
     pub(super) read_bytes: u64,
     pub(super) read_time: Duration,
     /// The files that a pause has left to be read after it. They do not count as dirty.
     pub(super) reflinks: Vec<Reflink>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct DirtyFile {
+    pub(super) bytes: u64,
+    pub(super) stamp: Stamp,
 }
 
 pub(super) struct Scan<'a> {
@@ -399,6 +407,17 @@ impl<'a> Scan<'a> {
             path: self.path.clone(),
             source: source.into(),
         }
+    }
+}
+
+impl Summary {
+    /// Predicts a time from the speed of this scan. It is zero if the scan has read too little.
+    pub(super) fn time_to_read(&self, bytes: u64) -> Duration {
+        if self.read_bytes < super::MEASURED_BYTES_MIN {
+            return Duration::ZERO;
+        }
+        self.read_time
+            .mul_f64(bytes as f64 / self.read_bytes as f64)
     }
 }
 

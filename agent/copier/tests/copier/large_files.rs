@@ -2,6 +2,8 @@
 
 use crate::support::mount::Mount;
 use crate::support::{BLOCK, Event, FakePause, Group, Random, wait_for_tick};
+use copier::{Outcome, Pause, PauseError};
+use std::time::{Duration, Instant};
 
 /// This is more than the budget of the first short pause.
 const LARGE_BYTES: usize = 33 << 20;
@@ -37,4 +39,39 @@ fn with_reflinks_a_file_is_read_after_the_pause_as_it_was_in_the_pause() {
         }
         link.close().unwrap();
     }
+}
+
+struct NoWriters;
+
+impl Pause for NoWriters {
+    fn has_writers(&self) -> bool {
+        false
+    }
+
+    fn freeze(&mut self, _: Instant) -> Result<(), PauseError> {
+        Ok(())
+    }
+
+    fn thaw(&mut self) -> Result<(), PauseError> {
+        Ok(())
+    }
+}
+
+#[test]
+fn a_hopeless_sync_is_not_repeated_while_the_writers_run() {
+    let mut group = Group::new();
+    group.options.max_pause = Duration::ZERO;
+    group.write("a/large", Random(1).bytes(LARGE_BYTES));
+    let mut link = group.connect();
+
+    let first = link.try_sync().unwrap();
+    assert_eq!(first.outcome, Outcome::TooBusy);
+    assert!(first.needed_pause > Some(Duration::ZERO));
+
+    let second = link.try_sync().unwrap();
+    assert_eq!(second.needed_pause, first.needed_pause);
+    assert_eq!((second.pauses.len(), second.read_bytes), (0, 0));
+
+    let last = link.sender.sync(&mut NoWriters, 0, |_| {}).unwrap();
+    link.committed(&last).assert_equals(&group.snapshot());
 }

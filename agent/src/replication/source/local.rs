@@ -3,6 +3,7 @@
 use super::protocol::{self, FromProcess, Setup, ToProcess};
 use super::{SourceError, locate, start_process, thaw_after_crash};
 use crate::replication::{Context, FREE_BYTES_MIN, free_bytes, on_host_thread};
+use agent_core::replication::too_busy::TooBusy;
 use common::backup::VolumesToSave;
 use common::volume::replication::CopyProgress;
 use copier::Replica;
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 
-/// Each attempt has less left to copy, and the load may pass.
+/// A container that starts in a pause spoils that attempt.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// Brings the replica in the folder to a consistent point. Returns the size of the volumes.
@@ -95,11 +96,18 @@ async fn sync(
                 size_bytes,
                 ..
             } => return Ok(size_bytes),
-            FromProcess::Synced { .. } if attempts < ATTEMPTS_MAX => {
+            FromProcess::Synced {
+                needed_pause: None, ..
+            } if attempts < ATTEMPTS_MAX => {
                 attempts += 1;
                 instructions.push(request());
             }
-            FromProcess::Synced { .. } => return Err(SourceError::TooBusy(max_pause)),
+            FromProcess::Synced { needed_pause, .. } => {
+                return Err(SourceError::TooBusy(TooBusy {
+                    max_pause,
+                    needed_pause,
+                }));
+            }
             FromProcess::Loss(_) => {
                 unreachable!("a new copy has no data that the volumes could lack")
             }

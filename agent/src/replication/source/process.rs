@@ -118,6 +118,7 @@ fn run() -> io::Result<()> {
                 is_consistent: report.outcome != Outcome::TooBusy,
                 size_bytes: report.size_bytes,
                 pause: report.pauses.iter().copied().max().unwrap_or_default(),
+                needed_pause: report.needed_pause,
             },
             Err(error) => failure(error, &setup),
         };

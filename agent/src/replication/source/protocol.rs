@@ -46,6 +46,7 @@ pub(super) enum FromProcess {
         is_consistent: bool,
         size_bytes: u64,
         pause: Duration,
+        needed_pause: Option<Duration>,
     },
     Failure(String),
     /// Like a failure, but the copy has data that the volumes have lost.

@@ -390,6 +390,10 @@ fn of_standby(
             format!("{subject} is {} old", display_age(age).to_lowercase())
         }
         _ if has_failed => format!("{subject} cannot be brought up to date"),
+        // A sync has ended, but its pause was too short.
+        None if failure.is_some() && report.is_some_and(|it| it.has_caught_up) => {
+            format!("{subject} has no complete copy")
+        }
         Some(_) | None => return None,
     };
     Some(Problem {

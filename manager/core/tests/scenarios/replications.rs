@@ -47,6 +47,15 @@ fn the_copy_of_a_move_can_take_over_from_a_source_that_dies() {
 }
 
 #[test]
+fn a_standby_whose_first_sync_is_too_busy_is_a_problem() {
+    let problems = output_after(
+        "",
+        "standby data manual\nplan\nb too-busy\nstandby-problems",
+    );
+    assert!(problems.contains("has no complete copy"), "{problems}");
+}
+
+#[test]
 fn the_last_step_of_a_move_goes_on_without_the_source_until_it_fails() {
     let source_dies = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\ndown a\nplan";
     assert_eq!(replications_after("", source_dies), "data on b: Finishing");

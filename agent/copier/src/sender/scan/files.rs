@@ -1,6 +1,6 @@
 //! The part of a scan that decides whether to read a regular file, and reads it.
 
-use super::{Found, Pass, Scan, reflinks};
+use super::{DirtyFile, Found, Pass, Scan, reflinks};
 use crate::format::block::{self, BLOCK_BYTES};
 use crate::format::entry::Content;
 use crate::sender::error::SendError;
@@ -65,6 +65,12 @@ impl Scan<'_> {
         } else if action == Action::FlushAndRead {
             // If the file has changed meanwhile, it never has this stamp again.
             self.mirror.object(inode).state = State::Clean(stamp);
+            return Ok(content);
+        }
+
+        let bytes = stored_bytes(found.status);
+        if self.summary.largest_dirty.is_none_or(|it| it.bytes < bytes) {
+            self.summary.largest_dirty = Some(DirtyFile { bytes, stamp });
         }
         Ok(content)
     }
@@ -95,7 +101,7 @@ impl Scan<'_> {
         stamp: Stamp,
         action: Action,
     ) -> Result<bool, SendError> {
-        let started_at = Instant::now();
+        let mut started_at = Instant::now();
         let opened = source::open_listed(found.folder, found.name, found.status);
         let Some(file) = self.unless_gone(opened)? else {
             return Ok(false);
@@ -103,7 +109,10 @@ impl Scan<'_> {
 
         if action == Action::FlushAndRead && !self.is_flushed {
             source::unless_read_only(rustix::fs::fdatasync(&file)).map_err(|it| self.error(it))?;
+            // The time predicts that of a pause, which does not flush.
+            started_at = Instant::now();
         }
+
         self.read_blocks(
             &file,
             found.source.inode(found.status),

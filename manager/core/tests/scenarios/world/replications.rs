@@ -64,9 +64,10 @@ impl World {
                 self.commit(changes);
             }
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
-            [node, outcome @ ("synced" | "refused" | "cut-off")] => {
-                self.report_copies(node, outcome)
-            }
+            [
+                node,
+                outcome @ ("synced" | "refused" | "cut-off" | "too-busy"),
+            ] => self.report_copies(node, outcome),
             [node, "old-image"] => {
                 let node = self.node(node).id;
                 self.reported.set_missed_milestones(&self.state, node, None);
@@ -109,6 +110,7 @@ impl World {
                     .with_draft(|it| kept_copies::put_to_use(it, &id));
                 self.commit(proposal.expect("it can be used").changes);
             }
+            ["standby-problems"] => self.show(&self.problems("standby")),
             ["losses"] => self.show(&self.problems("volume-data-lost")),
             ["doubts"] => self.show(&self.problems("volume-old-data")),
             ["kept"] => self.show_kept_copies(),
@@ -159,6 +161,13 @@ impl World {
                 report.loss = Some(Loss {
                     volumes: it.volumes.clone(),
                     has_gone_back: false,
+                });
+            } else if outcome == "too-busy" {
+                report.point = None;
+                report.failure = Some(ReplicationFailure {
+                    text: "it needs a longer pause".to_owned(),
+                    attempts: 1,
+                    is_target_unsuitable: false,
                 });
             } else if outcome == "cut-off" {
                 report.failure = Some(ReplicationFailure {
