@@ -8,6 +8,7 @@
 mod cgroup;
 mod consistency;
 mod cost;
+mod large_database;
 #[path = "../../tests/copier/support/workload.rs"]
 mod workload;
 
@@ -62,6 +63,7 @@ fn run(work: &Path, points: usize, chosen: &[&str]) -> Result<()> {
         match part {
             "postgres" | "sqlite" => check(300)?,
             "redis" | "mmap" => check(16)?,
+            "large-sqlite" => large_database::run(points, &folder, cgroup_for(work)?)?,
             "large-files" => cost::run(&folder, 64, 16 << 20)?,
             "many-files" => cost::run(&folder, 100_000, 1000)?,
             _ => bail!("there is no part {part} (choose from {})", PARTS.join(", ")),
