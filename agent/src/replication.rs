@@ -228,6 +228,17 @@ fn copies_folder(data_root: &Path, volumes: &[VolumeName]) -> Result<PathBuf, In
     Ok(in_data_root)
 }
 
+/// Returns the folder for copies on the mount where the path is or will be.
+fn copies_folder_for(data_root: &Path, path: &Path) -> Result<PathBuf, InstallError> {
+    let in_data_root = data_root.join(COPIES);
+    let mount = copier::mount_point(path)?;
+
+    if mount == copier::mount_point(&in_data_root)? {
+        return Ok(in_data_root);
+    }
+    Ok(mount.join(COPIES))
+}
+
 /// Whether there is a file, or a folder with more than a new file system has.
 fn has_data(path: &Path) -> io::Result<bool> {
     match if_exists(fs::metadata(path))? {

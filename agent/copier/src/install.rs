@@ -189,7 +189,7 @@ pub(crate) fn copy_to(checkout: &Path, name: &str, path: &Path) -> Result<(), In
 }
 
 /// Returns the folder or the single file of the volume, unless it is installed.
-fn staged(promoted: &Path, name: &str) -> Result<Option<PathBuf>, InstallError> {
+pub fn staged(promoted: &Path, name: &str) -> Result<Option<PathBuf>, InstallError> {
     let folder = promoted.join(name);
     if fs::exists(&folder).map_err(|it| disk(&folder, it))? {
         return Ok(Some(folder));

@@ -23,7 +23,7 @@ pub use format::connection::ConnectionError;
 pub use format::entry::{Generation, Point};
 pub use install::{
     InstallError, Place, delete, install, is_installed, is_occupied, mount_point, promote_files,
-    swap_in,
+    staged, swap_in,
 };
 pub use pause::cgroup::{CgroupFreezer, thaw_after_crash};
 pub use pause::{Pause, PauseError};
@@ -31,5 +31,6 @@ pub use replica::Replica;
 pub use replica::disk::DiskOperation;
 pub use replica::error::ReplicaError;
 pub use sender::error::SendError;
+pub use sender::in_place::{InPlace, Survey, survey};
 pub use sender::source::Volume;
 pub use sender::{Options, Outcome, Progress, Report, Sender};

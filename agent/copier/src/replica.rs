@@ -13,6 +13,7 @@ pub(crate) mod layout;
 mod record;
 mod redo;
 mod split;
+mod staged;
 mod store;
 #[cfg(test)]
 mod tests;

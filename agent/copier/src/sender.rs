@@ -17,6 +17,7 @@ mod erasure;
 pub(crate) mod error;
 mod generation;
 mod hashes;
+pub(crate) mod in_place;
 mod inventory;
 mod mirror;
 mod scan;
@@ -33,6 +34,7 @@ use crate::pause::{self, Pause, PauseError};
 use back_off::BackOff;
 use deletion::Deletion;
 use error::SendError;
+use in_place::{InPlace, Staging};
 use mirror::Mirror;
 use scan::reflinks::Reflink;
 use scan::{DirtyFile, Pass, Scan, Summary};
@@ -201,6 +203,20 @@ impl<S: Read + Write> Sender<S> {
         mut on_progress: impl FnMut(Progress),
     ) -> Result<Report, SendError> {
         self.with_report(|sender| sender.run_final_round(time_ms, &mut on_progress))
+    }
+
+    /// Call this before the sync if the other end is
+    /// [`Replica::receive_staged`](crate::Replica::receive_staged). Each volume needs a rule.
+    /// Returns for each volume how many bytes must be copied.
+    pub fn stage(&mut self, rules: Vec<InPlace>) -> Result<Vec<u64>, SendError> {
+        let flushed_at = stamp::file_clock();
+        for source in Source::open_all(&self.options.volumes)? {
+            source::unless_read_only(rustix::fs::syncfs(&source.folder))
+                .map_err(|it| source.volume.error(it))?;
+        }
+
+        self.mirror.staging = Some(Staging { rules, flushed_at });
+        Ok(self.scan(Pass::List, &mut |_| {})?.dirty_bytes_by_volume)
     }
 
     pub fn set_max_pause(&mut self, max_pause: Duration) {

@@ -3,6 +3,7 @@
 //! An agent that restarts gets the same order again. So the steps follow from the order and from
 //! what is on the disk, and each of them can be repeated.
 
+pub mod backup_attempts;
 pub mod too_busy;
 
 use common::volume::replication::{

@@ -6,6 +6,7 @@
 
 use nix::sched::{CloneFlags, setns, unshare};
 use rustix::fs::CWD;
+use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, UnmountFlags, move_mount, open_tree, unmount};
 use std::fs::File;
 use std::path::Path;
@@ -51,19 +52,41 @@ pub(crate) fn replace_mount(process: i32, source: &Path, target: &str) -> io::Re
 }
 
 fn in_namespace_of<T: Send>(process: &str, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    in_namespace(&File::open(format!("/proc/{process}/ns/mnt"))?, work)
+}
+
+/// Returns a copy of the host's namespace, with the mounts that `prepare` adds. No other program
+/// sees those, and they end with the file and with the last process that has entered it.
+pub(crate) fn private_namespace(
+    prepare: impl FnOnce() -> io::Result<()> + Send,
+) -> io::Result<File> {
+    in_namespace_of(HOST_PROCESS, || {
+        unshare(CloneFlags::CLONE_NEWNS)?;
+        mount_change(
+            "/",
+            MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC,
+        )?;
+
+        prepare()?;
+        File::open("/proc/thread-self/ns/mnt")
+    })?
+}
+
+pub(crate) fn in_namespace<T: Send>(
+    namespace: &File,
+    work: impl FnOnce() -> T + Send,
+) -> io::Result<T> {
     // The thread ends afterwards, so all other work stays in the sandbox.
     thread::scope(|scope| {
         let worker = thread::Builder::new().spawn_scoped(scope, || {
-            enter_namespace_of(process)?;
+            enter(namespace)?;
             Ok(work())
         })?;
         worker.join().unwrap_or_else(|it| panic::resume_unwind(it))
     })
 }
 
-fn enter_namespace_of(process: &str) -> io::Result<()> {
-    let namespace = File::open(format!("/proc/{process}/ns/mnt"))?;
-
+fn enter(namespace: &File) -> io::Result<()> {
     // The kernel refuses to move a thread that shares its root directory with other threads.
     unshare(CloneFlags::CLONE_FS)?;
     setns(namespace, CloneFlags::CLONE_NEWNS)?;

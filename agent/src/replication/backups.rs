@@ -1,14 +1,19 @@
 //! Carries out the jobs of backups, which the leader sends one after the other.
 //!
 //! restic needs too long to read files while their writers are frozen. So the volumes are first
-//! copied to a consistent point on the same disk, like a standby, and restic saves that copy.
+//! brought to a consistent point, like a standby, and restic saves a [`view`] of that. Only files
+//! that are likely to change are copied for it ([`staging`]). The others are checked afterwards.
+
+mod staging;
+mod view;
 
 use super::source::{self, SourceError};
-use super::{Context, copies_folder, describe, has_data, name_in_copy, on_host_thread};
+use super::{Context, FREE_BYTES_MIN, describe, free_bytes, on_host_thread};
 use crate::engine::EngineError;
 use crate::engine::docker::{AccessError, Docker, Process};
 use crate::engine::mount_namespace::in_host_namespace;
 use agent_core::container::ContainerId;
+use agent_core::replication::backup_attempts::{ATTEMPTS_MAX, copies_whole};
 use common::TaskId;
 use common::backup::{
     BackupHook, BackupJob, BackupWork, STATE_FILE, STATE_TAG, SavedSnapshot, VolumesToSave,
@@ -16,22 +21,22 @@ use common::backup::{
 use common::formats::text::one_line;
 use common::formats::units::display_duration;
 use common::volume::VolumeName;
-use copier::{InstallError, Place, Replica, ReplicaError};
+use copier::{InstallError, ReplicaError, SendError};
 use futures_util::StreamExt as _;
 use nix::sys::signal::Signal;
 use proto::v1::{self, frame, task_frame, task_request::Exec};
 use runtime::restic::{Restic, ResticError};
 use runtime::supervisor::{OnFailure, Scope};
+use staging::{StagedVolume, Staging};
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::io;
 use std::time::Duration;
-use std::{fs, io};
 use tokio::process::{Child, Command};
 use tonic::Streaming;
+use view::View;
 
-/// The names of temporary copies begin with this.
-const COPY_PREFIX: &str = "backup-";
+/// A snapshot has only this tag until it is certain that no file has changed under restic.
+const UNVERIFIED_TAG: &str = "skep:unverified";
 const HOOK_LIMIT: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +51,13 @@ enum BackupError {
     Replica(#[from] ReplicaError),
     #[error(transparent)]
     Install(#[from] InstallError),
+    #[error(transparent)]
+    Survey(#[from] SendError),
+    #[error(
+        "old files were changed or deleted during each of {ATTEMPTS_MAX} attempts (choose a quieter \
+         time with `skep backup setup --schedule`, or free enough space for a copy of the data)"
+    )]
+    KeepsChanging,
     #[error("cannot use a temporary folder")]
     Disk(#[from] io::Error),
     #[error("the connection to the leader was lost")]
@@ -79,8 +91,12 @@ struct RunningHook<'a> {
     process: Option<Process>,
 }
 
-/// A folder for one attempt. It is deleted even if the job is cancelled.
-struct TemporaryCopy(PathBuf);
+/// How an attempt to save volumes has ended.
+enum Attempt {
+    Saved(SavedSnapshot),
+    /// Files that had stayed in place could not be used. These volumes are now to be copied whole.
+    Spoiled(Vec<VolumeName>),
+}
 
 impl Backup {
     pub(super) fn new(
@@ -154,25 +170,101 @@ impl Backup {
             }
         }
 
+        let mut copied_whole = BTreeSet::new();
+        for number in 1..=ATTEMPTS_MAX {
+            let staging = self.create_staging(given, copied_whole.clone()).await?;
+
+            match Box::pin(self.attempt(restic, given, &staging, number)).await? {
+                Attempt::Saved(saved) => {
+                    return Ok(SavedSnapshot {
+                        hook_failure,
+                        ..saved
+                    });
+                }
+                Attempt::Spoiled(volumes) => copied_whole.extend(volumes),
+            }
+            tracing::info!(volumes = ?given.volumes, ?copied_whole, "repeating a backup");
+        }
+        Err(BackupError::KeepsChanging)
+    }
+
+    async fn create_staging(
+        &self,
+        given: &VolumesToSave,
+        copied_whole: BTreeSet<VolumeName>,
+    ) -> Result<Staging, BackupError> {
+        let mut volumes = Vec::new();
+        for name in &given.volumes {
+            volumes.push((
+                name.clone(),
+                source::locate(&self.context, name).await?.path,
+            ));
+        }
+
         let data_root = Box::pin(self.context.docker.free_space()).await?.folder;
-        let volumes = given.volumes.clone();
-        let create = move || TemporaryCopy::create(&data_root, &volumes);
-        let copy = on_host_thread(create).await??;
+        let run_dir = self.context.run_dir.clone();
+        on_host_thread(move || Staging::create(volumes, &copied_whole, &data_root, &run_dir))
+            .await?
+    }
 
-        let replica = copy.0.join("replica");
-        let size_bytes = source::copy_locally(&self.context, given, &replica).await?;
+    async fn attempt(
+        &self,
+        restic: &Restic,
+        given: &VolumesToSave,
+        staging: &Staging,
+        number: u32,
+    ) -> Result<Attempt, BackupError> {
+        let copies = staging.copies.clone();
+        let size_bytes = source::copy_locally(&self.context, &copies, given.max_pause).await?;
+        let volumes = on_host_thread(move || staging::promote(copies)).await??;
+        if let Some(spoiled) = find_spoiled(&volumes, number).await? {
+            return Ok(spoiled);
+        }
 
-        let snapshot = copy.0.join("snapshot");
-        let folder = snapshot.clone();
-        let volumes = given.volumes.clone();
-        let empty = on_host_thread(move || arrange(&replica, &volumes, &folder)).await??;
+        let has_stubs = volumes.iter().any(StagedVolume::has_stubs);
+        let to_mount = volumes.clone();
+        let run_dir = self.context.run_dir.clone();
+        let view = match on_host_thread(move || View::mount(&to_mount, &run_dir)).await? {
+            Err(error) if has_stubs => {
+                tracing::warn!(%error, "cannot read files in place with overlayfs");
+                return Ok(Attempt::Spoiled(given.volumes.clone()));
+            }
+            mounted => mounted?,
+        };
 
-        Ok(SavedSnapshot {
-            id: restic.save_folder(&snapshot, &given.volumes).await?,
-            size_bytes,
-            empty,
-            hook_failure,
-        })
+        let empty = volumes.iter().filter(|it| it.is_empty);
+        let empty = empty.map(|it| it.copy.name.clone()).collect();
+        let saved = |id| {
+            Attempt::Saved(SavedSnapshot {
+                size_bytes,
+                empty,
+                ..SavedSnapshot::of(id)
+            })
+        };
+
+        let spawn = |command: &mut Command| view.spawn(command);
+        if !has_stubs {
+            return Ok(saved(
+                restic
+                    .save_folder(&view.folder, &given.volumes, spawn)
+                    .await?,
+            ));
+        }
+
+        // restic fails for a file that was deleted, which is only a reason for another attempt.
+        let unverified = restic
+            .save_folder(&view.folder, [UNVERIFIED_TAG], spawn)
+            .await;
+        let volumes = on_host_thread(move || staging::survey(volumes)).await??;
+        let attempt = match find_spoiled(&volumes, number).await? {
+            Some(spoiled) => spoiled,
+            None => saved(restic.set_tags(&unverified?, &given.volumes).await?),
+        };
+
+        if let Err(error) = restic.forget_tagged(UNVERIFIED_TAG).await {
+            tracing::warn!(%error, "cannot delete the snapshots of spoiled attempts");
+        }
+        Ok(attempt)
     }
 
     async fn run_hook(&self, hook: &BackupHook) -> Result<(), HookError> {
@@ -248,29 +340,26 @@ async fn run_to_end(docker: &Docker, process: &Process) -> Result<(i64, String),
     Ok((docker.exit_code(process).await?, last_line))
 }
 
-/// Turns the replica into ordinary files, under the paths that they have in the snapshot. Returns
-/// the volumes that are empty.
-fn arrange(
-    replica: &Path,
-    volumes: &[VolumeName],
-    snapshot: &Path,
-) -> Result<BTreeSet<VolumeName>, BackupError> {
-    let promoted = Replica::promote(replica)?;
-    let mut empty = BTreeSet::new();
+/// Returns `None` if a view shows all volumes as they were at the point.
+async fn find_spoiled(volumes: &[StagedVolume], attempt: u32) -> io::Result<Option<Attempt>> {
+    let mut is_spoiled = false;
+    let mut copied_whole = Vec::new();
 
-    for (position, volume) in volumes.iter().enumerate() {
-        let place = Place {
-            path: &snapshot.join(volume.path_in_snapshot()),
-            // The folder is new, so nothing is in the way.
-            aside: &replica.join("aside"),
-        };
-        copier::install(&promoted, &name_in_copy(position), place)?;
+    for volume in volumes.iter().filter(|it| it.has_stubs()) {
+        let survey = volume.survey;
+        if !survey.has_changed && !survey.has_layers {
+            continue;
+        }
+        is_spoiled = true;
 
-        if !has_data(place.path)? {
-            empty.insert(volume.clone());
+        let folder = volume.copy.replica.clone();
+        let free_bytes = on_host_thread(move || free_bytes(&folder)).await??;
+        let free_bytes = free_bytes.saturating_sub(FREE_BYTES_MIN);
+        if survey.has_layers || copies_whole(attempt, survey.in_place_bytes, free_bytes) {
+            copied_whole.push(volume.copy.name.clone());
         }
     }
-    Ok(empty)
+    Ok(is_spoiled.then_some(Attempt::Spoiled(copied_whole)))
 }
 
 impl Drop for RunningHook<'_> {
@@ -283,31 +372,5 @@ impl Drop for RunningHook<'_> {
         let kill = async move { drop(docker.signal(&process, Signal::SIGKILL).await) };
         let scope = &self.backup.scope;
         scope.spawn_until_cancelled("backup hook", OnFailure::Log, Box::pin(kill));
-    }
-}
-
-impl TemporaryCopy {
-    /// Also deletes the copies that a crash or a power cut has left.
-    fn create(data_root: &Path, volumes: &[VolumeName]) -> Result<TemporaryCopy, BackupError> {
-        let copies = copies_folder(data_root, volumes)?;
-
-        for entry in fs::read_dir(&copies).into_iter().flatten().flatten() {
-            if entry.file_name().to_string_lossy().starts_with(COPY_PREFIX) {
-                drop(fs::remove_dir_all(entry.path()));
-            }
-        }
-
-        let folder = copies.join(format!("{COPY_PREFIX}{:016x}", runtime::clock::seed()));
-        let mut builder = fs::DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(&folder)?;
-        Ok(TemporaryCopy(folder))
-    }
-}
-
-impl Drop for TemporaryCopy {
-    fn drop(&mut self) {
-        // The thread runs without its future.
-        let folder = std::mem::take(&mut self.0);
-        drop(on_host_thread(move || fs::remove_dir_all(folder)));
     }
 }

@@ -9,7 +9,7 @@ mod local;
 mod process;
 mod protocol;
 
-pub(super) use local::copy_locally;
+pub(super) use local::{LocalCopy, copy_locally};
 pub(crate) use process::run_if_requested;
 pub(crate) use process::thaw_after_crash;
 
@@ -69,11 +69,15 @@ pub(super) enum SourceError {
     #[error("{}", .0.describe_for_backup())]
     TooBusy(TooBusy),
     #[error(
-        "the disk has {} free, and a temporary copy needs {} more (free space there)",
+        "the disk of {} has {} free, and a temporary copy needs {} (free space there)", folder.display(),
         display_bytes(*free_bytes),
         display_bytes(*needed_bytes)
     )]
-    NoSpace { needed_bytes: u64, free_bytes: u64 },
+    NoSpace {
+        folder: PathBuf,
+        needed_bytes: u64,
+        free_bytes: u64,
+    },
     #[error(transparent)]
     Replica(#[from] copier::ReplicaError),
     #[error(transparent)]
@@ -374,6 +378,7 @@ impl Connection {
                     pause_millis: common::time::millis(pause),
                     needed_pause_millis: needed_pause.map(common::time::millis),
                 }),
+                FromProcess::ToCopy(_) => unreachable!("only a backup stages volumes"),
                 FromProcess::Failure(text) => Of::Failure(text),
                 FromProcess::Loss(loss) => Of::Loss((&loss).into()),
             };

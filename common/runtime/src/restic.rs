@@ -66,6 +66,14 @@ struct Summary {
 #[derive(Deserialize)]
 struct ListedSnapshot {
     id: String,
+    /// The ID that it had before its tags were changed.
+    original: Option<SnapshotId>,
+}
+
+impl ListedSnapshot {
+    fn id(&self) -> Result<SnapshotId, ResticError> {
+        self.id.parse().map_err(|_| ResticError::UnexpectedOutput)
+    }
 }
 
 impl Restic {
@@ -122,15 +130,43 @@ impl Restic {
         &self,
         folder: &Path,
         tags: impl IntoIterator<Item = impl ToString>,
+        spawn: impl FnOnce(&mut Command) -> io::Result<Child>,
     ) -> Result<SnapshotId, ResticError> {
         // A write through `mmap` may leave a file's times as they are, so all files are read.
         let mut command = self.command(&["backup", "--json", "--quiet", "--force", "."]);
         command.current_dir(folder);
-        for tag in tags {
-            command.arg(format!("--tag={}", tag.to_string().replace(',', "_")));
+        command.arg(format!("--tag={}", tag_list(tags)));
+
+        snapshot_id(&self.run_with(spawn, command, &[]).await?)
+    }
+
+    /// Replaces the tags of a snapshot, which gives it a new ID.
+    pub async fn set_tags(
+        &self,
+        snapshot: &SnapshotId,
+        tags: impl IntoIterator<Item = impl ToString>,
+    ) -> Result<SnapshotId, ResticError> {
+        let tags = format!("--set={}", tag_list(tags));
+        let command = self.command(&["tag", &tags, &snapshot.to_string()]);
+        self.run(command, &[]).await?;
+
+        let is_retagged =
+            |it: &&ListedSnapshot| it.original.as_ref().is_some_and(|it| it.matches(snapshot));
+        let listed = self.list(&[]).await?;
+        let retagged = listed.iter().rfind(is_retagged);
+        retagged.ok_or(ResticError::UnexpectedOutput)?.id()
+    }
+
+    /// Deletes the snapshots with the tag. Their data stays, so it need not be uploaded again.
+    pub async fn forget_tagged(&self, tag: &str) -> Result<(), ResticError> {
+        let listed = self.list(&["--tag", tag]).await?;
+        if listed.is_empty() {
+            return Ok(());
         }
 
-        snapshot_id(&self.run(command, &[]).await?)
+        let mut command = self.command(&["forget", "--quiet"]);
+        command.args(listed.iter().map(|it| &it.id));
+        self.run(command, &[]).await.map(drop)
     }
 
     pub async fn save_file(
@@ -173,16 +209,8 @@ impl Restic {
 
     /// Returns the newest snapshot with the tag, if there is one.
     pub async fn newest(&self, tag: &str) -> Result<Option<SnapshotId>, ResticError> {
-        let command = self.command(&["snapshots", "--no-lock", "--json", "--tag", tag]);
-        let output = self.run(command, &[]).await?;
-        let listed: Vec<ListedSnapshot> =
-            serde_json::from_slice(&output).map_err(|_| ResticError::UnexpectedOutput)?;
-
-        // restic sorts them by their time, with the oldest first.
-        let newest = listed.last().map(|it| it.id.parse());
-        newest
-            .transpose()
-            .map_err(|_| ResticError::UnexpectedOutput)
+        let listed = self.list(&["--tag", tag]).await?;
+        listed.last().map(ListedSnapshot::id).transpose()
     }
 
     pub async fn read_file(
@@ -206,6 +234,15 @@ impl Restic {
         let mut command = self.command(&["check", "--quiet"]);
         command.args(reads_data.then_some("--read-data"));
         self.run(command, &[]).await.map(drop)
+    }
+
+    /// restic sorts the snapshots by their time, with the oldest first.
+    async fn list(&self, filter: &[&str]) -> Result<Vec<ListedSnapshot>, ResticError> {
+        let mut command = self.command(&["snapshots", "--no-lock", "--json"]);
+        command.args(filter);
+
+        let output = self.run(command, &[]).await?;
+        serde_json::from_slice(&output).map_err(|_| ResticError::UnexpectedOutput)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -254,12 +291,21 @@ impl Restic {
     }
 
     /// Returns the standard output.
-    async fn run(&self, mut command: Command, input: &[u8]) -> Result<Vec<u8>, ResticError> {
+    async fn run(&self, command: Command, input: &[u8]) -> Result<Vec<u8>, ResticError> {
+        self.run_with(self.spawn, command, input).await
+    }
+
+    async fn run_with(
+        &self,
+        spawn: impl FnOnce(&mut Command) -> io::Result<Child>,
+        mut command: Command,
+        input: &[u8],
+    ) -> Result<Vec<u8>, ResticError> {
         command.stdin(Stdio::piped());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command.kill_on_drop(true);
 
-        let mut child = (self.spawn)(&mut command).map_err(|error| match error.kind() {
+        let mut child = spawn(&mut command).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ResticError::NotInstalled,
             _ => ResticError::Io(error),
         })?;
@@ -339,6 +385,11 @@ fn snapshot_id(output: &[u8]) -> Result<SnapshotId, ResticError> {
 
     let id = summary.and_then(|it| it.snapshot_id.parse().ok());
     id.ok_or(ResticError::UnexpectedOutput)
+}
+
+fn tag_list(tags: impl IntoIterator<Item = impl ToString>) -> String {
+    let tags = tags.into_iter().map(|it| it.to_string().replace(',', "_"));
+    tags.collect::<Vec<_>>().join(",")
 }
 
 fn escape_pattern(path: &str) -> String {

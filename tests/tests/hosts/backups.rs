@@ -213,3 +213,118 @@ fn a_cluster_comes_back_with_its_data_and_replaces_none_that_has_survived() {
     assert_eq!(in_task, "saved");
     skep(&lab, "backup run").ok();
 }
+
+const PHOTOS: &str = r#"
+services:
+  photos:
+    image: box:1
+    command: [graceful]
+    volumes: [rows:/data, /srv/usb/photos:/photos]
+volumes:
+  rows:
+"#;
+
+/// The photos have the same content, which saves restic most of its work.
+const FILL_DISK: &str = "mkdir -p /srv/usb/photos/2020 && cd /srv/usb/photos &&
+    head -c 2M /dev/urandom >first && for n in $(seq 195); do cp first 2020/$n; done &&
+    ln first hard && chown 70:71 first && touch -d 2020-01-01 first 2020/* &&
+    head -c 1M /dev/urandom >today && sync -f .";
+const LIST_PHOTOS: &str = "find . -printf '%p %y %m %U %n %T@\\n' | sort &&
+    find . -type f | sort | xargs cksum";
+
+/// Takes the place of restic, and runs `/root/meddle` once: after the pause, before restic reads.
+const MEDDLING_RESTIC: &str = r#"#!/bin/sh
+case "$*" in *--force*) if [ -e /root/meddle ]; then sh /root/meddle; rm /root/meddle; fi; esac
+exec /usr/bin/restic "$@"
+"#;
+
+fn boot_with_cards(name: &str, hosts: usize) -> Lab {
+    let lab = Lab::with_cards(name, hosts, 256);
+    form(&lab, 1);
+    lab
+}
+
+/// Mounts a new disk at `/srv/usb`. It goes with the host.
+fn plug_in_disk(lab: &Lab, host: &Host) {
+    let image = lab.folder().join(format!("{}-usb.img", host.name()));
+    let image = image.display();
+    host.shell(&format!(
+        "mke2fs -q -t ext4 -m 0 -E lazy_itable_init=0,lazy_journal_init=0 {image} 512M &&
+        mkdir -p /srv/usb && mount -o loop,errors=remount-ro {image} /srv/usb"
+    ))
+    .ok();
+}
+
+fn written_kibibytes(host: &Host, path: &str) -> u64 {
+    let device = format!("$(findmnt -nfro MAJ:MIN -T {path})");
+    let script = format!("sync -f {path} && awk '{{print $7}}' /sys/dev/block/{device}/stat");
+    let sectors: u64 = host.shell(&script).ok().parse().expect("it is a number");
+    sectors / 2
+}
+
+/// With `--nocapture`, this prints how much a backup writes to each disk.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_full_disk_beside_a_small_card_is_saved_in_place() {
+    let lab = boot_with_cards("full-disk", 1);
+    let host = lab.host(1);
+    plug_in_disk(&lab, host);
+    host.shell(FILL_DISK).ok();
+    host.write_file(
+        "/root/passphrase",
+        runtime::clock::seed().to_string().as_bytes(),
+    );
+    host.write_file("/root/app.yml", PHOTOS.as_bytes());
+    skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
+    in_volume(host, "app_rows", "head -c 1M /dev/urandom >row");
+
+    let nas = lab.folder().join("nas").display().to_string();
+    let restic = format!("restic --no-cache -q -r {nas} -p /root/passphrase");
+    let list = |folder: &str| host.shell(&format!("cd {folder} && {LIST_PHOTOS}")).ok();
+    let saved_photos = || {
+        let restore = format!("{restic} restore latest --tag app_rows --target {nas}.out");
+        host.shell(&format!("rm -rf {nas}.out && {restore}")).ok();
+        list(&format!("{nas}.out/paths/srv/usb/photos"))
+    };
+
+    let written = || ["/var/lib/docker", "/srv/usb"].map(|it| written_kibibytes(host, it));
+    let before = written();
+    skep(&lab, &format!("backup setup {PASSPHRASE} {nas}")).ok();
+    let after = written();
+    let [card, disk] = [0, 1].map(|it| after[it] - before[it]);
+    println!("{}", host.shell("df -h /var/lib/docker /srv/usb").ok());
+    println!("written: {card} KiB to the card, {disk} KiB to the disk");
+    assert!(card < 40_000 && disk < 40_000);
+
+    // A file from after the point is not in the snapshot.
+    host.shell("rm /srv/usb/photos/2020/1??").ok();
+    host.write_file("/usr/local/bin/restic", MEDDLING_RESTIC.as_bytes());
+    host.shell("chmod +x /usr/local/bin/restic").ok();
+    let back_up_during = |script: &str| {
+        host.write_file(
+            "/root/meddle",
+            format!("cd /srv/usb/photos && {script}").as_bytes(),
+        );
+        skep(&lab, "backup run").ok();
+        host.shell("test ! -e /root/meddle").ok();
+    };
+    let at_point = list("/srv/usb/photos");
+    back_up_during("echo new >2020/new && echo edit >>today");
+    assert_eq!(saved_photos(), at_point);
+
+    // A change of a file in place leads to a later point, and never to a mix of both.
+    host.shell("rm /srv/usb/photos/2020/??").ok();
+    for change in ["echo edit 1<>2020/1", "rm 2020/2"] {
+        back_up_during(&format!("echo edit >>today && {change}"));
+        assert_eq!(saved_photos(), list("/srv/usb/photos"), "{change}");
+    }
+    let snapshots = host.shell(&format!("{restic} snapshots --json")).ok();
+    assert!(!snapshots.contains("unverified"), "{snapshots}");
+
+    let fail_disk = "echo last >/srv/usb/photos/last && sync -f /srv/usb &&
+        echo test >/sys/fs/ext4/$(basename $(findmnt -no SOURCE /srv/usb))/trigger_fs_error &&
+        ! touch /srv/usb/file";
+    host.shell(fail_disk).ok();
+    skep(&lab, "backup run").ok();
+    assert_eq!(saved_photos(), list("/srv/usb/photos"));
+}

@@ -120,6 +120,19 @@ pub(crate) struct Content {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ObjectId(pub(crate) u64);
 
+/// While each volume has a replica of its own, the upper bits have the position of the volume.
+impl ObjectId {
+    const VOLUME_SHIFT: u32 = 40;
+
+    pub(crate) fn in_volume(self, position: u32) -> ObjectId {
+        ObjectId(self.0 | u64::from(position) << Self::VOLUME_SHIFT)
+    }
+
+    pub(crate) fn volume(self) -> usize {
+        (self.0 >> Self::VOLUME_SHIFT) as usize
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Device {
     pub(crate) major: u32,

@@ -8,6 +8,7 @@ use super::store::Store;
 use super::tree::{self, Visit};
 use crate::format::FormatError;
 use crate::format::entry::{Device, Entry, Kind, Metadata, Root, Timestamp};
+use crate::sender::in_place::OVERLAY_PREFIX;
 use crate::xattrs;
 use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, Timespec, Timestamps};
 use rustix::fs::{Uid, XattrFlags};
@@ -175,10 +176,15 @@ fn combination(entry: &Entry) -> Result<u128, FormatError> {
         Kind::CharacterDevice(device) => ("character device", Some(device)),
         Kind::BlockDevice(device) => ("block device", Some(device)),
     };
-    let metadata = Metadata {
+    let mut metadata = Metadata {
         modified: Timestamp::default(),
         ..entry.metadata.clone()
     };
+
+    // These differ for each stub.
+    metadata
+        .xattrs
+        .retain(|it| !it.name.starts_with(OVERLAY_PREFIX));
 
     let encoded = rmp_serde::to_vec(&(type_name, device, metadata))?;
     Ok(XxHash3_128::oneshot(&encoded))

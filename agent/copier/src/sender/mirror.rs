@@ -5,6 +5,7 @@
 
 use super::error::SendError;
 use super::hashes::{Hashes, Region};
+use super::in_place::Staging;
 use super::source::Inode;
 use super::stamp::State;
 use crate::format::block::{self, Hasher};
@@ -21,6 +22,8 @@ pub(super) struct Mirror {
     pub(super) hasher: Hasher,
     /// Whether the replica has got changes since its last commit.
     pub(super) has_changes: bool,
+    /// It is set for a backup.
+    pub(super) staging: Option<Staging>,
     objects: BTreeMap<Inode, Object>,
     hashes: Hashes,
     next_object: ObjectId,
@@ -44,6 +47,7 @@ impl Mirror {
         Self {
             hasher,
             has_changes: false,
+            staging: None,
             objects: BTreeMap::new(),
             hashes: Hashes::new(scratch_folder),
             next_object,
@@ -55,7 +59,11 @@ impl Mirror {
         self.objects.entry(inode).or_insert_with(|| {
             let id = self.next_object;
             self.next_object = ObjectId(id.0.wrapping_add(1));
-            Object::new(id, 0)
+
+            match self.staging {
+                Some(_) => Object::new(id.in_volume(inode.volume), 0),
+                None => Object::new(id, 0),
+            }
         })
     }
 

@@ -8,6 +8,7 @@ mod inner;
 pub(super) mod reflinks;
 
 use super::error::SendError;
+use super::in_place;
 use super::mirror::{Mirror, Output};
 use super::source::{self, Source, Volume};
 use super::stamp::{Stamp, State};
@@ -60,6 +61,8 @@ pub(super) struct Summary {
     pub(super) emptied: Option<String>,
     /// For each volume, a sum of all stamps, which changes if any entry does.
     pub(super) fingerprints: Vec<u64>,
+    /// For each volume, its part of `dirty_bytes`.
+    pub(super) dirty_bytes_by_volume: Vec<u64>,
     /// Whether the scan has left out a file that is not clean.
     pub(super) is_incomplete: bool,
     /// The size of all files.
@@ -161,7 +164,11 @@ impl<'a> Scan<'a> {
                 .map(|it| InnerCount::after(root, it))
                 .collect();
 
+            let dirty_bytes_before = self.summary.dirty_bytes;
             self.scan_volume(source)?;
+            let dirty_bytes = self.summary.dirty_bytes - dirty_bytes_before;
+            self.summary.dirty_bytes_by_volume.push(dirty_bytes);
+
             if self.recount.shows_loss() {
                 self.summary.emptied = Some(source.volume.name.clone());
             } else if let Some(name) = self.inner.iter().find_map(InnerCount::loss) {
@@ -227,9 +234,18 @@ impl<'a> Scan<'a> {
             self.fingerprint = self.fingerprint.wrapping_add(stamp.0);
         }
 
-        let Some(xattrs) = self.read_xattrs(found, stamp)? else {
+        let Some(mut xattrs) = self.read_xattrs(found, stamp)? else {
             return Ok(None);
         };
+        if let Some(staging) = &self.mirror.staging
+            && staging.stays_in_place(source, &status)
+            && let Ok(path) = self.path.strip_prefix(&source.volume.path)
+        {
+            xattrs.extend(in_place::stub_xattrs(path, &status));
+            // A clean file is not read. With another stamp it is no stub, and not clean either.
+            self.mirror.object(source.inode(&status)).state = State::Clean(stamp);
+        }
+
         let Some(kind) = self.scan_content(found, stamp)? else {
             return Ok(None);
         };

@@ -49,13 +49,13 @@ pub(super) struct Source<'a> {
     pub(super) status: Statx,
     pub(super) has_reliable_stamps: bool,
     pub(super) may_have_reflinks: bool,
-    index: u32,
+    pub(super) index: u32,
 }
 
 /// Identifies a file or a folder across renames.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Inode {
-    volume: u32,
+    pub(super) volume: u32,
     number: u64,
     /// With a part of the creation time, a new file that reuses a number gets a new object, which
     /// the replica writes only once. Correctness does not depend on it.

@@ -37,16 +37,19 @@ pub(super) enum State {
 
 impl Stamp {
     pub(super) fn of(status: &Statx, hasher: &Hasher) -> Self {
-        let parts = [
-            status.stx_ino.to_ne_bytes(),
-            status.stx_size.to_ne_bytes(),
-            status.stx_mtime.tv_sec.to_ne_bytes(),
-            u64::from(status.stx_mtime.tv_nsec).to_ne_bytes(),
-            status.stx_ctime.tv_sec.to_ne_bytes(),
-            u64::from(status.stx_ctime.tv_nsec).to_ne_bytes(),
-        ];
-        Self(hasher.hash(parts.as_flattened()) as u64)
+        Self(hasher.hash(parts(status).as_flattened()) as u64)
     }
+}
+
+pub(super) fn parts(status: &Statx) -> [[u8; 8]; 6] {
+    [
+        status.stx_ino.to_ne_bytes(),
+        status.stx_size.to_ne_bytes(),
+        status.stx_mtime.tv_sec.to_ne_bytes(),
+        u64::from(status.stx_mtime.tv_nsec).to_ne_bytes(),
+        status.stx_ctime.tv_sec.to_ne_bytes(),
+        u64::from(status.stx_ctime.tv_nsec).to_ne_bytes(),
+    ]
 }
 
 /// Returns the time that the kernel gives to a file that changes now.

@@ -1,48 +1,62 @@
-//! Copies volumes to a replica on their own node, with the process that also serves targets.
+//! Copies volumes to replicas on their own node, with the process that also serves targets.
 
-use super::protocol::{self, FromProcess, Setup, ToProcess};
-use super::{SourceError, locate, start_process, thaw_after_crash};
+use super::protocol::{self, FromProcess, Setup, SourceVolume, ToProcess};
+use super::{SourceError, start_process, thaw_after_crash};
 use crate::replication::{Context, FREE_BYTES_MIN, free_bytes, on_host_thread};
 use agent_core::replication::too_busy::TooBusy;
-use common::backup::VolumesToSave;
-use common::volume::replication::CopyProgress;
-use copier::Replica;
+use common::volume::VolumeName;
+use copier::{InPlace, Replica};
+use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 
 /// A container that starts in a pause spoils that attempt.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// Brings the replica in the folder to a consistent point. Returns the size of the volumes.
+/// A volume, and where it is copied to.
+#[derive(Clone)]
+pub(in crate::replication) struct LocalCopy {
+    pub(in crate::replication) name: VolumeName,
+    pub(in crate::replication) path: PathBuf,
+    pub(in crate::replication) in_place: InPlace,
+    /// The replicas on one disk are in the same folder.
+    pub(in crate::replication) replica: PathBuf,
+}
+
+/// Brings the replicas to one consistent point. Returns the size of the volumes.
 pub(in crate::replication) async fn copy_locally(
     context: &Context,
-    given: &VolumesToSave,
-    folder: &Path,
+    copies: &[LocalCopy],
+    max_pause: Duration,
 ) -> Result<u64, SourceError> {
-    let mut volumes = Vec::new();
-    for volume in &given.volumes {
-        volumes.push(locate(context, volume).await?);
-    }
+    let volume = |it: &LocalCopy| SourceVolume {
+        name: it.name.clone(),
+        path: it.path.clone(),
+    };
     let setup = Setup {
-        volumes,
+        volumes: copies.iter().map(volume).collect(),
         scratch_folder: context.data_dir.clone(),
         inner_volumes: Vec::new(),
         generation_files: Vec::new(),
         run_dir: context.run_dir.clone(),
     };
 
-    let opened = folder.to_owned();
-    let replica = on_host_thread(move || Replica::open(&opened)).await??;
+    let mut replicas = Vec::new();
+    for copy in copies {
+        let folder = copy.replica.clone();
+        replicas.push(on_host_thread(move || Replica::open(&folder)).await??);
+    }
 
     let mut child = None;
     let (control, content) = start_process(&mut child)?;
     let content = content.into_std()?;
     content.set_nonblocking(false)?;
-    let received = on_host_thread(move || replica.receive(content, |_| {}));
+    let received = on_host_thread(move || Replica::receive_staged(replicas, content));
 
-    let synced = sync(context, given, setup, control, folder).await;
+    let synced = sync(context, copies, max_pause, setup, control).await;
 
     // Its socket is closed now, so the process ends, and the thread with it.
     if let Some(mut child) = child
@@ -59,13 +73,13 @@ pub(in crate::replication) async fn copy_locally(
 
 async fn sync(
     context: &Context,
-    given: &VolumesToSave,
+    copies: &[LocalCopy],
+    max_pause: Duration,
     setup: Setup,
     control: UnixStream,
-    folder: &Path,
 ) -> Result<u64, SourceError> {
     let paths: Vec<PathBuf> = setup.volumes.iter().map(|it| it.path.clone()).collect();
-    let max_pause = given.max_pause;
+    let rules = copies.iter().map(|it| it.in_place).collect();
     let request = || ToProcess::Sync {
         time_ms: runtime::clock::wall().0,
         max_pause,
@@ -73,7 +87,7 @@ async fn sync(
 
     let (from_process, mut to_process) = control.into_split();
     let mut lines = BufReader::new(from_process).lines();
-    let mut instructions = vec![ToProcess::Setup(setup), request()];
+    let mut instructions = vec![ToProcess::Setup(setup), ToProcess::Stage(rules)];
     let mut attempts = 1;
 
     loop {
@@ -90,7 +104,11 @@ async fn sync(
                 let writers = Box::pin(context.docker.writers_of(&paths)).await?;
                 instructions.push(ToProcess::Writers(writers));
             }
-            FromProcess::Progress(progress) => check_space(folder, progress, attempts).await?,
+            FromProcess::ToCopy(sizes) => {
+                check_space(copies, &sizes).await?;
+                instructions.push(request());
+            }
+            FromProcess::Progress(_) => check_space(copies, &vec![0; copies.len()]).await?,
             FromProcess::Synced {
                 is_consistent: true,
                 size_bytes,
@@ -119,23 +137,25 @@ async fn sync(
 }
 
 /// The copy shares its disk with the tasks, and must not fill it.
-async fn check_space(
-    folder: &Path,
-    progress: CopyProgress,
-    attempts: u32,
-) -> Result<(), SourceError> {
-    let mut needed_bytes = FREE_BYTES_MIN;
-    if attempts == 1 && progress.round == 1 {
-        needed_bytes += progress.total_bytes.saturating_sub(progress.read_bytes);
+async fn check_space(copies: &[LocalCopy], sizes: &[u64]) -> Result<(), SourceError> {
+    let mut needed = BTreeMap::new();
+    for (copy, bytes) in copies.iter().zip(sizes) {
+        let folder = copy.replica.parent().unwrap_or(&copy.replica).to_owned();
+        *needed.entry(folder).or_insert(FREE_BYTES_MIN) += bytes;
     }
 
-    let folder = folder.to_owned();
-    let free_bytes = on_host_thread(move || free_bytes(&folder)).await??;
-    if free_bytes >= needed_bytes {
-        return Ok(());
-    }
-    Err(SourceError::NoSpace {
-        needed_bytes,
-        free_bytes,
-    })
+    let check = move || {
+        for (folder, needed_bytes) in needed {
+            let free_bytes = free_bytes(&folder)?;
+            if free_bytes < needed_bytes {
+                return Err(SourceError::NoSpace {
+                    folder,
+                    needed_bytes,
+                    free_bytes,
+                });
+            }
+        }
+        Ok(())
+    };
+    on_host_thread(check).await?
 }

@@ -108,6 +108,13 @@ fn run() -> io::Result<()> {
                 sender.sync(&mut pause, time_ms, on_progress)
             }
             ToProcess::SyncStopped { time_ms } => sender.sync_stopped(time_ms, on_progress),
+            ToProcess::Stage(rules) => match sender.stage(rules) {
+                Ok(sizes) => {
+                    agent.send(&FromProcess::ToCopy(sizes))?;
+                    continue;
+                }
+                Err(error) => Err(error),
+            },
             ToProcess::Setup(_) | ToProcess::Writers(_) => {
                 return Err(io::ErrorKind::InvalidData.into());
             }

@@ -3,6 +3,7 @@
 use crate::engine::docker::Writer;
 use common::volume::VolumeName;
 use common::volume::replication::{CopyProgress, Loss};
+use copier::InPlace;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;
@@ -12,6 +13,8 @@ use std::time::Duration;
 pub(super) enum ToProcess {
     /// This is the first message.
     Setup(Setup),
+    /// For a backup, this is the second one. It has a rule for each volume.
+    Stage(Vec<InPlace>),
     Sync {
         time_ms: u64,
         max_pause: Duration,
@@ -41,6 +44,8 @@ pub(crate) struct SourceVolume {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum FromProcess {
     ListWriters,
+    /// This answers [`ToProcess::Stage`], with the bytes to copy for each volume.
+    ToCopy(Vec<u64>),
     Progress(CopyProgress),
     Synced {
         is_consistent: bool,

@@ -1,0 +1,137 @@
+//! The temporary copies of one attempt at a backup, each on the disk of its volume.
+
+use super::BackupError;
+use crate::replication::source::LocalCopy;
+use crate::replication::{COPIES, copies_folder_for, has_data, name_in_copy, on_host_thread};
+use common::volume::VolumeName;
+use copier::{InPlace, Replica, ReplicaError, Survey};
+use std::collections::BTreeSet;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// The names of temporary copies begin with this.
+const COPY_PREFIX: &str = "backup-";
+
+/// Its folders are deleted even if the job is cancelled.
+pub(super) struct Staging {
+    pub(super) copies: Vec<LocalCopy>,
+}
+
+/// A volume as it was at the point.
+#[derive(Clone)]
+pub(super) struct StagedVolume {
+    pub(super) copy: LocalCopy,
+    /// The folder or the single file. It may contain stubs, which only a view shows correctly.
+    pub(super) path: PathBuf,
+    pub(super) is_empty: bool,
+    pub(super) survey: Survey,
+}
+
+impl Staging {
+    /// No file of the volumes in `copied_whole` stays in place.
+    pub(super) fn create(
+        volumes: Vec<(VolumeName, PathBuf)>,
+        copied_whole: &BTreeSet<VolumeName>,
+        data_root: &Path,
+        run_dir: &Path,
+    ) -> Result<Staging, BackupError> {
+        let attempt = format!("{COPY_PREFIX}{:016x}", runtime::clock::seed());
+        let mut staging = Staging { copies: Vec::new() };
+
+        for (position, (name, path)) in volumes.into_iter().enumerate() {
+            let replica_name = format!("{attempt}-{position}");
+            let create_in = |copies: &Path| {
+                remove_leftovers(copies, &attempt);
+                create_private(copies.join(&replica_name))
+            };
+
+            // A read-only disk needs little more than stubs, for which even the memory has room.
+            let (replica, mut in_place) = match create_in(&copies_folder_for(data_root, &path)?) {
+                Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+                    let created = create_in(&data_root.join(COPIES));
+                    (
+                        created.or_else(|_| create_in(&run_dir.join(COPIES)))?,
+                        InPlace::All,
+                    )
+                }
+                created => (created?, InPlace::Resting),
+            };
+            if copied_whole.contains(&name) {
+                in_place = InPlace::Nothing;
+            }
+
+            staging.copies.push(LocalCopy {
+                name,
+                path,
+                in_place,
+                replica,
+            });
+        }
+        Ok(staging)
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // The threads run without their futures.
+        for copy in self.copies.drain(..) {
+            drop(on_host_thread(move || fs::remove_dir_all(copy.replica)));
+        }
+    }
+}
+
+/// Turns the replicas into ordinary files.
+pub(super) fn promote(copies: Vec<LocalCopy>) -> Result<Vec<StagedVolume>, BackupError> {
+    let mut volumes = Vec::new();
+
+    for (position, copy) in copies.into_iter().enumerate() {
+        let promoted = Replica::promote(&copy.replica)?;
+        let path = copier::staged(&promoted, &name_in_copy(position))?;
+        let path = path.ok_or(ReplicaError::NoPoint(promoted))?;
+
+        volumes.push(StagedVolume {
+            is_empty: !has_data(&path)?,
+            survey: Survey::default(),
+            copy,
+            path,
+        });
+    }
+    survey(volumes)
+}
+
+/// Looks at the files that have stayed in place.
+pub(super) fn survey(mut volumes: Vec<StagedVolume>) -> Result<Vec<StagedVolume>, BackupError> {
+    for volume in &mut volumes {
+        if volume.copy.in_place != InPlace::Nothing && fs::metadata(&volume.path)?.is_dir() {
+            let original = copier::Volume {
+                name: volume.copy.name.to_string(),
+                path: volume.copy.path.clone(),
+            };
+            volume.survey = copier::survey(&volume.path, &original)?;
+        }
+    }
+    Ok(volumes)
+}
+
+impl StagedVolume {
+    pub(super) fn has_stubs(&self) -> bool {
+        self.survey.in_place_bytes > 0
+    }
+}
+
+/// Deletes the copies that a crash or a power cut has left.
+fn remove_leftovers(copies: &Path, attempt: &str) {
+    for entry in fs::read_dir(copies).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(COPY_PREFIX) && !name.starts_with(attempt) {
+            drop(fs::remove_dir_all(entry.path()));
+        }
+    }
+}
+
+fn create_private(folder: PathBuf) -> io::Result<PathBuf> {
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(&folder)?;
+    Ok(folder)
+}
