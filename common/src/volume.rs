@@ -273,6 +273,25 @@ impl ContainerSpec {
     }
 }
 
+/// Returns the folder if these options of the driver `local` do nothing but bind one.
+pub fn bound_folder(driver_options: &BTreeMap<String, String>) -> Option<&str> {
+    let mut flags = driver_options.get("o")?.split(',');
+    let folder = driver_options.get("device")?.trim_end_matches('/');
+
+    // The kernel ignores the type of a bind mount.
+    let is_bind = flags.any(|it| matches!(it, "bind" | "rbind"));
+    let is_data = VolumeName::new(folder).kind() == VolumeKind::Bind && !is_system_path(folder);
+    (is_bind && folder.starts_with('/') && is_data).then_some(folder)
+}
+
+/// The opposite of [`bound_folder`].
+pub fn options_to_bind(folder: &str) -> BTreeMap<String, String> {
+    let options = [("type", "none"), ("o", "bind"), ("device", folder)];
+    options
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
+}
+
 /// Docker names anonymous volumes with 64 hexadecimal digits.
 pub fn is_anonymous(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit())

@@ -19,7 +19,7 @@ use crate::engine::docker::Writer;
 use crate::transfer::REQUEST_BYTES_MAX;
 use agent_core::replication::too_busy::TooBusy;
 use common::formats::units::display_bytes;
-use common::volume::replication::{ReplicationOrder, ReplicationWork};
+use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationWork};
 use common::volume::{VolumeKind, VolumeName};
 use common::{ReplicationId, Version};
 use proto::v1::volume_source_server::{VolumeSource, VolumeSourceServer};
@@ -444,7 +444,7 @@ async fn generation_files(
     let find = move || {
         let mut files = BTreeSet::new();
         for volume in &volumes {
-            let folder = generation_folder(&volume.name, &data_root, &data_dir)?;
+            let folder = generation_folder(volume, &data_root, &data_dir)?;
             files.insert(folder.join(&file_name));
         }
         Ok(files.into_iter().collect())
@@ -454,16 +454,16 @@ async fn generation_files(
 
 /// The count of a bind mount is never in the engine's data root, which people move and delete.
 fn generation_folder(
-    volume: &VolumeName,
+    volume: &ReplicatedVolume,
     data_root: &Path,
     data_dir: &Path,
 ) -> Result<PathBuf, SourceError> {
-    if volume.kind() == VolumeKind::Named {
+    let Some(path) = volume.path_on_node() else {
         return Ok(fs::canonicalize(data_root)?.join(COPIES));
-    }
+    };
 
     let in_data_dir = fs::canonicalize(data_dir)?.join(GENERATIONS);
-    let mount = copier::mount_point(Path::new(volume.source()))?;
+    let mount = copier::mount_point(Path::new(path))?;
     if mount == copier::mount_point(&in_data_dir)? {
         Ok(in_data_dir)
     } else {

@@ -136,6 +136,8 @@ pub struct RestoreOrder {
 pub struct ReplicatedVolume {
     pub name: VolumeName,
     pub labels: BTreeMap<String, String>,
+    /// They are empty, or [bind a folder](super::bound_folder).
+    pub driver_options: BTreeMap<String, String>,
     /// The managers know of data in the volume's place, so that is no reason to refuse.
     pub has_listed_data: bool,
 }
@@ -225,6 +227,16 @@ pub struct Installation {
     pub installed: BTreeSet<VolumeName>,
     /// Other data was in the places of these volumes. See [`ReplicationId::of_set_aside`].
     pub set_aside: BTreeSet<VolumeName>,
+}
+
+impl ReplicatedVolume {
+    /// Returns `None` for a volume in the engine's data root.
+    pub fn path_on_node(&self) -> Option<&str> {
+        if self.name.kind() == super::VolumeKind::Named {
+            return super::bound_folder(&self.driver_options);
+        }
+        Some(self.name.source())
+    }
 }
 
 impl ReplicationStep {

@@ -328,3 +328,66 @@ fn a_full_disk_beside_a_small_card_is_saved_in_place() {
     skep(&lab, "backup run").ok();
     assert_eq!(saved_photos(), list("/srv/usb/photos"));
 }
+
+const BOUND: &str = r#"
+services:
+  db:
+    image: box:1
+    command: [graceful]
+    volumes: [rows:/data, notes:/notes]
+volumes:
+  notes:
+  rows: {driver_opts: {type: none, o: bind, device: /srv/usb/rows}}
+"#;
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_volume_that_binds_a_folder_is_saved_moved_and_restored() {
+    let lab = boot_with_cards("bound", 2);
+    let [first, second] = [1, 2].map(|it| lab.host(it));
+    for host in [first, second] {
+        plug_in_disk(&lab, host);
+    }
+    first
+        .shell("mkdir /srv/usb/rows && echo saved >/srv/usb/rows/row")
+        .ok();
+    first.write_file(
+        "/root/passphrase",
+        runtime::clock::seed().to_string().as_bytes(),
+    );
+    first.write_file("/root/app.yml", BOUND.as_bytes());
+    skep(&lab, "node update --availability pause rasp2").ok();
+    skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
+    skep(&lab, "node update --availability active rasp2").ok();
+
+    let nas = lab.folder().join("nas");
+    skep(
+        &lab,
+        &format!("backup setup {PASSPHRASE} {}", nas.display()),
+    )
+    .ok();
+    first.shell("echo newer >/srv/usb/rows/row").ok();
+
+    // The writers are found, although the engine lists another path for them.
+    first
+        .shell("docker run -d --name other -v app_rows:/data box:1 graceful")
+        .ok();
+    let refusal = skep(&lab, "volume mv app_rows rasp2").refused();
+    assert!(refusal.contains("other still writes"), "{refusal}");
+    first.shell("docker rm -f other").ok();
+
+    let in_task = || skep(&lab, "exec app_db /testbox cat /data/row").ok();
+    skep(&lab, "volume mv app_rows rasp2").ok();
+    assert_eq!(second.shell("cat /srv/usb/rows/row").ok(), "newer");
+    assert_eq!(in_task(), "newer");
+
+    skep(&lab, "volume restore --yes app_rows").ok();
+    assert_eq!(in_task(), "saved");
+    assert_eq!(second.shell("cat /srv/usb/rows-kept-*/row").ok(), "newer");
+
+    let kept = second.shell("ls /srv/usb | sed -n s/rows-kept-//p").ok();
+    skep(&lab, &format!("volume kept rm --yes {kept}")).ok();
+    lab.wait_for("the kept folder is gone", WAIT_LIMIT, || {
+        !second.shell("ls /srv/usb").ok().contains("kept")
+    });
+}

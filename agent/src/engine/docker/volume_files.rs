@@ -5,11 +5,12 @@ use super::{Docker, health_checks};
 use crate::engine::{EngineError, EngineResult};
 use bollard::errors::Error;
 use bollard::models::{ContainerStateStatusEnum, ContainerSummary, VolumeCreateRequest};
-use bollard::query_parameters::ListContainersOptionsBuilder;
+use bollard::query_parameters::{ListContainersOptionsBuilder, ListVolumesOptionsBuilder};
 use common::NodeId;
+use common::volume::bound_folder;
 use common::volume::writers::{RunningWriter, WritableMount};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
 const COMPOSE_SERVICE_LABEL: &str = "com.docker.compose.service";
@@ -36,14 +37,25 @@ impl Docker {
         }
     }
 
+    /// Returns the folder that a named volume binds, if it exists and does so.
+    pub(crate) async fn bound_folder_of(&self, name: &str) -> EngineResult<Option<PathBuf>> {
+        let client = self.client().await?;
+        let inspected = async { unless_missing(client.inspect_volume(name).await) };
+
+        let volume = self.quickly(Box::pin(inspected)).await?;
+        Ok(volume.as_ref().and_then(folder_bound_by))
+    }
+
     /// Creates a named volume unless it exists, and returns its folder.
     pub(crate) async fn create_plain_volume(
         &self,
         name: &str,
         labels: &BTreeMap<String, String>,
+        driver_options: &BTreeMap<String, String>,
     ) -> EngineResult<PathBuf> {
         let request = VolumeCreateRequest {
             name: Some(name.to_owned()),
+            driver_opts: Some(driver_options.clone().into_iter().collect()),
             labels: Some(labels.clone().into_iter().collect()),
             ..Default::default()
         };
@@ -90,8 +102,23 @@ impl Docker {
         let all = ListContainersOptionsBuilder::new().all(true).build();
         let containers = self.quickly(client.list_containers(Some(all))).await?;
 
+        // For a volume that binds a folder, a container lists only where the engine mounts that.
+        // Without the filter, the list would wait for plugins.
+        let filters = HashMap::from([("driver", vec!["local"])]);
+        let local = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let volumes = client.list_volumes(Some(local));
+        let volumes = self.quickly(Box::pin(volumes)).await?.volumes;
+        let mut sources = paths.to_vec();
+        for volume in volumes.into_iter().flatten() {
+            if let Some(folder) = folder_bound_by(&volume)
+                && paths.iter().any(|it| folder.starts_with(it))
+            {
+                sources.push(PathBuf::from(volume.mountpoint));
+            }
+        }
+
         let mut writers = Vec::new();
-        for container in containers.iter().filter(|it| writes_to(it, paths)) {
+        for container in containers.iter().filter(|it| writes_to(it, &sources)) {
             let id = container.id.as_deref().unwrap_or_default();
 
             // Unlike the list, an inspection waits for a start that is in progress.
@@ -176,6 +203,9 @@ fn writes_to(container: &ContainerSummary, paths: &[PathBuf]) -> bool {
 
 /// The folder of a volume with a driver or options is only where something else gets mounted.
 fn plain_folder(volume: bollard::models::Volume) -> EngineResult<PathBuf> {
+    if let Some(folder) = folder_bound_by(&volume) {
+        return Ok(folder);
+    }
     if volume.driver != "local" || !volume.options.is_empty() {
         let detail = format!(
             "volume {} has a driver or options, so skep cannot copy it",
@@ -184,6 +214,12 @@ fn plain_folder(volume: bollard::models::Volume) -> EngineResult<PathBuf> {
         return Err(EngineError::Refused { detail });
     }
     Ok(PathBuf::from(volume.mountpoint))
+}
+
+fn folder_bound_by(volume: &bollard::models::Volume) -> Option<PathBuf> {
+    let options = volume.options.clone().into_iter().collect();
+    let folder = bound_folder(&options).filter(|_| volume.driver == "local");
+    folder.map(PathBuf::from)
 }
 
 fn unless_missing<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {

@@ -76,6 +76,10 @@ impl Storage {
         for volume in &order.volumes {
             let name = volume.name.kept_as(self.id);
             if name.kind() == VolumeKind::Named {
+                // The engine would leave the files of a bound folder.
+                if let Some(folder) = Box::pin(self.docker.bound_folder_of(name.as_str())).await? {
+                    on_host(move || Ok(copier::delete(&folder)?)).await?;
+                }
                 Box::pin(self.docker.remove_volume(name.as_str())).await?;
             } else {
                 let path = PathBuf::from(name.source());

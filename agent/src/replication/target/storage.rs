@@ -14,7 +14,7 @@ use common::volume::home_report::DiskFailure;
 use common::volume::replication::{
     Installation, ReplicatedVolume, ReplicationOrder, ReplicationWork, Rescue, Rescued,
 };
-use common::volume::{VolumeKind, VolumeName};
+use common::volume::{VolumeKind, VolumeName, bound_folder, options_to_bind};
 use common::{ReplicationId, WallTime};
 use copier::{Place, Replica, ReplicaError};
 use runtime::files::{if_exists, sync_folder_of};
@@ -137,7 +137,7 @@ impl Storage {
     /// Opens or creates the copy, if its volumes could be installed on this node.
     pub(super) async fn open(&self, order: &ReplicationOrder) -> Result<Replica, TargetError> {
         for volume in &order.volumes {
-            let Some(path) = self.path_of(&volume.name).await? else {
+            let Some(path) = self.place_of(volume).await? else {
                 continue;
             };
             if is_blocked(volume, is_occupied(path.clone()).await?) {
@@ -165,8 +165,8 @@ impl Storage {
         order: &ReplicationOrder,
     ) -> Result<PathBuf, TargetError> {
         for volume in &order.volumes {
-            if let Some(path) = self.path_of(&volume.name).await?
-                && !self.is_left_alone(order, &volume.name).await?
+            if let Some(path) = self.place_of(volume).await?
+                && !self.is_left_alone(order, volume).await?
             {
                 is_occupied(path).await?;
             }
@@ -188,7 +188,9 @@ impl Storage {
     pub(super) async fn on_disk(&self, order: &ReplicationOrder) -> Result<OnDisk, TargetError> {
         let mut needs_nothing = true;
         for volume in &order.volumes {
-            needs_nothing &= self.is_left_alone(order, &volume.name).await?;
+            // A folder can outlive the card with the volume that binds it, which must be created.
+            let exists = !order.keeps_existing() || self.path_of(&volume.name).await?.is_some();
+            needs_nothing &= exists && self.is_left_alone(order, volume).await?;
         }
 
         Ok(OnDisk {
@@ -201,10 +203,10 @@ impl Storage {
     async fn is_left_alone(
         &self,
         order: &ReplicationOrder,
-        name: &VolumeName,
+        volume: &ReplicatedVolume,
     ) -> Result<bool, TargetError> {
         if order.keeps_existing()
-            && let Some(path) = self.path_of(name).await?
+            && let Some(path) = self.place_of(volume).await?
         {
             let has_data = on_host(move || has_data(&path).map_err(disk(&path))).await?;
             return Ok(leaves_alone(order, has_data));
@@ -250,7 +252,7 @@ impl Storage {
         let promoted = on_host(move || Ok(Replica::promote(&folder)?)).await?;
 
         for (position, (volume, path)) in order.volumes.iter().zip(paths).enumerate() {
-            if self.is_left_alone(order, &volume.name).await? {
+            if self.is_left_alone(order, volume).await? {
                 continue;
             }
 
@@ -378,13 +380,23 @@ impl Storage {
         Ok(Some(PathBuf::from(name.source())))
     }
 
+    /// Like [`Storage::path_of`], but also knows the folder that a missing volume is going to bind.
+    async fn place_of(&self, volume: &ReplicatedVolume) -> Result<Option<PathBuf>, TargetError> {
+        let to_bind = bound_folder(&volume.driver_options).map(PathBuf::from);
+        Ok(self.path_of(&volume.name).await?.or(to_bind))
+    }
+
     async fn create_path(
         &self,
         name: &VolumeName,
         labels: &BTreeMap<String, String>,
+        driver_options: &BTreeMap<String, String>,
     ) -> Result<PathBuf, TargetError> {
         if name.kind() == VolumeKind::Named {
-            return Ok(Box::pin(self.docker.create_plain_volume(name.as_str(), labels)).await?);
+            let created = self
+                .docker
+                .create_plain_volume(name.as_str(), labels, driver_options);
+            return Ok(Box::pin(created).await?);
         }
         Ok(PathBuf::from(name.source()))
     }
@@ -393,7 +405,9 @@ impl Storage {
         &self,
         volume: &ReplicatedVolume,
     ) -> Result<PathBuf, TargetError> {
-        let path = self.create_path(&volume.name, &volume.labels).await?;
+        let path = self
+            .create_path(&volume.name, &volume.labels, &volume.driver_options)
+            .await?;
 
         // The container would go on writing to the data that is set aside.
         let writers = Box::pin(self.docker.writers_of(std::slice::from_ref(&path))).await?;
@@ -420,7 +434,16 @@ impl Storage {
 
         let aside = volume.kept_as(id);
         tracing::info!(%volume, %aside, "setting data aside");
-        self.create_path(&aside, &BTreeMap::new()).await
+
+        // A rename cannot leave the disk of a bound folder.
+        let mut options = BTreeMap::new();
+        if volume.kind() == VolumeKind::Named
+            && let Some(folder) = Box::pin(self.docker.bound_folder_of(volume.as_str())).await?
+        {
+            let beside = VolumeName::new(folder.to_string_lossy()).kept_as(id);
+            options = options_to_bind(beside.as_str());
+        }
+        self.create_path(&aside, &BTreeMap::new(), &options).await
     }
 
     /// Returns the path of the volume's data in this kept copy, unless it has none.

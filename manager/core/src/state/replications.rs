@@ -190,10 +190,14 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
     }
 
     let volume = |name: &VolumeName| {
-        let labels = state.volume(name).map(|it| it.options.labels.clone());
+        let options = state
+            .volume(name)
+            .map(|it| it.options.clone())
+            .unwrap_or_default();
         ReplicatedVolume {
             name: name.clone(),
-            labels: labels.unwrap_or_default(),
+            labels: options.labels,
+            driver_options: options.driver_options,
             has_listed_data: state.phase_on(name, replication.target)
                 == Some(VolumeHolderPhase::Kept),
         }

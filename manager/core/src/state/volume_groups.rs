@@ -92,11 +92,13 @@ pub(crate) fn unjoined_group_of(state: &State, volume: &VolumeName) -> Option<Vo
     groups.into_iter().find(|it| it.volumes.contains(volume))
 }
 
-/// Whether the volume is plain files. skep does not know what a driver or its options mount.
+/// Whether the volume is plain files. skep does not know what a driver or other options mount.
 pub fn is_copyable(volume: &Volume) -> bool {
     let options = &volume.options;
     let is_local = options.driver.as_deref().is_none_or(|it| it == "local");
-    volume.name.kind() != VolumeKind::Device && is_local && options.driver_options.is_empty()
+    let is_folder = options.driver_options.is_empty()
+        || common::volume::bound_folder(&options.driver_options).is_some();
+    volume.name.kind() != VolumeKind::Device && is_local && is_folder
 }
 
 /// Returns the task's volumes among these, if their home decides where it runs.
