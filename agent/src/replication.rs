@@ -23,9 +23,9 @@ use crate::transfer::Peers;
 use crate::waiting::send_if_new;
 use agent_core::container::ContainerId;
 use common::backup::BackupJob;
+use common::volume::VolumeName;
 use common::volume::home_report::HomeReport;
-use common::volume::replication::{ReplicationOrder, ReplicationReport};
-use common::volume::{VolumeKind, VolumeName};
+use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationReport};
 use common::{NodeId, ReplicationId, TaskId};
 use copier::InstallError;
 use runtime::files::if_exists;
@@ -212,20 +212,28 @@ fn name_in_copy(position: usize) -> String {
     position.to_string()
 }
 
-/// Returns the folder for a copy of the volumes, on the mount where they are or will be. A volume
-/// that belongs on another mount than the others is copied once more when it is installed.
-fn copies_folder(data_root: &Path, volumes: &[VolumeName]) -> Result<PathBuf, InstallError> {
+/// Returns the folder for a copy of the volumes, on the largest disk where one of them belongs.
+/// A volume that belongs on another disk is copied once more when it is installed.
+fn copies_folder(data_root: &Path, volumes: &[ReplicatedVolume]) -> Result<PathBuf, InstallError> {
     let in_data_root = data_root.join(COPIES);
-    let has_named = volumes.iter().any(|it| it.kind() == VolumeKind::Named);
 
-    if let Some(first) = volumes.first()
-        && !has_named
-        && let mount = copier::mount_point(Path::new(first.source()))?
-        && mount != copier::mount_point(&in_data_root)?
-    {
-        return Ok(mount.join(COPIES));
+    let mut folders = Vec::new();
+    for volume in volumes {
+        folders.push(match volume.path_on_node() {
+            Some(path) => copies_folder_for(data_root, Path::new(path))?,
+            None => in_data_root.clone(),
+        });
     }
-    Ok(in_data_root)
+
+    // Unlike the free space, the size gives the same answer when a lost copy is searched for.
+    let disk_bytes = |folder: &Path| {
+        let found = rustix::fs::statvfs(folder.parent()?).ok()?;
+        Some(found.f_blocks.saturating_mul(found.f_frsize))
+    };
+    let largest = folders
+        .into_iter()
+        .max_by_key(|it| (disk_bytes(it), *it == in_data_root));
+    Ok(largest.unwrap_or(in_data_root))
 }
 
 /// Returns the folder for copies on the mount where the path is or will be.

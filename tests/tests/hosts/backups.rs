@@ -380,6 +380,9 @@ fn a_volume_that_binds_a_folder_is_saved_moved_and_restored() {
     skep(&lab, "volume mv app_rows rasp2").ok();
     assert_eq!(second.shell("cat /srv/usb/rows/row").ok(), "newer");
     assert_eq!(in_task(), "newer");
+    second
+        .shell("test -d /srv/usb/.skep-copies -a ! -d /var/lib/docker/.skep-copies")
+        .ok();
 
     skep(&lab, "volume restore --yes app_rows").ok();
     assert_eq!(in_task(), "saved");

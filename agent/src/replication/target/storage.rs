@@ -341,12 +341,12 @@ impl Storage {
         }
 
         let data_root = Box::pin(self.docker.free_space()).await?.folder;
-        let names: Vec<VolumeName> = order.volumes.iter().map(|it| it.name.clone()).collect();
+        let volumes = order.volumes.clone();
         let id = self.id.to_string();
         let link = self.link.clone();
 
         on_host(
-            move || match copies_folder(&data_root, &names).map(|it| it.join(id)) {
+            move || match copies_folder(&data_root, &volumes).map(|it| it.join(id)) {
                 Ok(folder) if folder.is_dir() => {
                     create_link(&folder, &link)?;
                     Ok(Some(folder))
@@ -360,12 +360,12 @@ impl Storage {
 
     async fn create(&self, order: &ReplicationOrder) -> Result<PathBuf, TargetError> {
         let data_root = Box::pin(self.docker.free_space()).await?.folder;
-        let names: Vec<VolumeName> = order.volumes.iter().map(|it| it.name.clone()).collect();
+        let volumes = order.volumes.clone();
 
         let id = self.id.to_string();
         let link = self.link.clone();
         on_host(move || {
-            let folder = copies_folder(&data_root, &names)?.join(id);
+            let folder = copies_folder(&data_root, &volumes)?.join(id);
             create_link(&folder, &link)?;
             Ok(folder)
         })
