@@ -124,6 +124,8 @@ pub enum BackupWork {
     Prepare(Secret),
     /// Answer with the newest snapshot of a cluster state, if there is one.
     FindState,
+    /// Answer with the IDs of all snapshots.
+    List,
     SaveVolumes(VolumesToSave),
     /// Save the file that the leader sends.
     SaveState,

@@ -121,41 +121,43 @@ impl Backup {
 
     /// Returns the last frame of the answer.
     pub(crate) async fn answer(&self, from_manager: &mut Streaming<v1::Frame>) -> frame::Of {
-        match self.run(from_manager).await {
-            Ok(Some(saved)) => frame::Of::SavedSnapshot((&saved).into()),
-            Ok(None) => frame::Of::Complete(v1::Empty {}),
-            Err(error) => frame::Of::Failure(describe(&error)),
-        }
+        let answer = self.run(from_manager).await;
+        answer.unwrap_or_else(|error| frame::Of::Failure(describe(&error)))
     }
 
-    async fn run(
-        &self,
-        from_manager: &mut Streaming<v1::Frame>,
-    ) -> Result<Option<SavedSnapshot>, BackupError> {
+    async fn run(&self, from_manager: &mut Streaming<v1::Frame>) -> Result<frame::Of, BackupError> {
         let repository = self.job.repository.clone();
         let restic = Restic::new(repository, &self.context.run_dir, spawn_on_host)?;
 
         // This also finds a target that does not answer, before any data is copied.
         if !matches!(
             self.job.work,
-            BackupWork::Prepare(_) | BackupWork::FindState
+            BackupWork::Prepare(_) | BackupWork::FindState | BackupWork::List
         ) {
             restic.remove_stale_locks().await?;
         }
 
+        let saved = |it: SavedSnapshot| frame::Of::SavedSnapshot((&it).into());
         match &self.job.work {
             BackupWork::Prepare(passphrase) => restic.prepare(passphrase).await?,
             BackupWork::Forget(expired) => restic.forget(&expired.snapshots).await?,
             BackupWork::Check { reads_data } => restic.check(*reads_data).await?,
             BackupWork::FindState => {
-                return Ok(restic.newest(STATE_TAG).await?.map(SavedSnapshot::of));
+                if let Some(id) = restic.newest(STATE_TAG).await? {
+                    return Ok(saved(SavedSnapshot::of(id)));
+                }
             }
-            BackupWork::SaveState => return save_state(&restic, from_manager).await.map(Some),
+            BackupWork::List => {
+                let listed = restic.snapshot_ids().await?;
+                let ids = listed.iter().map(ToString::to_string).collect();
+                return Ok(frame::Of::SnapshotIds(v1::SnapshotIds { ids }));
+            }
+            BackupWork::SaveState => return save_state(&restic, from_manager).await.map(saved),
             BackupWork::SaveVolumes(given) => {
-                return Box::pin(self.save_volumes(&restic, given)).await.map(Some);
+                return Box::pin(self.save_volumes(&restic, given)).await.map(saved);
             }
         }
-        Ok(None)
+        Ok(frame::Of::Complete(v1::Empty {}))
     }
 
     async fn save_volumes(

@@ -207,6 +207,18 @@ impl Restic {
         self.run(command, &[]).await.map(drop)
     }
 
+    /// Lists their files, because `restic snapshots` would leave out one that it fails to load.
+    pub async fn snapshot_ids(&self) -> Result<Vec<SnapshotId>, ResticError> {
+        let command = self.command(&["list", "snapshots", "--no-lock", "--quiet"]);
+        let output = self.run(command, &[]).await?;
+
+        let ids: Result<_, _> = String::from_utf8_lossy(&output)
+            .lines()
+            .map(str::parse)
+            .collect();
+        ids.map_err(|_| ResticError::UnexpectedOutput)
+    }
+
     /// Returns the newest snapshot with the tag, if there is one.
     pub async fn newest(&self, tag: &str) -> Result<Option<SnapshotId>, ResticError> {
         let listed = self.list(&["--tag", tag]).await?;

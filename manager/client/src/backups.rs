@@ -46,6 +46,14 @@ impl Client {
         Ok(self.read(response))
     }
 
+    /// Returns the IDs of the recorded snapshots that the repository does not have.
+    pub async fn lost_snapshots(&self) -> Result<Vec<String>, Error> {
+        let mut control = self.control().await?;
+        let response = control.find_lost_snapshots(v1::Empty {}).await?;
+
+        Ok(self.read(response).ids)
+    }
+
     pub async fn check_backups(&self, reads_data: bool) -> Result<(), Error> {
         let request = v1::CheckBackupsRequest { reads_data };
         let response = self.control().await?.check_backups(request).await?;

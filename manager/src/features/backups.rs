@@ -7,7 +7,7 @@ use super::{backup_files, replications, time_zones};
 use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use common::backup::{
-    BackupJob, BackupRepository, BackupSettingsUpdate, BackupWork, SavedSnapshot,
+    BackupJob, BackupRepository, BackupSettingsUpdate, BackupWork, SavedSnapshot, SnapshotId,
 };
 use common::formats::text::one_line;
 use common::secret::Secret;
@@ -26,6 +26,8 @@ const SLEEP_MAX: Duration = Duration::from_secs(600);
 const COMMIT_RETRY: Duration = Duration::from_secs(2);
 /// restic tries for a quarter of an hour to reach a server, which a user should not wait for.
 const PREPARE_LIMIT: Duration = Duration::from_secs(120);
+/// After this time, `skep backup ls` shows the records without the repository's word.
+pub(crate) const LIST_LIMIT: Duration = Duration::from_secs(20);
 /// A job that hangs must end before the next daily run. restic keeps what it has uploaded.
 const JOB_LIMIT: Duration = Duration::from_secs(20 * 3_600);
 const PIECE_BYTES: usize = 64 << 10;
@@ -79,6 +81,7 @@ pub(crate) async fn set_up(
     let mut settings = requests::update_settings(&cluster.state(), &update, random)?;
     time_zones::resolve(&mut settings.zone)?;
 
+    let has_target = update.repository.is_some();
     if let Some(given) = update.repository {
         if confirmation == Confirmation::Missing {
             check_has_no_other_cluster(cluster, given).await?;
@@ -89,7 +92,53 @@ pub(crate) async fn set_up(
     }
 
     let change = BackupChange::Configure(Box::new(settings));
-    Ok(cluster.commit(vec![Change::Backup(change)]).await?)
+    cluster.commit(vec![Change::Backup(change)]).await?;
+
+    // The repository may be a new one in the previous place.
+    if has_target {
+        drop_lost(cluster).await?;
+    }
+    Ok(())
+}
+
+/// Returns the recorded snapshots that the repository lacks. Fails if that cannot be read.
+pub(crate) async fn find_lost(
+    cluster: &ClusterHandle,
+    limit: Duration,
+) -> OperationResult<Vec<SnapshotId>> {
+    // These records are older than the list, so a snapshot that is saved meanwhile is not lost.
+    let state = cluster.state();
+    let job = BackupJob {
+        repository: requests::settings(&state)?.repository.clone(),
+        work: BackupWork::List,
+    };
+    if state.backups().snapshots.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let node = cluster.node();
+    let answer = exchange(cluster, node, &job, &[], limit).await;
+    let listed = answer
+        .and_then(snapshot_ids)
+        .map_err(|it| node_error(cluster, node, it))?;
+    Ok(state.backups().lost_snapshots(&listed))
+}
+
+fn snapshot_ids(answer: Option<frame::Of>) -> StreamResult<Vec<SnapshotId>> {
+    let Some(frame::Of::SnapshotIds(listed)) = answer else {
+        return Err(NodeStreamError::Unexpected);
+    };
+    let ids: Result<_, _> = listed.ids.iter().map(|it| it.parse()).collect();
+    ids.map_err(|_| NodeStreamError::Unexpected)
+}
+
+async fn drop_lost(cluster: &ClusterHandle) -> OperationResult<Vec<SnapshotId>> {
+    let lost = Box::pin(find_lost(cluster, PREPARE_LIMIT)).await?;
+    if !lost.is_empty() {
+        let change = BackupChange::DropLost(lost.clone());
+        cluster.commit(vec![Change::Backup(change)]).await?;
+    }
+    Ok(lost)
 }
 
 /// After a disaster, a user may set up a new cluster instead of restoring the old one.
@@ -127,7 +176,9 @@ pub(crate) async fn start(cluster: &ClusterHandle) -> OperationResult<u64> {
 pub(crate) async fn check(cluster: &ClusterHandle, reads_data: bool) -> OperationResult {
     let repository = requests::repository_to_check(&cluster.state())?;
     let work = BackupWork::Check { reads_data };
-    ask_own_agent(cluster, repository, work, JOB_LIMIT).await
+    ask_own_agent(cluster, repository, work, JOB_LIMIT).await?;
+
+    Ok(requests::check_none_lost(&drop_lost(cluster).await?)?)
 }
 
 pub(crate) async fn restore_volume(
@@ -208,6 +259,23 @@ async fn ask(
     content: &[u8],
     limit: Duration,
 ) -> StreamResult<Option<SavedSnapshot>> {
+    match exchange(cluster, node, job, content, limit).await? {
+        None => Ok(None),
+        Some(frame::Of::SavedSnapshot(saved)) => match saved.try_into() {
+            Ok(saved) => Ok(Some(saved)),
+            Err(_) => Err(NodeStreamError::Unexpected),
+        },
+        Some(_) => Err(NodeStreamError::Unexpected),
+    }
+}
+
+async fn exchange(
+    cluster: &ClusterHandle,
+    node: NodeId,
+    job: &BackupJob,
+    content: &[u8],
+    limit: Duration,
+) -> StreamResult<Option<frame::Of>> {
     let streams = cluster.streams();
     streams.wait_for_reconnect(node).await;
     let mut stream = streams.open(node, Request::Backup(job.into())).await?;
@@ -224,16 +292,8 @@ async fn ask(
         tokio::time::sleep(limit).await;
     };
 
-    let answer = tokio::select! {
-        answer = stream.next() => answer?,
-        () = send_content => return Err(NodeStreamError::NoAnswer(limit)),
-    };
-    match answer {
-        None => Ok(None),
-        Some(frame::Of::SavedSnapshot(saved)) => match saved.try_into() {
-            Ok(saved) => Ok(Some(saved)),
-            Err(_) => Err(NodeStreamError::Unexpected),
-        },
-        Some(_) => Err(NodeStreamError::Unexpected),
+    tokio::select! {
+        answer = stream.next() => answer,
+        () = send_content => Err(NodeStreamError::NoAnswer(limit)),
     }
 }

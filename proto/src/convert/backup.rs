@@ -26,6 +26,7 @@ oneofs! {
         [Prepare(passphrase)] = [Prepare(passphrase)] passphrase;
         [SaveVolumes(volumes)] = [SaveVolumes(volumes)] volumes;
         [FindState(v1::Empty {})] = [FindState];
+        [List(v1::Empty {})] = [List];
         [SaveState(v1::Empty {})] = [SaveState];
         [Forget(snapshots)] = [Forget(snapshots)] snapshots;
         [Check(reads_data)] = [Check { reads_data }] reads_data;

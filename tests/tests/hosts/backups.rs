@@ -112,6 +112,9 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     let status = || skep(&lab, "status").stdout;
     assert!(status().contains("cannot back up app_rows"), "{}", status());
 
+    skep(&lab, "backup check").refused();
+    assert!(snapshots_of_rows(&lab).contains(&first));
+
     host.shell("mv /srv/unmounted /srv/backups").ok();
     skep(&lab, "backup run").ok();
     assert!(!status().contains("cannot back up"), "{}", status());
@@ -119,6 +122,15 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     let in_repository = host.shell(&format!("{restic} list snapshots")).ok();
     assert!(!in_repository.contains(&first), "{in_repository}");
     skep(&lab, "backup check --read-data").ok();
+
+    // The repository decides which snapshots exist.
+    let lost = snapshots_of_rows(&lab).remove(0);
+    host.shell(&format!("rm /srv/backups/snapshots/{lost}*"))
+        .ok();
+    assert!(!snapshots_of_rows(&lab).contains(&lost));
+    let failure = skep(&lab, "backup check").refused();
+    assert!(failure.contains("has lost 1 of its snapshots"), "{failure}");
+    skep(&lab, "backup check").ok();
 
     // An empty volume is suspicious once, and a restore does not use it unnoticed.
     host.shell("rm -r /var/lib/app/files*/*").ok();

@@ -233,6 +233,7 @@ async fn list(
         let volume = short_names::expand_volume(client, volume.trim_end_matches('/')).await?;
         status.snapshots.retain(|it| it.volumes.contains(&volume));
     }
+    let doubt = hide_lost(client, &mut status).await;
     out::write(backups::snapshots(&status.snapshots).render(format)?)?;
 
     out::note(&format!("\n{}", backups::settings(&status)));
@@ -241,7 +242,25 @@ async fn list(
     }
     out::warnings(backups::not_saved(&status));
     out::warnings(&status.failures);
+    out::warnings(doubt);
     Ok(())
+}
+
+/// Leaves out the snapshots that the repository does not have. Returns a warning if one is due.
+async fn hide_lost(client: &Client, status: &mut BackupStatus) -> Option<String> {
+    match with_progress("reading the repository", client.lost_snapshots()).await {
+        Ok(lost) if lost.is_empty() => None,
+        Ok(lost) => {
+            status.snapshots.retain(|it| !lost.contains(&it.id));
+            Some(format!(
+                "the repository has lost {} of its snapshots: run `skep backup check`",
+                lost.len()
+            ))
+        }
+        Err(error) => Some(format!(
+            "this list could not be compared with the repository: {error}"
+        )),
+    }
 }
 
 /// Shows on a terminal how long the work has been running.

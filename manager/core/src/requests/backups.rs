@@ -102,6 +102,17 @@ pub fn repository_to_check(state: &State) -> Answer<BackupRepository> {
     Ok(settings(state)?.repository.clone())
 }
 
+pub fn check_none_lost(lost: &[SnapshotId]) -> Answer<()> {
+    if lost.is_empty() {
+        return Ok(());
+    }
+    conflict(format!(
+        "the repository has lost {} of its snapshots, which are no longer listed: make new ones with \
+         `skep backup run`",
+        lost.len()
+    ))
+}
+
 /// Starts to restore a volume. In its place, the others of its group come from the same snapshot.
 pub fn restore(draft: &Draft<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Answer<Proposal> {
     let state = draft.state;

@@ -63,6 +63,8 @@ pub enum BackupChange {
         part: BackupPart,
         result: PartResult,
     },
+    /// Removes the records of snapshots that the repository does not have.
+    DropLost(Vec<SnapshotId>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +82,13 @@ impl Backups {
     ) -> impl Iterator<Item = &'a Snapshot> {
         let newest_first = self.snapshots.iter().rev();
         newest_first.filter(|it| it.volumes.contains(volume))
+    }
+
+    /// Returns the recorded snapshots that are not among those of the repository.
+    pub fn lost_snapshots(&self, in_repository: &[SnapshotId]) -> Vec<SnapshotId> {
+        let recorded = self.snapshots.iter().map(|it| &it.id);
+        let lost = recorded.filter(|id| !in_repository.iter().any(|it| it.matches(id)));
+        lost.cloned().collect()
     }
 
     /// Returns when the schedule starts the next run.
@@ -210,6 +219,11 @@ impl State {
                 self.start_parts(parts);
             }
             BackupChange::EndPart { run, part, result } => self.end_part(*run, part, result)?,
+            BackupChange::DropLost(lost) => {
+                self.backups_mut()
+                    .snapshots
+                    .retain(|it| !lost.contains(&it.id));
+            }
         }
         Ok(Event::VolumesChanged)
     }

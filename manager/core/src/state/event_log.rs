@@ -514,7 +514,7 @@ fn of_backup(change: &BackupChange) -> Option<Entry> {
                 (None, None) => None,
             }
         }
-        BackupChange::Start | BackupChange::Retry => None,
+        BackupChange::Start | BackupChange::Retry | BackupChange::DropLost(_) => None,
     }
 }
 

@@ -222,6 +222,8 @@ table::calls! {
             = backups::restore_volume, Users, Leader, Privileged;
         check_backups(CheckBackupsRequest) -> Empty
             = backups::check, Users, Leader, Privileged;
+        find_lost_snapshots(Empty) -> SnapshotIds
+            = backups::find_lost, Users, Leader, Privileged;
         get_backup_status(Empty) -> BackupStatus
             = backups::status, Users, LeaderOrStale, OnlyReads;
     }

@@ -40,6 +40,12 @@ pub(crate) async fn check(call: &Context, request: v1::CheckBackupsRequest) -> R
     Ok(v1::Empty {})
 }
 
+pub(crate) async fn find_lost(call: &Context, _: v1::Empty) -> Reply<v1::SnapshotIds> {
+    let lost = Box::pin(backups::find_lost(call.cluster(), backups::LIST_LIMIT)).await?;
+    let ids = lost.iter().map(ToString::to_string).collect();
+    Ok(v1::SnapshotIds { ids })
+}
+
 pub(crate) async fn restore_volume(
     call: &Context,
     request: v1::RestoreVolumeRequest,
