@@ -126,6 +126,12 @@ impl Planner {
             self.replicator.mark_due();
         }
 
+        if matches!(event, Event::VolumesChanged | Event::Resync) {
+            for service in state.woken_for_backup() {
+                self.autoscaler.mark_due(service);
+            }
+        }
+
         match event {
             Event::ServiceChanged(service) => {
                 self.unused_due = true;

@@ -121,7 +121,11 @@ fn decide(
     // After a paused update, only the running task still has the version that works.
     let is_settled = !is_updating && !update.is_some_and(|it| it.state.is_paused());
     let may_sleep = from == 1 && policy.min == 0 && is_settled;
-    if may_sleep && is_idle(draft, service, policy) && sleep_obstacle(draft, service).is_none() {
+    if may_sleep
+        && is_idle(draft, service, policy)
+        && sleep_obstacle(draft, service).is_none()
+        && !draft.state.woken_for_backup().contains(&service.id)
+    {
         let reason = format!("no request for {}", display_duration(policy.down_delay));
         return Some(scale_to(0, reason));
     }
@@ -168,6 +172,8 @@ fn reason_to_wake(draft: &Draft<'_>, service: &Service, is_updating: bool) -> Op
         Some("it is updated")
     } else if dependent(draft, service).is_some() {
         Some("another service depends on it")
+    } else if draft.state.woken_for_backup().contains(&service.id) {
+        Some("a backup runs its `x-before-backup`")
     } else {
         None
     }

@@ -6,9 +6,10 @@
 use crate::state::homes::Tie;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{State, homes, volume_groups};
-use common::WallTime;
 use common::backup::{BackupRepository, BackupSettings, Snapshot, SnapshotId};
+use common::service::Service;
 use common::volume::{Volume, VolumeKind, VolumeName};
+use common::{ServiceId, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -26,7 +27,7 @@ pub struct Backups {
     pub failures: BTreeMap<BackupPart, BackupFailure>,
     /// When the last run of all parts has started. It is `None` for a new repository.
     pub started_at: Option<WallTime>,
-    /// When the last part has ended.
+    /// When the last part has ended, or when the run has started if none of its parts has.
     pub ended_at: WallTime,
     /// These had `x-backup: false` at the start of a run. They keep it after `stack rm`.
     pub excluded: BTreeSet<VolumeName>,
@@ -187,6 +188,28 @@ impl State {
         &names - &self.excluded_from_backups()
     }
 
+    /// Returns the group that the current part saves.
+    pub(crate) fn group_in_backup(&self) -> Option<volume_groups::VolumeGroup> {
+        match self.backups().current_part()? {
+            BackupPart::Volumes(volume) => volume_groups::group_of(self, volume),
+            BackupPart::State | BackupPart::Cleanup => None,
+        }
+    }
+
+    /// Returns the services that can sleep, and must be awake for their hooks in the current part.
+    pub(crate) fn woken_for_backup(&self) -> Vec<ServiceId> {
+        let needs_waking = |it: &Service| {
+            it.can_sleep() && !it.stop.is_stopped && !it.spec.task.backup.before.is_empty()
+        };
+        let services = self
+            .group_in_backup()
+            .into_iter()
+            .flat_map(|it| it.services);
+        services
+            .filter(|id| self.service(*id).is_some_and(|it| needs_waking(it)))
+            .collect()
+    }
+
     fn excluded_from_backups(&self) -> BTreeSet<VolumeName> {
         let mut excluded = self.backups().excluded.clone();
         excluded.retain(|it| {
@@ -268,8 +291,10 @@ impl State {
     }
 
     fn start_parts(&mut self, parts: BTreeSet<BackupPart>) {
+        let now = self.clock().wall;
         let backups = self.backups_mut();
         backups.run += 1;
+        backups.ended_at = now;
         backups.pending = parts;
 
         // Only a saved state makes the new snapshots known to `skep restore`.

@@ -76,3 +76,16 @@ fn the_remedy_for_lost_data_is_its_backup() {
     assert!(why.contains("skep volume restore data"), "{why}");
     assert!(!why.contains("--forget"), "{why}");
 }
+
+#[test]
+fn a_sleeping_service_wakes_for_its_hook() {
+    let after = |commands| after_backup(&format!("sleep db\nbackup start\n{commands}\nbackup"));
+    assert_eq!(after("plan"), "idle");
+
+    let woken = after("settle\nadvance 11s");
+    assert!(woken.starts_with("hook of db\nsaving data"), "{woken}");
+
+    let stuck = after("plan\nadvance 6m");
+    assert!(stuck.contains("it has not woken up"), "{stuck}");
+    assert!(stuck.contains("saving data"), "{stuck}");
+}

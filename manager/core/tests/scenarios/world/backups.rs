@@ -4,6 +4,7 @@
 //! backup setup
 //! backup start             a user starts a run
 //! backup                   does all that is due, and prints it; all jobs of nodes succeed
+//! sleep db                 gives the service a hook, and lets it fall asleep
 //! restore data a
 //! restore-cluster          like `skep restore --from`, on the node a
 //! remedies db              prints the commands that `skep why` suggests
@@ -12,6 +13,7 @@
 use super::World;
 use common::backup::{BackupRepository, BackupSettings, BackupWork, Snapshot};
 use common::secret::Secret;
+use common::service::autoscaling::Autoscale;
 use manager_core::features::backups::{Assignment, Step, next_step};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::backups::{self, VolumeRestore};
@@ -19,6 +21,8 @@ use manager_core::requests::recovery::recover;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
 use manager_core::state::outcome::Event;
+use std::sync::Arc;
+use std::time::Duration;
 
 impl World {
     /// Returns whether it is one of these commands.
@@ -28,6 +32,7 @@ impl World {
             ["backup", "start"] => self.commit(vec![Change::Backup(BackupChange::Start)]),
             ["backup"] => self.run_backups(),
             ["restore", volume, node] => self.restore_volume(volume, node),
+            ["sleep", name] => self.sleep_with_hook(name),
             ["restore-cluster"] => self.restore_cluster(),
             ["remedies", name] => self.show_remedies(name),
             _ => return false,
@@ -49,6 +54,27 @@ impl World {
         self.commit(vec![Change::Backup(change)]);
     }
 
+    fn sleep_with_hook(&mut self, name: &str) {
+        self.commit(self.edit(name, |it| {
+            it.domains = vec!["web.example".parse().expect("it is a route")];
+            it.autoscale = Some(Autoscale {
+                min: 0,
+                max: 1,
+                ..Autoscale::default()
+            });
+            Arc::make_mut(&mut it.task).backup.before = vec!["dump".to_owned()];
+        }));
+
+        // The first round ends the update.
+        for _ in 0..2 {
+            self.settle();
+            self.advance(Duration::from_secs(600));
+            self.planner.on_load_reported(self.service(name).id);
+        }
+        self.settle();
+        assert!(self.service(name).is_asleep());
+    }
+
     fn run_backups(&mut self) {
         let mut lines = Vec::new();
 
@@ -57,6 +83,15 @@ impl World {
                 Step::Wait(_) => break,
                 Step::Commit(change) => change,
                 Step::Work(assignment) => {
+                    if let BackupWork::SaveVolumes(given) = &assignment.job.work {
+                        lines.extend(
+                            given
+                                .hooks
+                                .iter()
+                                .map(|it| format!("hook of {}", it.service)),
+                        );
+                    }
+                    lines.extend(assignment.missing_hook.clone());
                     lines.push(assignment.part.activity());
                     let result = self.succeed(&assignment);
                     assignment.end(result)

@@ -113,6 +113,7 @@ impl World {
                 let name = &before.service(*service).expect("a service").spec.name;
                 format!("service {name} dropped")
             }
+            Change::Autoscaling { change, .. } => format!("{change:?}"),
             other => panic!("not a change of a planner: {other:?}"),
         }
     }
