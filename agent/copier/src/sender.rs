@@ -291,6 +291,17 @@ impl<S: Read + Write> Sender<S> {
             let pause_count = self.pauses.len();
             let paused = match self.scan_in_pause(pause, budget_bytes)? {
                 Paused::Scanned(paused) => paused,
+                Paused::TooLong if self.mirror.reflink_time > self.options.max_pause / 2 => {
+                    // The disk may only have stalled.
+                    if attempt == 1 {
+                        continue;
+                    }
+
+                    // The kernel does not interrupt a reflink, so the pause shows what it needs.
+                    let pause_time = self.pauses.last().copied().unwrap_or_default();
+                    self.copy(Pass::Copy, round, checked.dirty_bytes, on_progress)?;
+                    return Ok(self.give_up(pause_time, None, started_at));
+                }
                 Paused::TooLong if !is_short => {
                     return Ok(self.give_up(needed_pause, checked.largest_dirty, started_at));
                 }

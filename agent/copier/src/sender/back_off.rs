@@ -12,7 +12,7 @@ pub(super) struct BackOff {
     pub(super) needed_pause: Duration,
     failed_max_pause: Duration,
     until: Instant,
-    /// The largest file that was not clean, unless the cause is the number of files.
+    /// The largest file that was not clean, if reading is what takes too long.
     busy_file: Option<DirtyFile>,
     unchanged_since: Instant,
 }

@@ -14,6 +14,7 @@ use crate::format::messages::{BlockHash, Request};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
+use std::time::Duration;
 
 /// Takes the messages for the replica.
 pub(super) type Output<'a> = dyn FnMut(&Request<'_>) -> Result<(), SendError> + 'a;
@@ -24,6 +25,8 @@ pub(super) struct Mirror {
     pub(super) has_changes: bool,
     /// It is set for a backup.
     pub(super) staging: Option<Staging>,
+    /// How long the last scan has spent on taking reflinks, even if it has failed.
+    pub(super) reflink_time: Duration,
     objects: BTreeMap<Inode, Object>,
     hashes: Hashes,
     next_object: ObjectId,
@@ -48,6 +51,7 @@ impl Mirror {
             hasher,
             has_changes: false,
             staging: None,
+            reflink_time: Duration::ZERO,
             objects: BTreeMap::new(),
             hashes: Hashes::new(scratch_folder),
             next_object,
@@ -153,6 +157,7 @@ impl Mirror {
     }
 
     pub(super) fn start_scan(&mut self) {
+        self.reflink_time = Duration::ZERO;
         for object in self.objects.values_mut() {
             object.is_seen = false;
         }

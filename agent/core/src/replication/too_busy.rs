@@ -4,9 +4,9 @@ use common::formats::units::display_duration;
 use common::volume::standby::MAX_PAUSE_MAX;
 use std::time::Duration;
 
-const REFLINKS: &str = "keep large files on XFS or Btrfs, where they are read after the pause";
-const DISTURBED: &str =
-    "a container has started or was thawed during the pause (check whether one keeps restarting)";
+const REFLINKS: &str = "keep large files defragmented on Btrfs or XFS";
+const DISTURBED: &str = "a container has started or was thawed in the pause, or files kept \
+    disappearing (check whether a task keeps restarting)";
 
 #[derive(Debug, Clone, Copy)]
 pub struct TooBusy {

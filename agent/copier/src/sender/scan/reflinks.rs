@@ -8,6 +8,7 @@ use crate::sender::stamp::{Stamp, State};
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::path::PathBuf;
+use std::time::Instant;
 
 /// A reflink does not share the kernel's cache, so a smaller file is better read in the pause.
 const REFLINK_BYTES_MIN: u64 = 8 << 20;
@@ -41,7 +42,9 @@ impl Scan<'_> {
         // Btrfs requires the same `nodatacow` for both files, which they inherit from their folder.
         let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
         let created = rustix::fs::openat(found.folder, ".", flags, Mode::RUSR);
+        let started_at = Instant::now();
         let taken = created.and_then(|it| rustix::fs::ioctl_ficlone(&it, &original).map(|()| it));
+        self.mirror.reflink_time += started_at.elapsed();
 
         // The disk may be full or read-only, or was formatted without reflinks.
         let Ok(file) = taken else {
