@@ -156,6 +156,7 @@ impl Replications {
         LastSync {
             context: self.context.clone(),
             orders: self.to_send.subscribe(),
+            received: self.listed.subscribe(),
             is_due: self.is_last_sync_due.clone(),
         }
     }

@@ -4,7 +4,6 @@ use crate::membership::Membership;
 use crate::network::Networks;
 use crate::replication::LastSync;
 use crate::{agent::session::Disconnect, waiting::send_and_wait};
-use common::Version;
 use common::volume::home_report::HomeReport;
 pub use proto::v1::disconnect::Reason as DisconnectReason;
 use std::sync::Arc;
@@ -39,8 +38,11 @@ impl AgentHandle {
     pub(crate) async fn hand_over_volumes(&self, limit: Duration) {
         self.home.send_modify(|it| it.is_shutting_down = true);
 
-        // Such data has leases.
-        if self.home.borrow().lease_version == Version::default() {
+        if !self
+            .last_sync
+            .as_ref()
+            .is_some_and(LastSync::has_replications)
+        {
             return;
         }
 

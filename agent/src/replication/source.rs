@@ -277,18 +277,13 @@ impl Connection {
         }
     }
 
-    /// Returns only if the target is not going to sync.
+    /// The target of an unfinished move follows this once the leader has made it a standby again.
     async fn ask_for_last_sync(&self) -> Result<(), SourceError> {
         let mut is_due = self.is_last_sync_due.clone();
         is_due
             .wait_for(|it| *it)
             .await
             .map_err(|_| SourceError::NoOrder)?;
-
-        let work = self.orders.borrow().get(&self.id).map(|it| it.work);
-        if !matches!(work, Some(ReplicationWork::Sync | ReplicationWork::Finish)) {
-            return Ok(());
-        }
 
         send(
             &self.to_target,

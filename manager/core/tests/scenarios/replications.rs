@@ -191,6 +191,16 @@ fn a_home_that_shuts_down_tries_one_move_to_a_standby_that_stays() {
 }
 
 #[test]
+fn a_standby_takes_over_from_a_home_that_loses_power_in_its_last_move() {
+    let commands = "advance 1s\na shuts-down\nplan\nb synced\nplan\ndb.1 shutdown\nplan
+        down a\nb cut-off\nplan\nadvance 3m";
+    assert_eq!(
+        with_automatic_failover(commands),
+        "data on b: Promoting(Policy)"
+    );
+}
+
+#[test]
 fn the_next_reboot_waits_for_the_node_and_its_standby() {
     let first = format!("{WITH_STANDBY}\nadvance 1m\nreboot-all\nreboot-step\nadvance 1s");
     let step = |commands| output_after("", &format!("{first}\n{commands}\nplan\nreboot-step"));

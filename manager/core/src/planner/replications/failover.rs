@@ -175,7 +175,17 @@ pub(crate) fn choose_standby<'a>(
 ) -> Result<&'a Replication, Obstacle> {
     let mut obstacle = None;
     let mut candidates = candidates(draft, group);
-    candidates.retain(|it| it.replication.kept.is_none() && group.is_copied_by(it.replication));
+    candidates.retain(|it| group.is_copied_by(it.replication));
+
+    // A standby is kept if its home fails in the last step of a move, and is as good as before.
+    let failed_since = failed_since(draft, group);
+    candidates.retain(|it| {
+        it.replication.kept.is_none_or(|kept| {
+            kept.reason == KeptReason::Interrupted
+                && failed_since.is_some_and(|it| it <= kept.since)
+        })
+    });
+    candidates.sort_by_key(|it| it.replication.kept.is_some());
 
     for Candidate { replication, .. } in candidates {
         if replication.is_behind {
@@ -307,7 +317,9 @@ fn while_promoting(
     let has_next_standby = is_automatic
         && group.is_some_and(|group| {
             let policy = group.standby_policy(draft.state);
-            policy.is_some_and(|(it, _)| choose_standby(draft, group, it).is_ok())
+            policy.is_some_and(|(it, _)| {
+                choose_standby(draft, group, it).is_ok_and(|next| next.kept.is_none())
+            })
         });
 
     match failure_of(draft, replication) {

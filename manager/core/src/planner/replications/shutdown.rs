@@ -37,9 +37,11 @@ pub(crate) fn has_handed_over(draft: &Draft<'_>, node: NodeId) -> bool {
         return false;
     }
 
-    let is_moving = state
-        .replications()
-        .any(|it| it.source == node && it.step.is_move());
+    let is_moving = state.replications().any(|it| {
+        // If the node went now, the tasks of data on its way there would have stopped for nothing.
+        let is_arriving = it.target == node && it.step.stops_tasks();
+        it.step.is_move() && (it.source == node || is_arriving)
+    });
     let will_move = volume_groups::groups(state)
         .iter()
         .any(|it| it.home == node && next_home(draft, it).is_some());
