@@ -64,7 +64,7 @@ string_enum! {
         /// A part of the last backup has failed, or a backup is late.
         Backup = "backup",
         VolumeMoving = "volume-moving",
-        /// A job runs, a service starts, or it changes although it has its replicas.
+        /// A job runs, a service starts or changes, a standby is made, or nodes reboot.
         Progressing = "progressing",
         Unbalanced = "unbalanced",
         NoRoom = "no-room",

@@ -24,7 +24,7 @@ pub struct Replication {
     pub source: NodeId,
     pub target: NodeId,
     pub standby: Option<StandbyPolicy>,
-    /// The standby lacked more than `max_loss` when its home was last seen with a writer.
+    /// The standby has no point yet, or lacked more than `max_loss` when its home last could write.
     pub is_behind: bool,
     pub restore: Option<Restore>,
     /// It is set from the step `Kept` on.

@@ -315,7 +315,7 @@ impl State {
                     standby: *standby,
                     restore: None,
                     kept: None,
-                    is_behind: false,
+                    is_behind: true,
                     is_set_aside: false,
                     rescue: None,
                     step,

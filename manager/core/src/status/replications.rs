@@ -254,7 +254,9 @@ fn of_group(draft: &Draft<'_>, groups: &[VolumeGroup], group: &VolumeGroup) -> O
     }
 
     let policy = policy.filter(|it| it.copies > 0 && group.exists(state))?;
-    of_standbys(draft, group, policy).or_else(|| of_fencing(draft, group, policy))
+    of_standbys(draft, group, policy)
+        .or_else(|| of_first_copy(draft, group))
+        .or_else(|| of_fencing(draft, group, policy))
 }
 
 fn problem(kind: ProblemKind, group: &VolumeGroup, summary: String) -> Problem {
@@ -386,7 +388,7 @@ fn of_standby(
 
     let summary = match age {
         _ if !draft.state.is_up(standby.target) => format!("{subject} is down"),
-        Some(age) if age > limit || standby.is_behind => {
+        Some(age) if age > limit.min(policy.loss_limit()) => {
             format!("{subject} is {} old", display_age(age).to_lowercase())
         }
         _ if has_failed => format!("{subject} cannot be brought up to date"),
@@ -400,6 +402,17 @@ fn of_standby(
         reason: failure.map(|it| it.text.clone()),
         ..problem(ProblemKind::Standby, group, summary)
     })
+}
+
+/// A first copy can take hours. One is also needed after a move, and when a group changes.
+fn of_first_copy(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Problem> {
+    let has_point = |it: &Replication| draft.reported.replication_point(it.id).is_some();
+    if group.standbys(draft.state).any(has_point) {
+        return None;
+    }
+
+    let summary = format!("the standby of {} is not complete yet", group.name());
+    Some(problem(ProblemKind::Progressing, group, summary))
 }
 
 /// A user must learn before a failure that the automatic failover would not happen.

@@ -131,7 +131,7 @@ fn only_time_with_a_writer_puts_a_standby_behind() {
 
     assert_eq!(after("advance 12m"), "data on b: Standby");
     assert_eq!(
-        after("advance 12m\nplan\nb synced"),
+        after("advance 12m\nplan\nb synced\nplan\na confirms"),
         "data on b: Promoting(Policy)"
     );
     assert_eq!(
@@ -168,7 +168,8 @@ fn a_failed_system_disk_counts_only_if_the_task_does_not_run() {
 
 #[test]
 fn the_next_standby_takes_over_from_one_that_fails_to() {
-    let commands = "standby data two\nplan\nx synced\ny synced\nz synced\nadvance 5s\nb synced
+    let commands =
+        "standby data two\nplan\nx synced\ny synced\nz synced\nadvance 5s\nb synced\nplan
         down a\nplan\nadvance 3m\nplan\ndown b";
 
     let found = with_automatic_failover(commands);

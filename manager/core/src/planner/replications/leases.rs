@@ -62,7 +62,11 @@ fn wanted_length(state: &State, group: &VolumeGroup) -> Option<Duration> {
 
     // A standby still counts while it becomes the home, because that may be aborted.
     let is_standby = |it: &Replication| {
-        it.standby.is_some() && it.kept.is_none() && it.step != ReplicationStep::Removing
+        it.standby.is_some()
+            && !it.is_behind
+            && group.is_copied_by(it)
+            && it.kept.is_none()
+            && it.step != ReplicationStep::Removing
     };
     let can_fail_over = policy.is_automatic()
         && group.anchors.is_empty()

@@ -3,7 +3,7 @@
 use super::{failover, push, removal, target};
 use crate::planner::draft::Draft;
 use crate::state::replications::ReplicationChange;
-use crate::state::volume_groups::VolumeGroup;
+use crate::state::volume_groups::{self, VolumeGroup};
 use common::Timestamp;
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Replication, ReplicationStep};
@@ -37,7 +37,10 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
 
         if is_at_rest
             && replication.step == ReplicationStep::Standby
-            && is_taken_over(draft, group, replication)
+            && volume_groups::groups(state)
+                .iter()
+                .filter(|it| replication.overlaps(&it.volumes))
+                .all(|it| is_taken_over(draft, it, replication))
             && removal::has_had_last_sync(draft, replication)
         {
             keep_if_in_sync(draft, replication, KeptReason::Regrouped);
