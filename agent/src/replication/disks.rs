@@ -10,10 +10,15 @@ use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// For each device, the count of errors with which it has last accepted a write. The count stays
+/// until an `fsck`, and must not cause a write at each check.
+static SURVIVED_ERRORS: Mutex<BTreeMap<u64, u64>> = Mutex::new(BTreeMap::new());
 
 struct Disks {
     context: Context,
@@ -129,17 +134,25 @@ fn probe(path: &Path) -> Result<(), Errno> {
     }
 
     // In newer kernels, `errors=remount-ro` leaves the mount `rw`. Only a write shows the truth.
-    if ext4_error_count(path).is_some_and(|it| it > 0) {
+    let device = rustix::fs::stat(path)?.st_dev;
+    let survived = || {
+        SURVIVED_ERRORS
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    };
+    let known = survived().get(&device).copied().unwrap_or(0);
+
+    if let Some(count) = ext4_error_count(device).filter(|it| *it != known) {
         let folder = path.ancestors().find(|it| it.is_dir()).unwrap_or(path);
         let nameless_file = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
         rustix::fs::open(folder, nameless_file, Mode::empty())?;
+        survived().insert(device, count);
     }
     Ok(())
 }
 
 /// Returns how many errors the file system has had since its last `fsck`.
-fn ext4_error_count(path: &Path) -> Option<u64> {
-    let device = rustix::fs::stat(path).ok()?.st_dev;
+fn ext4_error_count(device: u64) -> Option<u64> {
     let major = rustix::fs::major(device);
     let minor = rustix::fs::minor(device);
     let device = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;

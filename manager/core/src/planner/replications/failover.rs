@@ -264,6 +264,16 @@ pub(super) fn decide(
     let is_target_up = is_up(draft, replication.target);
     let has_failed_disk = group.is_some_and(|it| failed_disks::of_group(draft, it).is_some());
 
+    // After an election, the home has yet to say whether its disk works.
+    let awaits_home =
+        is_up(draft, replication.source) && !draft.reported.is_up_to_date(replication.source);
+    if awaits_home && replication.is_standby_taking_over() && !replication.step.installs() {
+        return Decision::Wait {
+            reason: format!("waiting until {source} reports"),
+            until: Some(draft.now.at + OBSTACLE_CHECK_EVERY),
+        };
+    }
+
     // The home has newer data. Only a promotion that goes well is not worth interrupting.
     let has_recovered = is_up(draft, replication.source) && !has_failed_disk;
     let is_promoting =
