@@ -11,6 +11,7 @@ mod last_sync;
 mod source;
 mod target;
 mod unlisted;
+mod unmount_order;
 
 pub(crate) use backups::Backup;
 pub(crate) use last_sync::LastSync;

@@ -2,7 +2,7 @@
 //! they neither write to a card nor keep a hard disk spinning.
 
 use super::source::{SourceError, locate};
-use super::{Context, Orders, on_host_thread};
+use super::{Context, Orders, on_host_thread, unmount_order};
 use common::volume::VolumeName;
 use common::volume::home_report::{DiskFailure, HomeReport};
 use rustix::fs::{Access, Mode, OFlags};
@@ -80,7 +80,10 @@ impl Disks {
         let path = match self.paths.remove(name) {
             Some(path) => path,
             None => match locate(&self.context, name).await {
-                Ok(found) => found.path,
+                Ok(found) => {
+                    unmount_order::keep_mounted_at_shutdown(found.path.clone()).await;
+                    found.path
+                }
                 Err(SourceError::Missing(_)) => return Some(DiskFailure::Missing),
                 // The heartbeats report an engine that does not answer.
                 Err(_) => return None,

@@ -118,7 +118,7 @@ pub(crate) fn nodes_that_were_down(lab: &Lab<'_>) -> String {
 }
 
 /// An emulated machine is often `Ready (overloaded)`, which counts too.
-fn wait_ready(lab: &Lab<'_>) {
+pub(crate) fn wait_ready(lab: &Lab<'_>) {
     wait_for("all nodes are ready", || {
         let nodes = manager(lab).shell("skep node ls --format '{{.Status}}'");
         nodes.stdout.matches("Ready").count() == lab.machines.len()

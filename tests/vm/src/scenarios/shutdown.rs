@@ -1,14 +1,16 @@
 //! Orderly shutdowns under writes, in the order in which systemd stops skep and Docker Engine.
 
+use crate::cluster::{manager, wait_ready, worker};
 use crate::disk::Engine;
 use crate::lab::{Lab, Layout, wait_for};
 use crate::machine::Machine;
+use crate::qemu;
 use crate::release::install_command;
 use std::collections::BTreeSet;
 
 pub(super) const LAYOUT: Layout = Layout {
-    name: "managers",
-    machines: 3,
+    name: "standby",
+    machines: 2,
     engine: Engine::Installed,
     is_shared: false,
 };
@@ -16,7 +18,12 @@ pub(super) const LAYOUT: Layout = Layout {
 const IMPORT_IMAGE: &str = "mkdir -p box/bin /srv/confirmed; cp /bin/busybox box/bin
     ln -s busybox box/bin/sh; tar -c -C box . | docker import - box:1";
 
-/// A row is its time. Each node notes those that were written there. With these intervals, only a
+/// The dash in the path needs an escape in the name of systemd's unit.
+const ADD_DISK: &str = "mkdir /mnt/usb-disk /srv/disk
+    echo '/srv/disk /mnt/usb-disk none bind,nofail' >>/etc/fstab
+    systemctl daemon-reload; mount /mnt/usb-disk";
+
+/// A row is its time. Each node notes those that were written there. With this interval, only a
 /// shutdown itself can bring them to the standby.
 const COMPOSE: &str = r#"
 services:
@@ -28,70 +35,62 @@ services:
       - trap exit TERM; while sleep 1; do date +%s | tee -a /data/rows >>/confirmed/rows; done
     volumes:
       - rows:/data
+      - /mnt/usb-disk/files:/files
       - {type: bind, source: /srv/confirmed, target: /confirmed, bind: {x-volume-policy: none}}
 volumes:
-  rows: {x-standby: {every: 1h, max_pause: 10s, failover: auto, failover_after: 1h}}
+  rows: {x-standby: {every: 1h, max_pause: 10s}}
 "#;
 
+/// There is only one manager, because emulated machines are too slow for elections.
 pub(super) fn reboot_all(lab: &Lab<'_>) {
-    let first = &lab.machines[0];
+    let manager = manager(lab);
+    let home = worker(lab);
     form_cluster(lab);
-    first.write_file("app/compose.yml", COMPOSE);
-    first.shell("cd app; skep stack deploy").ok();
-    wait_until_healthy(first);
+    manager.write_file("app/compose.yml", COMPOSE);
+    manager
+        .shell("skep volume create --node rasp2 app_rows; cd app; skep stack deploy")
+        .ok();
+    wait_until_healthy(manager);
 
-    let boot_ids: Vec<String> = lab.machines.iter().map(|it| it.boot_id().ok()).collect();
-    first.shell("skep node reboot --all --detach").ok();
-    for position in [1, 2, 0] {
-        lab.machines[position].wait_rebooted(&boot_ids[position]);
+    let boots = [home, manager].map(|it| (it, it.boot_id().ok()));
+    manager.shell("skep node reboot --all --detach").ok();
+    for (machine, boot_id) in boots {
+        machine.wait_rebooted(&boot_id);
     }
-    wait_until_healthy(first);
-    check_rows(lab, "skep node reboot --all");
+    wait_until_healthy(manager);
+    check_rows(lab, "after the reboots");
 
-    // Data that fails over only by command stays, but its standby gets the last rows.
-    first
-        .shell("cd app; sed -i s/auto/manual/ compose.yml; skep stack deploy")
-        .ok();
-    let home = first
-        .shell("skep volume ls --format '{{.Home}}' --filter name=app_rows")
-        .ok();
-    let (lost, others): (Vec<_>, Vec<_>) = lab.machines.iter().partition(|it| it.name() == home);
-
-    lost[0].shell("sleep 5; systemctl poweroff");
-    wait_for("the home is off", || {
-        !crate::qemu::is_running(&lost[0].qemu.folder)
-    });
-    others[0].shell("skep takeover --yes").ok();
+    home.shell("systemctl poweroff");
+    wait_for("the home is off", || !qemu::is_running(&home.qemu.folder));
+    manager.shell("skep takeover --yes").ok();
 
     lab.power_on();
-    wait_until_healthy(first);
-    check_rows(lab, "and poweroff with a failover by hand");
+    check_rows(lab, "after a poweroff and a failover");
 }
 
 fn form_cluster(lab: &Lab<'_>) {
     for machine in &lab.machines {
         machine.shell(&install_command("")).ok();
         machine.shell(IMPORT_IMAGE).ok();
+        machine.shell(ADD_DISK).ok();
     }
 
-    let first = &lab.machines[0];
-    first.shell("skep init --no-doctor").ok();
-    for other in &lab.machines[1..] {
-        let join = format!("skep join --no-doctor --token $token {}", first.address());
-        first
-            .shell(&format!(
-                "token=$(skep join-token -q manager); ssh {} {join}",
-                other.name()
-            ))
-            .ok();
-    }
+    let manager = manager(lab);
+    let join = format!("skep join --no-doctor --token $token {}", manager.address());
+    manager.shell("skep init --no-doctor").ok();
+    manager
+        .shell(&format!(
+            "token=$(skep join-token -q worker); ssh rasp2 {join}"
+        ))
+        .ok();
+    wait_ready(lab);
 }
 
 /// An emulated machine is often overloaded, which is no obstacle here.
 fn wait_until_healthy(manager: &Machine) {
     wait_for("the service runs, and has a standby", || {
         let found = manager.shell("skep status; skep volume ls").stdout;
-        ["3 of 3 reachable", "3 of 3 ready", "1 of 1 in", " old)"]
+        ["2 of 2 ready", "1 of 1 in", " old)"]
             .iter()
             .all(|it| found.contains(it))
             && !found.contains("reboot")
