@@ -20,6 +20,7 @@ services:
     image: db:1
     restart: always
     stop_signal: SIGKILL
+    depends_on: [db]
     volumes:
       - {type: bind, source: JOURNAL, target: /journal, bind: {x-volume-policy: none}}
     entrypoint:

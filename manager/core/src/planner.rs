@@ -313,8 +313,11 @@ impl Planner {
     /// event comes first.
     pub fn plan(&mut self, mut draft: Draft<'_>) -> Plan {
         if std::mem::take(&mut self.homes_changed) {
-            let with_volumes = draft.state.services().filter(|it| has_volumes(it));
-            self.dirty.extend(with_volumes.map(|it| it.id));
+            let affected = draft
+                .state
+                .services()
+                .filter(|it| has_volumes(it) || !it.spec.depends_on.is_empty());
+            self.dirty.extend(affected.map(|it| it.id));
         }
 
         // A sidecar and its owner depend on each other's tasks and data. Clusters have few of them.

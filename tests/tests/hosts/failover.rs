@@ -3,7 +3,7 @@
 
 use std::thread::sleep;
 use std::time::Duration;
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, skep};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, skep, tasks};
 use tests::hosts::{Host, Lab, Signal};
 use tests::ledger::{Ledger, Settings};
 
@@ -205,13 +205,14 @@ fn the_services_of_a_stack_share_a_node_and_a_standby() {
 services:
   db: {image: "box:1", command: [stamps, /data], volumes: ["rows:/data"]}
   web: {image: "box:1", command: [stamps, /data], volumes: ["uploads:/data"]}
-  cache: {image: "box:1", command: [http, "80"]}
+  cache: {image: "box:1", command: [http, "80"], depends_on: [db]}
 volumes:
   rows: {x-standby: {every: 2s}}
   uploads: {x-standby: true}
 "#;
-    let lab = boot("stack-group", 2);
+    let lab = boot("stack-group", 3);
     form(&lab, 1);
+    skep(&lab, "node update -d --availability drain rasp1").ok();
     lab.host(1).write_file("/root/app.yml", compose.as_bytes());
     skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
 
@@ -221,6 +222,22 @@ volumes:
 
     lab.wait_for("they are synced together", WAIT_LIMIT, || {
         let uploads = skep(&lab, "volume inspect app_uploads").ok();
-        uploads.contains("app_rows") && uploads.contains("every 2s")
+        uploads.contains("app_rows")
+            && uploads.contains("every 2s")
+            && !skep(&lab, "status").stdout.contains("standby")
+    });
+
+    let home = lab
+        .hosts()
+        .find(|it| it.name() == nodes[0])
+        .expect("it is a host");
+    lab.shut_down(home.index());
+    lab.wait_for("the home is down", WAIT_LIMIT, || ready(lab.host(1)) == 2);
+    assert_eq!(tasks(lab.host(1), "app_cache").len(), 1, "it waits");
+
+    skep(&lab, "takeover --yes").ok();
+    let other = lab.host(2 + 3 - home.index());
+    lab.wait_for("it follows the data", WAIT_LIMIT, || {
+        containers(other, "app_cache").len() == 1
     });
 }

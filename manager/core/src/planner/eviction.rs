@@ -97,6 +97,11 @@ pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: 
         return Failover::Never;
     }
 
+    // On another node it would be of no use now, and a second way to fail afterwards.
+    if scheduler::stack_affinity::depends_on_data_of(draft, service, node.id) {
+        return Failover::Never;
+    }
+
     if service.spec.mode.is_job()
         && let Some(until) = job_waits_until(draft, node)
     {

@@ -10,7 +10,7 @@ pub(crate) mod filter;
 pub(crate) mod images;
 mod rank;
 pub(crate) mod spread;
-mod stack_affinity;
+pub(crate) mod stack_affinity;
 mod task_group;
 mod volume_affinity;
 mod zones;

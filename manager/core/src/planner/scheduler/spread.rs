@@ -123,8 +123,12 @@ impl<'a> Spread<'a> {
 }
 
 /// Whether a move from `source` to `target` evens out the largest zones in which they differ, or
-/// else the two nodes.
+/// else the two nodes. A single replica moves to its stack's data, and never away from it.
 fn improves(goal: Goal, zones: &Zones, source: &Candidate, target: &Candidate) -> bool {
+    if source.is_away_from_stack != target.is_away_from_stack {
+        return goal == Goal::EvenNodes && source.is_away_from_stack;
+    }
+
     let counts = zones.tasks(source).into_iter().zip(zones.tasks(target));
     let shared_zones = source
         .zone

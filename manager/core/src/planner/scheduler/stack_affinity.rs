@@ -6,7 +6,7 @@
 use super::TaskGroup;
 use super::candidate::Candidate;
 use crate::planner::draft::Draft;
-use crate::state::homes;
+use crate::state::homes::{self, Tie};
 use common::NodeId;
 use common::service::{Mode, Service};
 use std::collections::BTreeSet;
@@ -18,6 +18,10 @@ pub(super) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
     }
 
     let preferred = preferred_nodes(draft, service);
+    if preferred.is_empty() {
+        return;
+    }
+
     for candidate in candidates {
         candidate.is_away_from_stack = !preferred.contains(&candidate.node);
     }
@@ -60,6 +64,35 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
     if in_use.is_empty() { allowed } else { in_use }
 }
 
-fn is_single(service: &Service) -> bool {
+/// Whether the service is a single replica that depends on one whose data is on the node.
+pub(crate) fn depends_on_data_of(draft: &Draft<'_>, service: &Service, node: NodeId) -> bool {
+    let state = draft.state;
+    let mut seen = BTreeSet::new();
+    let mut open: Vec<_> = service
+        .spec
+        .depends_on
+        .iter()
+        .filter(|_| is_single(service))
+        .collect();
+
+    while let Some(dependency) = open.pop() {
+        let found = state.service_named(dependency.service.as_str());
+        let Some(other) = found.filter(|it| is_single(it) && seen.insert(it.id)) else {
+            continue;
+        };
+
+        let volumes = homes::volumes_of_service(state, other);
+        if volumes
+            .iter()
+            .any(|it| it.tie == Tie::Home && state.home(&it.name) == Some(node))
+        {
+            return true;
+        }
+        open.extend(&other.spec.depends_on);
+    }
+    false
+}
+
+pub(crate) fn is_single(service: &Service) -> bool {
     service.spec.mode == (Mode::Replicated { replicas: 1 }) && !service.spec.scales_out()
 }
