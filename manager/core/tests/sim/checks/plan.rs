@@ -106,11 +106,7 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
     let why = match after.node(id) {
         None => "is not a member",
         // A migration that has started may be half done.
-        Some(node)
-            if node.spec.availability == Availability::Drain && service.spec.is_update_hook() =>
-        {
-            return None;
-        }
+        Some(_) if service.spec.is_update_hook() => return None,
         Some(node) if node.spec.availability == Availability::Drain => "is drained",
         Some(node)
             if node.status.state.is_down()
