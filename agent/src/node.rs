@@ -315,6 +315,20 @@ where
     }
 
     async fn on_membership(&mut self, membership: Membership) {
+        self.update_record(membership).await;
+
+        if self
+            .member
+            .as_ref()
+            .is_some_and(Member::has_outdated_certificate)
+        {
+            // This must happen before a promoted node writes the keys of a manager.
+            self.reconcile_autolock().await;
+            self.renew().await;
+        }
+    }
+
+    async fn update_record(&mut self, membership: Membership) {
         let Some(member) = &mut self.member else {
             return;
         };
@@ -339,12 +353,6 @@ where
                 let managers = member.record.managers.clone();
                 self.managers.set_role(NonManagerRole::Worker { managers });
             }
-        }
-
-        if member.has_outdated_certificate() {
-            // This must happen before a promoted node writes the keys of a manager.
-            self.reconcile_autolock().await;
-            self.renew().await;
         }
     }
 
@@ -441,11 +449,17 @@ where
     }
 
     async fn shut_down(&mut self, reason: ShutdownReason) {
-        if let Some(member) = self.member.take() {
-            if reason == ShutdownReason::MachineShutdown {
-                member.agent.hand_over_volumes(HAND_OVER_LIMIT).await;
-            }
+        if reason == ShutdownReason::MachineShutdown
+            && let Some(member) = &self.member
+        {
+            member.agent.hand_over_volumes(HAND_OVER_LIMIT).await;
 
+            // A card that does not know of these moves would pass for an old image.
+            let membership = member.agent.membership.borrow().clone();
+            self.update_record(membership).await;
+        }
+
+        if let Some(member) = self.member.take() {
             let disconnect_reason = match reason {
                 ShutdownReason::Restart => DisconnectReason::Restart,
                 ShutdownReason::MachineShutdown => DisconnectReason::ShutDown,

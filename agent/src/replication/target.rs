@@ -44,6 +44,11 @@ enum TargetError {
     )]
     Occupied(PathBuf),
     #[error(
+        "the new node no longer has {} (mount its disk, or create it empty if it is gone for good)",
+        .0.display()
+    )]
+    Unmounted(PathBuf),
+    #[error(
         "the new node has {} free in {}, and the copy needs {} more (free space there)",
         display_bytes(*free_bytes),
         folder.display(),
@@ -441,6 +446,7 @@ impl TargetError {
             self,
             TargetError::Occupied(_)
                 | TargetError::Missing(_)
+                | TargetError::Unmounted(_)
                 | TargetError::FailedDisk(_)
                 | TargetError::NoSpace { .. }
                 | TargetError::Replica(

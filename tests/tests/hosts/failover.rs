@@ -118,9 +118,24 @@ fn a_home_that_shuts_down_hands_its_data_over() {
     let ledger = deploy(&lab, "{every: 1h, failover: auto, failover_after: 1h}");
     wait_until_healthy(&lab);
 
-    lab.shut_down(ledger.home().expect("it has a home").index());
+    let home = ledger.home().expect("it has a home");
+    lab.shut_down(home.index());
     wait_for_run(&lab, &ledger, 2);
     assert_eq!(ledger.lost_commits(0).len(), 0);
+
+    // The board boots without its USB disk, whose data must not go to the card.
+    let data = lab.folder().join(home.name()).join("data");
+    std::fs::rename(data.join("app-log"), data.join("unplugged")).expect("it has the folder");
+    lab.power_on(home.index());
+    wait_for_status(&lab, lab.host(1), "mount its disk");
+
+    home.shell("cd /var/lib/data; mv unplugged app-log").ok();
+    wait_until_healthy(&lab);
+    let kept = skep(&lab, "volume kept ls").ok();
+    assert!(
+        kept.contains("from before a move") && !kept.contains("found on"),
+        "{kept}"
+    );
 }
 
 #[test]

@@ -143,6 +143,13 @@ impl Storage {
             if is_blocked(volume, is_occupied(path.clone()).await?) {
                 return Err(TargetError::Occupied(path));
             }
+
+            // The copy would fill the card below the mount point, until the disk hides it again.
+            if volume.has_listed_data
+                && disks::check(path.clone()).await == Some(DiskFailure::Missing)
+            {
+                return Err(TargetError::Unmounted(path));
+            }
         }
 
         let folder = match self.folder().await? {

@@ -202,6 +202,14 @@ fn a_standby_takes_over_from_a_home_that_loses_power_in_its_last_move() {
 }
 
 #[test]
+fn a_standby_takes_over_although_it_was_shut_down_together_with_its_home() {
+    let commands =
+        "advance 1s\na shuts-down\nplan\nb synced\nplan\ndb.1 shutdown\nplan\ndown b\nplan
+        advance 1s\ndown a\nplan\nup b\nb cut-off\nplan\nadvance 3m";
+    assert!(with_automatic_failover(commands).starts_with("data on b: Promoting(Policy)"));
+}
+
+#[test]
 fn the_next_reboot_waits_for_the_node_and_its_standby() {
     let first = format!("{WITH_STANDBY}\nadvance 1m\nreboot-all\nreboot-step\nadvance 1s");
     let step = |commands| output_after("", &format!("{first}\n{commands}\nplan\nreboot-step"));

@@ -177,12 +177,12 @@ pub(crate) fn choose_standby<'a>(
     let mut candidates = candidates(draft, group);
     candidates.retain(|it| group.is_copied_by(it.replication));
 
-    // A standby is kept if its home fails in the last step of a move, and is as good as before.
+    // A standby is kept if a node fails in the last step of a move. It was in sync until then.
     let failed_since = failed_since(draft, group);
     candidates.retain(|it| {
         it.replication.kept.is_none_or(|kept| {
             kept.reason == KeptReason::Interrupted
-                && failed_since.is_some_and(|it| it <= kept.since)
+                && failed_since.is_some_and(|it| it.since(kept.since) <= policy.loss_limit())
         })
     });
     candidates.sort_by_key(|it| it.replication.kept.is_some());

@@ -49,8 +49,9 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, groups: &[VolumeGroup]) {
     }
 
     for (node, lengths) in wanted {
-        // A home that is down gets no orders, and its failover needs the lease that it has.
-        let is_frozen = !is_up(draft, node) && groups.iter().any(|it| it.home == node);
+        // The failover from a home that is down, or is about to be, needs the lease that it has.
+        let is_leaving = !is_up(draft, node) || draft.reported.shutting_down_since(node).is_some();
+        let is_frozen = is_leaving && groups.iter().any(|it| it.home == node);
         if !is_frozen && let Some(change) = next_change(draft, node, lengths) {
             push(draft, change);
         }
