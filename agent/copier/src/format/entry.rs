@@ -79,6 +79,16 @@ pub(crate) struct InnerVolume {
 }
 
 impl Root {
+    /// Whether the volume is only empty because its files have become a replica of their own.
+    pub(crate) fn is_split_off(&self) -> bool {
+        self.origin.inode == 0 && self.census.files == 0
+    }
+
+    /// No folder has the inode 0.
+    pub(crate) fn mark_split_off(&mut self) {
+        self.origin.inode = 0;
+    }
+
     pub(crate) fn volume_name(&self) -> String {
         let name = self.entry.display_name();
         name.trim_end_matches(crate::sender::source::FILE_SUFFIX)

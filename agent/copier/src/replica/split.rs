@@ -39,7 +39,11 @@ impl Replica {
         }
 
         let is_leaving = |it: &Root| new_names.contains_key(&it.volume_name());
-        if manifest.roots.iter().all(is_leaving) {
+        if manifest
+            .roots
+            .iter()
+            .all(|it| is_leaving(it) || it.is_split_off())
+        {
             self.store.disk.remove(layout::POINT)?;
             self.store.disk.sync(".")?;
             Replica::recover(self.store.disk)?;
@@ -58,6 +62,7 @@ impl Replica {
                 size_bytes: 0,
             });
             root.census = Census::default();
+            root.mark_split_off();
             root.inner.clear();
         }
         for root in &mut roots {

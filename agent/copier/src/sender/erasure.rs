@@ -42,5 +42,9 @@ pub(super) fn check_not_older(
         // A card that was cloned file by file has other folders, but is an old image all the same.
         Descent::Broken => {}
     }
-    Err(SendError::OlderThanReplica)
+
+    let left = replica.roots.iter().filter(|it| !it.is_split_off());
+    Err(SendError::OlderThanReplica(
+        left.map(Root::volume_name).collect(),
+    ))
 }

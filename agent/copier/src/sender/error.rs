@@ -33,8 +33,9 @@ pub enum SendError {
     Replaced(String),
     #[error("volume {0} is in the copy, but not in the group (add it, or make a new copy)")]
     Omitted(String),
+    /// It has the names of the volumes that the replica still has.
     #[error("the volumes are older than their copy (use the copy, or make a new one)")]
-    OlderThanReplica,
+    OlderThanReplica(Vec<String>),
     #[error(transparent)]
     Pause(#[from] PauseError),
     #[error("cannot use a temporary file in {path} (free space there, or choose another folder)")]
@@ -71,7 +72,7 @@ impl SendError {
             | Self::Omitted(_)
             | Self::Pause(_) => false,
             Self::VolumeName(_)
-            | Self::OlderThanReplica
+            | Self::OlderThanReplica(_)
             | Self::Scratch { .. }
             | Self::Random(_)
             | Self::Connection(_)

@@ -151,11 +151,11 @@ fn a_source_from_an_old_image_is_refused() {
 
     group.write("a/file", "old");
     fs::write(&file, in_image).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
 
     // The image may be older than the first copy.
     fs::remove_file(&file).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
 
     // Without its disk, a volume is another folder.
     fs::rename(group.path("a"), group.outside("away")).unwrap();
@@ -186,7 +186,7 @@ fn a_card_that_comes_back_after_an_old_image_is_refused() {
     fs::rename(group.path("a"), group.outside("away")).unwrap();
     group.write("a/file", "fourth");
     fs::write(&file, on_card).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_deleted_count_does_not_start_again() {
     link.close().unwrap();
 
     fs::write(&file, in_image).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica));
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
 }
 
 #[test]
@@ -364,4 +364,20 @@ fn a_deletion_that_begins_in_the_long_pause_does_not_reach_the_replica() {
     assert!(matches!(synced, Err(SendError::Emptied(_))), "{synced:?}");
     link.close().unwrap();
     group.stored().assert_equals(&previous);
+}
+
+#[test]
+fn a_volume_that_was_split_off_is_not_lost_a_second_time() {
+    let group = protected_group();
+    group.write("b/table", "rows");
+    copy(&group, "first");
+
+    let names = [("b".to_owned(), "lost".to_owned())].into();
+    Replica::open(&group.replica)
+        .unwrap()
+        .split_off(&names, &group.outside("kept"))
+        .unwrap();
+
+    fs::remove_file(group.outside(GENERATION_FILE)).unwrap();
+    assert!(matches!(group.refusal(), SendError::OlderThanReplica(names) if names == ["a"]));
 }

@@ -181,14 +181,15 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
 }
 
 fn failure(error: &SendError, setup: &Setup) -> FromProcess {
-    let has_gone_back = matches!(error, SendError::OlderThanReplica);
+    let has_gone_back = matches!(error, SendError::OlderThanReplica(_));
     let is_lost = |position: usize| {
         if let SendError::Emptied(name) | SendError::Replaced(name) | SendError::Omitted(name) =
             error
         {
             return name_in_copy(position) == *name;
         }
-        has_gone_back && position < setup.volumes.len()
+        let name = name_in_copy(position);
+        matches!(error, SendError::OlderThanReplica(names) if names.contains(&name))
     };
 
     let volumes = setup.volumes.iter().chain(&setup.inner_volumes);
