@@ -3,7 +3,7 @@
 
 use std::thread::sleep;
 use std::time::Duration;
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, skep, tasks};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, reachable_managers, ready, skep, tasks};
 use tests::hosts::{Host, Lab, Signal};
 use tests::ledger::{Ledger, Settings};
 
@@ -211,6 +211,19 @@ fn either_of_two_boards_carries_on_and_one_command_takes_over() {
             .contains("before a failover")
     );
     assert_eq!(ledger.runs().len(), 2);
+
+    // The way back raises no doubt about that copy.
+    skep(&lab, "node promote rasp2").ok();
+    lab.wait_for("it can take over", WAIT_LIMIT, || {
+        reachable_managers(survivor) == 2 && ledger.standby_complete_until().is_some()
+    });
+    lab.shut_down(1);
+    wait_for_status(&lab, home, "Offline");
+    home.skep(&["takeover", "--yes"]).ok();
+
+    wait_for_run(&lab, &ledger, 3);
+    assert_eq!(ledger.lost_commits(0).len(), 0);
+    assert!(!home.skep(&["status"]).stdout.contains("old data"));
 }
 
 #[test]

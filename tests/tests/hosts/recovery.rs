@@ -108,7 +108,7 @@ fn the_last_manager_continues_after_the_quorum_is_lost() {
     lab.wait_for("the error names the command", WAIT_LIMIT, || {
         last.skep(&["network", "create", "back"])
             .stderr
-            .contains("--force-new-cluster")
+            .contains("skep takeover")
     });
     let started = Instant::now();
     last.skep(&["init", "--force-new-cluster", "-y"]).ok();

@@ -106,6 +106,19 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
 }
 
 impl Recovered {
+    /// Call this if the state `before` is from the manager's own, whole log. One of two
+    /// managers has each committed change, because a majority is both of them.
+    pub fn note_complete_log(&mut self, before: &State) {
+        if before
+            .nodes()
+            .filter(|it| it.spec.role == Role::Manager)
+            .count()
+            == 2
+        {
+            self.state.trust_recovered_state();
+        }
+    }
+
     /// Lets each home get the volumes that it lacks from the snapshots that the state lists.
     pub fn restore_volumes(
         &mut self,

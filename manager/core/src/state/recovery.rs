@@ -36,6 +36,8 @@ pub(crate) struct Recovery {
     /// The volumes that had a home then.
     volumes: BTreeSet<VolumeName>,
     searched_at: BTreeMap<NodeId, Timestamp>,
+    /// The state has all committed changes, so the kept copies in it are what it says.
+    is_current: bool,
 }
 
 impl State {
@@ -112,7 +114,12 @@ impl State {
             let holder = volume.holders.get(&node);
             let is_recorded_since = holder.is_some_and(|it| it.since.at > recovery.at);
             let is_beside_home = volume.home_node().is_some_and(|it| it != node);
-            is_beside_home && !is_recorded_since && !self.is_own_data_of(node, &volume.name)
+            let is_known = recovery.is_current && holder.is_some_and(|it| it.kept.is_some());
+
+            is_beside_home
+                && !is_recorded_since
+                && !is_known
+                && !self.is_own_data_of(node, &volume.name)
         };
 
         let mut names = recovery.volumes.clone();
@@ -147,8 +154,15 @@ impl State {
                 at: self.clock().at,
                 volumes,
                 searched_at: BTreeMap::new(),
+                is_current: false,
             })
         });
+    }
+
+    pub(crate) fn trust_recovered_state(&mut self) {
+        if let Some(recovery) = &mut self.tables.recovery {
+            Arc::make_mut(recovery).is_current = true;
+        }
     }
 
     fn keep_all_copies(&mut self) {
