@@ -96,7 +96,7 @@ pub(crate) async fn set_up(
 
     // The repository may be a new one in the previous place.
     if has_target {
-        drop_lost(cluster).await?;
+        update_records(cluster).await?;
     }
     Ok(())
 }
@@ -108,20 +108,29 @@ pub(crate) async fn find_lost(
 ) -> OperationResult<Vec<SnapshotId>> {
     // These records are older than the list, so a snapshot that is saved meanwhile is not lost.
     let state = cluster.state();
+    let listed = list(cluster, &state, limit).await?;
+    Ok(state.backups().lost_snapshots(&listed))
+}
+
+/// Returns the snapshots in the repository. It is not asked if there is no record to compare.
+async fn list(
+    cluster: &ClusterHandle,
+    state: &State,
+    limit: Duration,
+) -> OperationResult<Vec<SnapshotId>> {
     let job = BackupJob {
-        repository: requests::settings(&state)?.repository.clone(),
+        repository: requests::settings(state)?.repository.clone(),
         work: BackupWork::List,
     };
-    if state.backups().snapshots.is_empty() {
+    if state.backups().snapshots.is_empty() && state.backups().lost.is_empty() {
         return Ok(Vec::new());
     }
 
     let node = cluster.node();
     let answer = exchange(cluster, node, &job, &[], limit).await;
-    let listed = answer
+    answer
         .and_then(snapshot_ids)
-        .map_err(|it| node_error(cluster, node, it))?;
-    Ok(state.backups().lost_snapshots(&listed))
+        .map_err(|it| node_error(cluster, node, it))
 }
 
 fn snapshot_ids(answer: Option<frame::Of>) -> StreamResult<Vec<SnapshotId>> {
@@ -132,10 +141,29 @@ fn snapshot_ids(answer: Option<frame::Of>) -> StreamResult<Vec<SnapshotId>> {
     ids.map_err(|_| NodeStreamError::Unexpected)
 }
 
-async fn drop_lost(cluster: &ClusterHandle) -> OperationResult<Vec<SnapshotId>> {
+/// Lists the lost snapshots again that are back in the repository.
+async fn mark_found(cluster: &ClusterHandle) -> OperationResult {
+    let state = cluster.state();
+    if state.backups().lost.is_empty() {
+        return Ok(());
+    }
+
+    let listed = Box::pin(list(cluster, &state, PREPARE_LIMIT)).await?;
+    let found = state.backups().found_snapshots(&listed);
+    if !found.is_empty() {
+        let change = BackupChange::MarkFound(found);
+        cluster.commit(vec![Change::Backup(change)]).await?;
+    }
+    Ok(())
+}
+
+/// Makes the records agree with the repository. Returns the snapshots that are newly lost.
+async fn update_records(cluster: &ClusterHandle) -> OperationResult<Vec<SnapshotId>> {
+    mark_found(cluster).await?;
+
     let lost = Box::pin(find_lost(cluster, PREPARE_LIMIT)).await?;
     if !lost.is_empty() {
-        let change = BackupChange::DropLost(lost.clone());
+        let change = BackupChange::MarkLost(lost.clone());
         cluster.commit(vec![Change::Backup(change)]).await?;
     }
     Ok(lost)
@@ -178,7 +206,7 @@ pub(crate) async fn check(cluster: &ClusterHandle, reads_data: bool) -> Operatio
     let work = BackupWork::Check { reads_data };
     ask_own_agent(cluster, repository, work, JOB_LIMIT).await?;
 
-    Ok(requests::check_none_lost(&drop_lost(cluster).await?)?)
+    Ok(requests::check_none_lost(&update_records(cluster).await?)?)
 }
 
 pub(crate) async fn restore_volume(
@@ -196,6 +224,11 @@ async fn carry_out(cluster: &ClusterHandle, assignment: &Assignment) -> PartResu
 
     let mut content = Vec::new();
     if assignment.job.work == BackupWork::SaveState {
+        // `skep restore` uses only the snapshots that the saved state lists.
+        if let Err(error) = mark_found(cluster).await {
+            tracing::info!(%error, "cannot look for lost snapshots");
+        }
+
         match state_file(&cluster.state()) {
             Ok(file) => content = file,
             Err(error) => return PartResult::failed(error),

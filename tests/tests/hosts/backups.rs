@@ -124,13 +124,19 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     skep(&lab, "backup check --read-data").ok();
 
     // The repository decides which snapshots exist.
-    let lost = snapshots_of_rows(&lab).remove(0);
-    host.shell(&format!("rm /srv/backups/snapshots/{lost}*"))
+    let all = snapshots_of_rows(&lab);
+    let lost = all[0].clone();
+    host.shell(&format!("mv /srv/backups/snapshots/{lost}* /srv"))
         .ok();
     assert!(!snapshots_of_rows(&lab).contains(&lost));
     let failure = skep(&lab, "backup check").refused();
     assert!(failure.contains("has lost 1 of its snapshots"), "{failure}");
     skep(&lab, "backup check").ok();
+
+    host.shell(&format!("mv /srv/{lost}* /srv/backups/snapshots"))
+        .ok();
+    skep(&lab, "backup check").ok();
+    assert_eq!(snapshots_of_rows(&lab), all);
 
     // An empty volume is suspicious once, and a restore does not use it unnoticed.
     host.shell("rm -r /var/lib/app/files*/*").ok();

@@ -107,8 +107,8 @@ pub fn check_none_lost(lost: &[SnapshotId]) -> Answer<()> {
         return Ok(());
     }
     conflict(format!(
-        "the repository has lost {} of its snapshots, which are no longer listed: make new ones with \
-         `skep backup run`",
+        "the repository has lost {} of its snapshots, which are no longer listed: mount its \
+         disk and check again, or make new ones with `skep backup run`",
         lost.len()
     ))
 }

@@ -15,11 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+/// Beyond this number, the records of the oldest lost snapshots are dropped.
+const LOST_MAX: usize = 1_000;
+
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Backups {
     pub settings: Option<BackupSettings>,
     /// The oldest comes first.
     pub snapshots: Vec<Snapshot>,
+    /// The repository lacked these, perhaps only because its disk was not mounted.
+    pub lost: Vec<Snapshot>,
     /// The number of the current run, or of the last one.
     pub run: u64,
     /// What the current run has yet to do.
@@ -64,8 +69,10 @@ pub enum BackupChange {
         part: BackupPart,
         result: PartResult,
     },
-    /// Removes the records of snapshots that the repository does not have.
-    DropLost(Vec<SnapshotId>),
+    /// The repository does not have these snapshots.
+    MarkLost(Vec<SnapshotId>),
+    /// The repository has these lost snapshots again.
+    MarkFound(Vec<SnapshotId>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +97,13 @@ impl Backups {
         let recorded = self.snapshots.iter().map(|it| &it.id);
         let lost = recorded.filter(|id| !in_repository.iter().any(|it| it.matches(id)));
         lost.cloned().collect()
+    }
+
+    /// Returns the lost snapshots that are among those of the repository.
+    pub fn found_snapshots(&self, in_repository: &[SnapshotId]) -> Vec<SnapshotId> {
+        let lost = self.lost.iter().map(|it| &it.id);
+        let found = lost.filter(|id| in_repository.iter().any(|it| it.matches(id)));
+        found.cloned().collect()
     }
 
     /// Returns when the schedule starts the next run.
@@ -242,10 +256,18 @@ impl State {
                 self.start_parts(parts);
             }
             BackupChange::EndPart { run, part, result } => self.end_part(*run, part, result)?,
-            BackupChange::DropLost(lost) => {
-                self.backups_mut()
-                    .snapshots
-                    .retain(|it| !lost.contains(&it.id));
+            BackupChange::MarkLost(ids) => {
+                let Backups {
+                    snapshots, lost, ..
+                } = self.backups_mut();
+                move_snapshots(ids, snapshots, lost);
+                lost.drain(..lost.len().saturating_sub(LOST_MAX));
+            }
+            BackupChange::MarkFound(ids) => {
+                let Backups {
+                    snapshots, lost, ..
+                } = self.backups_mut();
+                move_snapshots(ids, lost, snapshots);
             }
         }
         Ok(Event::VolumesChanged)
@@ -353,5 +375,13 @@ impl State {
 
     fn backups_mut(&mut self) -> &mut Backups {
         Arc::make_mut(&mut self.tables.backups)
+    }
+}
+
+/// In both lists, the oldest comes first.
+fn move_snapshots(ids: &[SnapshotId], from: &mut Vec<Snapshot>, to: &mut Vec<Snapshot>) {
+    for snapshot in from.extract_if(.., |it| ids.contains(&it.id)) {
+        let previous = to.iter().rposition(|it| it.time <= snapshot.time);
+        to.insert(previous.map_or(0, |it| it + 1), snapshot);
     }
 }

@@ -514,7 +514,10 @@ fn of_backup(change: &BackupChange) -> Option<Entry> {
                 (None, None) => None,
             }
         }
-        BackupChange::Start | BackupChange::Retry | BackupChange::DropLost(_) => None,
+        BackupChange::Start
+        | BackupChange::Retry
+        | BackupChange::MarkLost(_)
+        | BackupChange::MarkFound(_) => None,
     }
 }
 
