@@ -407,7 +407,15 @@ fn a_volume_that_binds_a_folder_is_saved_moved_and_restored() {
     assert_eq!(second.shell("cat /srv/usb/rows-kept-*/row").ok(), "newer");
 
     let kept = second.shell("ls /srv/usb | sed -n s/rows-kept-//p").ok();
+    let reader =
+        format!("docker create --name reader -v app_rows-kept-{kept}:/data box:1 graceful");
+    second.shell(&reader).ok();
     skep(&lab, &format!("volume kept rm --yes {kept}")).ok();
+
+    // The files stay for as long as a container has their volume.
+    let still_there = second.shell("sleep 3 && cat /srv/usb/rows-kept-*/row");
+    assert_eq!(still_there.ok(), "newer");
+    second.shell("docker rm reader").ok();
     lab.wait_for("the kept folder is gone", WAIT_LIMIT, || {
         !second.shell("ls /srv/usb").ok().contains("kept")
     });

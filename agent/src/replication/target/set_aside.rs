@@ -4,8 +4,8 @@ use super::TargetError;
 use super::storage::{Content, Storage, create_folder_of, disk, on_host};
 use crate::engine::ContainerEngine as _;
 use common::WallTime;
-use common::volume::VolumeKind;
 use common::volume::replication::{Installation, ReplicationOrder};
+use common::volume::{VolumeKind, VolumeName};
 use copier::Place;
 use runtime::files::{if_exists, write_atomic};
 use std::os::unix::fs::MetadataExt as _;
@@ -76,11 +76,15 @@ impl Storage {
         for volume in &order.volumes {
             let name = volume.name.kept_as(self.id);
             if name.kind() == VolumeKind::Named {
-                // The engine would leave the files of a bound folder.
-                if let Some(folder) = Box::pin(self.docker.bound_folder_of(name.as_str())).await? {
+                // The engine refuses while a container uses the volume, so it is asked first. It
+                // leaves the files of a bound folder, which only the order names after a crash.
+                let bound = Box::pin(self.docker.bound_folder_of(name.as_str())).await?;
+                Box::pin(self.docker.remove_volume(name.as_str())).await?;
+
+                let beside = |it| PathBuf::from(VolumeName::new(it).kept_as(self.id).as_str());
+                if let Some(folder) = bound.or(volume.path_on_node().map(beside)) {
                     on_host(move || Ok(copier::delete(&folder)?)).await?;
                 }
-                Box::pin(self.docker.remove_volume(name.as_str())).await?;
             } else {
                 let path = PathBuf::from(name.source());
                 on_host(move || Ok(copier::delete(&path)?)).await?;
