@@ -60,7 +60,7 @@ pub(crate) fn not_saved(status: &BackupStatus) -> Option<String> {
 
     Some(format!(
         "skep cannot back up {}: each node has its own data, or the volume has a driver or options \
-         (`x-backup: false` hides this warning)",
+         or shares its folder (`x-backup: false` hides this warning)",
         status.not_saved.join(", ")
     ))
 }

@@ -209,7 +209,8 @@ fn plan_in_place(
     let Some(group) = volume_groups::group_of(state, name) else {
         if state.home(name).is_some() {
             return conflict(format!(
-                "{name} has a driver or options now: restore it under another name with --as"
+                "{name} has a driver or options now, or shares its folder: restore it under \
+                 another name with --as"
             ));
         }
         let mut volumes = snapshot.volumes.clone();
@@ -257,6 +258,19 @@ fn risks_in_place(
     }
     for service in &group.services {
         risks.push(format!("{} restarts", service_name(state, *service)));
+    }
+
+    for other in state
+        .volumes()
+        .filter(|it| !group.volumes.contains(&it.name))
+    {
+        let mut restored = volumes.iter().filter_map(|it| state.volume(it));
+        if target == group.home && restored.any(|it| volume_groups::share_files(it, other)) {
+            risks.push(format!(
+                "{} shares files with it, which go back too",
+                other.name
+            ));
+        }
     }
 
     if !state.is_up(group.home) {

@@ -287,7 +287,8 @@ fn find_group(state: &State, given: &str) -> Answer<VolumeGroup> {
         ));
     }
     conflict(format!(
-        "skep cannot copy {name}: it copies bind mounts, and volumes without a driver or options"
+        "skep cannot copy {name}: it copies bind mounts, volumes without a driver or options, and \
+         those that bind a folder which overlaps no other volume"
     ))
 }
 

@@ -183,7 +183,7 @@ impl State {
     /// Returns the volumes that have data on a node, and that skep cannot save although no user has
     /// excluded them: each node has its own, or they have a driver or options.
     pub fn not_saved_volumes(&self) -> BTreeSet<VolumeName> {
-        let is_saved = |it: &Volume| it.home.is_some() && volume_groups::is_copyable(it);
+        let is_saved = |it: &Volume| it.home.is_some() && volume_groups::is_copyable(self, it);
         let not_saved = self
             .volumes()
             .filter(|it| it.name.kind() != VolumeKind::Device && !is_saved(it))

@@ -12,9 +12,12 @@ use common::service::Service;
 use common::task::{Slot, Task};
 use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
-use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, parent_paths};
+use common::volume::{
+    Volume, VolumeHolderPhase, VolumeKind, VolumeName, bound_folder, parent_paths,
+};
 use common::{NodeId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,12 +96,33 @@ pub(crate) fn unjoined_group_of(state: &State, volume: &VolumeName) -> Option<Vo
 }
 
 /// Whether the volume is plain files. skep does not know what a driver or other options mount.
-pub fn is_copyable(volume: &Volume) -> bool {
+///
+/// A bound folder that shares files with another volume cannot be replaced without changing that.
+pub fn is_copyable(state: &State, volume: &Volume) -> bool {
     let options = &volume.options;
     let is_local = options.driver.as_deref().is_none_or(|it| it == "local");
-    let is_folder = options.driver_options.is_empty()
-        || common::volume::bound_folder(&options.driver_options).is_some();
-    volume.name.kind() != VolumeKind::Device && is_local && is_folder
+    let is_own_folder = match bound_folder(&options.driver_options) {
+        Some(_) => !state.volumes().any(|it| share_files(volume, it)),
+        None => options.driver_options.is_empty(),
+    };
+    volume.name.kind() != VolumeKind::Device && is_local && is_own_folder
+}
+
+/// Whether two volumes have the same folder on their home, or one is inside the other.
+pub(crate) fn share_files(one: &Volume, other: &Volume) -> bool {
+    if one.name == other.name || one.home_node() != other.home_node() {
+        return false;
+    }
+    let paths = path_on_node(one).zip(path_on_node(other));
+    paths.is_some_and(|(one, other)| one.starts_with(other) || other.starts_with(one))
+}
+
+fn path_on_node(volume: &Volume) -> Option<&Path> {
+    match volume.name.kind() {
+        VolumeKind::Named => bound_folder(&volume.options.driver_options).map(Path::new),
+        VolumeKind::Bind => Some(Path::new(volume.name.source())),
+        VolumeKind::Device => None,
+    }
 }
 
 /// Returns the task's volumes among these, if their home decides where it runs.
@@ -326,7 +350,7 @@ impl Graph {
                 continue;
             };
             with_home.insert(volume.name.clone());
-            if is_copyable(volume) {
+            if is_copyable(state, volume) {
                 by_home.entry(home).or_default().insert(volume.name.clone());
             }
         }

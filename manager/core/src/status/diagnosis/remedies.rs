@@ -114,7 +114,7 @@ fn other_home(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<R
     let is_movable = state.home(volume).is_some_and(has_data)
         && state
             .volume(volume)
-            .is_some_and(|it| volume_groups::is_copyable(it));
+            .is_some_and(|it| volume_groups::is_copyable(state, it));
     if is_movable {
         let action = RemedyAction::MoveVolume {
             volume: volume.to_string(),
