@@ -161,6 +161,8 @@ pub struct SavedSnapshot {
     pub id: SnapshotId,
     pub size_bytes: u64,
     pub empty: BTreeSet<VolumeName>,
+    /// These volumes bind a folder that a restore could not replace, and are not in the snapshot.
+    pub left_out: BTreeSet<VolumeName>,
     /// The files are saved even if a hook fails.
     pub hook_failure: Option<String>,
 }
@@ -203,6 +205,7 @@ impl SavedSnapshot {
             id,
             size_bytes: 0,
             empty: BTreeSet::new(),
+            left_out: BTreeSet::new(),
             hook_failure: None,
         }
     }

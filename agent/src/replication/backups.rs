@@ -20,7 +20,7 @@ use common::backup::{
 };
 use common::formats::text::one_line;
 use common::formats::units::display_duration;
-use common::volume::VolumeName;
+use common::volume::{VolumeKind, VolumeName};
 use copier::{InstallError, ReplicaError, SendError};
 use futures_util::StreamExt as _;
 use nix::sys::signal::Signal;
@@ -30,6 +30,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use staging::{StagedVolume, Staging};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 use tokio::process::{Child, Command};
 use tonic::Streaming;
@@ -172,6 +173,11 @@ impl Backup {
             }
         }
 
+        let left_out = self.find_left_out(&given.volumes).await?;
+        let mut given = given.clone();
+        given.volumes.retain(|it| !left_out.contains(it));
+        let given = &given;
+
         let mut copied_whole = BTreeSet::new();
         for number in 1..=ATTEMPTS_MAX {
             let staging = self.create_staging(given, copied_whole.clone()).await?;
@@ -179,6 +185,7 @@ impl Backup {
             match Box::pin(self.attempt(restic, given, &staging, number)).await? {
                 Attempt::Saved(saved) => {
                     return Ok(SavedSnapshot {
+                        left_out,
                         hook_failure,
                         ..saved
                     });
@@ -188,6 +195,29 @@ impl Backup {
             tracing::info!(volumes = ?given.volumes, ?copied_whole, "repeating a backup");
         }
         Err(BackupError::KeepsChanging)
+    }
+
+    /// Returns the bound volumes that would make the backup or the restore of the others fail.
+    async fn find_left_out(
+        &self,
+        volumes: &[VolumeName],
+    ) -> Result<BTreeSet<VolumeName>, BackupError> {
+        let docker = &self.context.docker;
+        let mut left_out = BTreeSet::new();
+
+        for name in volumes.iter().filter(|it| it.kind() == VolumeKind::Named) {
+            if let Some(folder) = Box::pin(docker.bound_folder_of(name.as_str())).await?
+                && on_host_thread(move || has_symlink_or_mount(&folder)).await?
+            {
+                left_out.insert(name.clone());
+            }
+        }
+
+        // Without others, there is nothing to lose by trying.
+        if left_out.len() == volumes.len() {
+            left_out.clear();
+        }
+        Ok(left_out)
     }
 
     async fn create_staging(
@@ -303,6 +333,13 @@ pub(super) fn spawn_on_host(command: &mut Command) -> io::Result<Child> {
         let _entered = runtime.enter();
         command.spawn()
     })?
+}
+
+fn has_symlink_or_mount(folder: &Path) -> bool {
+    use InstallError::{MountPoint, NestedMount, NoFolder};
+
+    let refusal = copier::is_occupied(folder).err();
+    folder.is_symlink() || matches!(refusal, Some(MountPoint(_) | NestedMount(_) | NoFolder(_)))
 }
 
 async fn save_state(

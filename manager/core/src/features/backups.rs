@@ -130,7 +130,21 @@ impl Assignment {
 
     /// `time` is when the job has begun.
     pub fn result_of(&self, state: &State, saved: SavedSnapshot, time: WallTime) -> PartResult {
-        let empty = &saved.empty & &self.volumes;
+        let volumes = &self.volumes - &saved.left_out;
+        let left_out = self.volumes.difference(&volumes).next().map(|it| {
+            format!(
+                "{it} is not saved: its `device` has a symlink in its path, is a mount point or \
+                 contains one (bind a plain folder, or set `x-backup: false`)"
+            )
+        });
+        // Without volumes, the record would be that of a cluster state.
+        if volumes.is_empty()
+            && let Some(failure) = left_out
+        {
+            return PartResult::failed(failure);
+        }
+
+        let empty = &saved.empty & &volumes;
         let hook_failure = saved.hook_failure.or(self.missing_hook.clone());
 
         let had_data = |volume: &&VolumeName| {
@@ -147,13 +161,13 @@ impl Assignment {
             snapshot: Some(Snapshot {
                 id: saved.id,
                 time,
-                volumes: self.volumes.clone(),
+                volumes,
                 empty,
                 has_failed_hook: hook_failure.is_some(),
                 node: self.node,
                 size_bytes: saved.size_bytes,
             }),
-            failure: emptied.or(hook_failure),
+            failure: emptied.or(hook_failure).or(left_out),
             ..PartResult::default()
         }
     }
