@@ -16,7 +16,8 @@ use agent_core::container::ContainerId;
 use agent_core::replication::backup_attempts::{ATTEMPTS_MAX, copies_whole};
 use common::TaskId;
 use common::backup::{
-    BackupHook, BackupJob, BackupWork, STATE_FILE, STATE_TAG, SavedSnapshot, VolumesToSave,
+    BackupHook, BackupJob, BackupWork, STATE_FILE, STATE_TAG, SavedSnapshot, SnapshotId,
+    VolumesToSave,
 };
 use common::formats::text::one_line;
 use common::formats::units::display_duration;
@@ -36,7 +37,7 @@ use tokio::process::{Child, Command};
 use tonic::Streaming;
 use view::View;
 
-/// A snapshot has only this tag until it is certain that no file has changed under restic.
+/// A snapshot has this tag until it is certain that no file has changed under restic.
 const UNVERIFIED_TAG: &str = "skep:unverified";
 const HOOK_LIMIT: Duration = Duration::from_secs(3_600);
 
@@ -283,20 +284,27 @@ impl Backup {
             ));
         }
 
-        // restic fails for a file that was deleted, which is only a reason for another attempt.
-        let unverified = restic
-            .save_folder(&view.folder, [UNVERIFIED_TAG], spawn)
-            .await;
-        let volumes = on_host_thread(move || staging::survey(volumes)).await??;
-        let attempt = match find_spoiled(&volumes, number).await? {
-            Some(spoiled) => spoiled,
-            None => saved(restic.set_tags(&unverified?, &given.volumes).await?),
-        };
+        // The second tag finds the snapshot even if restic fails, and prints no ID.
+        let attempt_tag = format!("skep:attempt-{:016x}", runtime::clock::seed());
+        let tags = [UNVERIFIED_TAG.to_owned(), attempt_tag.clone()];
+        let unverified = restic.save_folder(&view.folder, tags, spawn).await;
 
-        if let Err(error) = restic.forget_tagged(UNVERIFIED_TAG).await {
-            tracing::warn!(%error, "cannot delete the snapshots of spoiled attempts");
+        // restic fails for a file that was deleted, which is only a reason for another attempt.
+        let verify = async {
+            let volumes = on_host_thread(move || staging::survey(volumes)).await??;
+            match find_spoiled(&volumes, number).await? {
+                Some(spoiled) => Ok(spoiled),
+                None => Ok(saved(tag_verified(restic, unverified?, given).await?)),
+            }
+        };
+        let attempt = verify.await;
+
+        if !matches!(attempt, Ok(Attempt::Saved(_)))
+            && let Err(error) = restic.forget_tagged(&attempt_tag).await
+        {
+            tracing::warn!(%error, "cannot delete the snapshot of a spoiled attempt");
         }
-        Ok(attempt)
+        attempt
     }
 
     async fn run_hook(&self, hook: &BackupHook) -> Result<(), HookError> {
@@ -361,6 +369,22 @@ async fn save_state(
         size_bytes: file.len() as u64,
         ..SavedSnapshot::of(id)
     })
+}
+
+/// Returns the ID that the snapshot has afterwards. Tags need an exclusive lock, and skep restores
+/// by ID. So the snapshot keeps its tags while another client uses the repository.
+async fn tag_verified(
+    restic: &Restic,
+    snapshot: SnapshotId,
+    given: &VolumesToSave,
+) -> Result<SnapshotId, ResticError> {
+    match restic.set_tags(&snapshot, &given.volumes).await {
+        Err(error) if error.is_locked() => {
+            tracing::warn!(%error, %snapshot, "cannot tag a verified snapshot");
+            Ok(snapshot)
+        }
+        tagged => tagged,
+    }
 }
 
 /// Returns the exit code, and the last line of the output.

@@ -70,6 +70,13 @@ struct ListedSnapshot {
     original: Option<SnapshotId>,
 }
 
+impl ResticError {
+    /// Whether restic has done nothing, because another client uses the repository.
+    pub fn is_locked(&self) -> bool {
+        matches!(self, ResticError::Failed(text) if text.contains("is already locked"))
+    }
+}
+
 impl ListedSnapshot {
     fn id(&self) -> Result<SnapshotId, ResticError> {
         self.id.parse().map_err(|_| ResticError::UnexpectedOutput)
