@@ -31,6 +31,7 @@ pub use replica::Replica;
 pub use replica::disk::DiskOperation;
 pub use replica::error::ReplicaError;
 pub use sender::error::SendError;
+pub use sender::folder_watch::FolderWatch;
 pub use sender::in_place::{InPlace, Survey, survey};
 pub use sender::source::Volume;
 pub use sender::{Options, Outcome, Progress, Report, Sender};

@@ -15,6 +15,7 @@ mod back_off;
 mod deletion;
 mod erasure;
 pub(crate) mod error;
+pub(crate) mod folder_watch;
 mod generation;
 mod hashes;
 pub(crate) mod in_place;

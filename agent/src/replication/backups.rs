@@ -409,7 +409,7 @@ async fn find_spoiled(volumes: &[StagedVolume], attempt: u32) -> io::Result<Opti
     let mut copied_whole = Vec::new();
 
     for volume in volumes.iter().filter(|it| it.has_stubs()) {
-        let survey = volume.survey;
+        let survey = &volume.survey;
         if !survey.has_changed && !survey.has_layers {
             continue;
         }

@@ -251,9 +251,12 @@ const LIST_PHOTOS: &str = "find . -printf '%p %y %m %U %n %T@\\n' | sort &&
     find . -type f | sort | xargs cksum";
 
 /// Takes the place of restic, and runs `/root/meddle` once: after the pause, before restic reads.
+/// That may write `/root/undo`, which runs when restic has ended.
 const MEDDLING_RESTIC: &str = r#"#!/bin/sh
 case "$*" in *--force*) if [ -e /root/meddle ]; then sh /root/meddle; rm /root/meddle; fi; esac
-exec /usr/bin/restic "$@"
+/usr/bin/restic "$@"; code=$?
+if [ -e /root/undo ]; then sh /root/undo; rm /root/undo; fi
+exit $code
 "#;
 
 fn boot_with_cards(name: &str, hosts: usize) -> Lab {
@@ -332,7 +335,9 @@ fn a_full_disk_beside_a_small_card_is_saved_in_place() {
 
     // A change of a file in place leads to a later point, and never to a mix of both.
     host.shell("rm /srv/usb/photos/2020/??").ok();
-    for change in ["echo edit 1<>2020/1", "rm 2020/2"] {
+    let swap_folder = "mv 2020 away && cp -a away 2020 && echo other 1<>2020/3 &&
+        echo 'cd /srv/usb/photos && rm -r 2020 && mv away 2020' >/root/undo";
+    for change in ["echo edit 1<>2020/1", "rm 2020/2", swap_folder] {
         back_up_during(&format!("echo edit >>today && {change}"));
         assert_eq!(saved_photos(), list("/srv/usb/photos"), "{change}");
     }

@@ -13,6 +13,8 @@ use rustix::fs::{FileType, Statx};
 use rustix::time::Timespec;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsFd;
@@ -52,13 +54,15 @@ pub(super) struct Staging {
 }
 
 /// What the staged folder of a volume contains.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     pub in_place_bytes: u64,
     /// The original of a stub is no longer as it was at the point.
     pub has_changed: bool,
     /// The volume has layers of overlayfs itself, which another overlay would not show as they are.
     pub has_layers: bool,
+    /// The folders on the ways to the originals, from the volume downwards.
+    pub folders: BTreeSet<PathBuf>,
 }
 
 impl Staging {
@@ -145,7 +149,12 @@ impl Survey {
         let value = |name: &[u8]| Some(&xattrs.iter().find(|it| it.name == name)?.value);
 
         if let (Some(stamp), Some(redirect)) = (value(STAMP), value(REDIRECT)) {
-            let original = redirect.strip_prefix(b"/").and_then(|it| source.find(it));
+            let path = redirect.strip_prefix(b"/").unwrap_or_default();
+            let folders = Path::new(OsStr::from_bytes(path)).ancestors().skip(1);
+            self.folders
+                .extend(folders.map(|it| source.volume.path.join(it)));
+
+            let original = source.find(path);
             self.has_changed |= original.is_none_or(|it| stamp_of(&it) != stamp.as_slice());
             self.in_place_bytes = self.in_place_bytes.saturating_add(status.stx_size);
             return;

@@ -4,10 +4,11 @@ use super::BackupError;
 use crate::replication::source::LocalCopy;
 use crate::replication::{COPIES, copies_folder_for, has_data, name_in_copy, on_host_thread};
 use common::volume::VolumeName;
-use copier::{InPlace, Replica, ReplicaError, Survey};
+use copier::{FolderWatch, InPlace, Replica, ReplicaError, Survey};
 use std::collections::BTreeSet;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
 /// The names of temporary copies begin with this.
@@ -26,6 +27,8 @@ pub(super) struct StagedVolume {
     pub(super) path: PathBuf,
     pub(super) is_empty: bool,
     pub(super) survey: Survey,
+    /// It begins after the first survey, if there are stubs.
+    pub(super) watch: Option<Arc<FolderWatch>>,
 }
 
 impl Staging {
@@ -93,6 +96,7 @@ pub(super) fn promote(copies: Vec<LocalCopy>) -> Result<Vec<StagedVolume>, Backu
         volumes.push(StagedVolume {
             is_empty: !has_data(&path)?,
             survey: Survey::default(),
+            watch: None,
             copy,
             path,
         });
@@ -109,6 +113,7 @@ pub(super) fn survey(mut volumes: Vec<StagedVolume>) -> Result<Vec<StagedVolume>
                 path: volume.copy.path.clone(),
             };
             volume.survey = copier::survey(&volume.path, &original)?;
+            volume.watch_folders();
         }
     }
     Ok(volumes)
@@ -117,6 +122,18 @@ pub(super) fn survey(mut volumes: Vec<StagedVolume>) -> Result<Vec<StagedVolume>
 impl StagedVolume {
     pub(super) fn has_stubs(&self) -> bool {
         self.survey.in_place_bytes > 0
+    }
+
+    /// Starts the watch, or adds to the survey what it has noticed.
+    fn watch_folders(&mut self) {
+        let folders = std::mem::take(&mut self.survey.folders);
+
+        if let Some(watch) = &self.watch {
+            self.survey.has_changed |= watch.may_have_moved();
+        } else if self.has_stubs() {
+            self.watch = FolderWatch::start(folders).map(Arc::new);
+            self.survey.has_changed |= self.watch.is_none();
+        }
     }
 }
 

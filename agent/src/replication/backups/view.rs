@@ -7,7 +7,7 @@ use rustix::mount::{MountFlags, mount, mount_bind};
 use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::{Path, PathBuf};
 use tokio::process::{Child, Command};
 
@@ -70,6 +70,10 @@ fn mount_overlay(volume: &StagedVolume, mount_point: &Path) -> io::Result<PathBu
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let resolve = ResolveFlags::NO_SYMLINKS;
     let originals = rustix::fs::openat2(CWD, &volume.copy.path, flags, Mode::empty(), resolve)?;
+    let watch = volume.watch.as_ref();
+    if !watch.is_some_and(|it| it.is_of(originals.as_fd())) {
+        return Err(io::Error::other("another folder has replaced the volume"));
+    }
     let stubs = File::open(parent)?;
 
     let options = CString::new(format!(
