@@ -28,7 +28,7 @@ use nix::sys::signal::Signal;
 use proto::v1::{self, frame, task_frame, task_request::Exec};
 use runtime::restic::{Restic, ResticError};
 use runtime::supervisor::{OnFailure, Scope};
-use staging::{StagedVolume, Staging};
+use staging::{Places, StagedVolume, Staging};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -234,10 +234,13 @@ impl Backup {
             ));
         }
 
-        let data_root = Box::pin(self.context.docker.free_space()).await?.folder;
-        let run_dir = self.context.run_dir.clone();
-        on_host_thread(move || Staging::create(volumes, &copied_whole, &data_root, &run_dir))
-            .await?
+        let docker = &self.context.docker;
+        let places = Places {
+            data_root: Box::pin(docker.free_space()).await?.folder,
+            run_dir: self.context.run_dir.clone(),
+            writable: Box::pin(docker.writable_paths()).await?,
+        };
+        on_host_thread(move || Staging::create(volumes, &copied_whole, &places)).await?
     }
 
     async fn attempt(

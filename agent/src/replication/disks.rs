@@ -128,6 +128,10 @@ pub(super) async fn check(path: PathBuf) -> Option<DiskFailure> {
     }
 }
 
+pub(super) fn is_read_only(path: &Path) -> bool {
+    probe(path) == Err(Errno::ROFS)
+}
+
 fn probe(path: &Path) -> Result<(), Errno> {
     rustix::fs::access(path, Access::WRITE_OK)?;
 

@@ -102,18 +102,10 @@ impl Docker {
         let all = ListContainersOptionsBuilder::new().all(true).build();
         let containers = self.quickly(client.list_containers(Some(all))).await?;
 
-        // For a volume that binds a folder, a container lists only where the engine mounts that.
-        // Without the filter, the list would wait for plugins.
-        let filters = HashMap::from([("driver", vec!["local"])]);
-        let local = ListVolumesOptionsBuilder::new().filters(&filters).build();
-        let volumes = client.list_volumes(Some(local));
-        let volumes = self.quickly(Box::pin(volumes)).await?.volumes;
         let mut sources = paths.to_vec();
-        for volume in volumes.into_iter().flatten() {
-            if let Some(folder) = folder_bound_by(&volume)
-                && paths.iter().any(|it| folder.starts_with(it))
-            {
-                sources.push(PathBuf::from(volume.mountpoint));
+        for (source, folder) in self.bound_folders().await? {
+            if paths.iter().any(|it| folder.starts_with(it)) {
+                sources.push(source);
             }
         }
 
@@ -146,6 +138,38 @@ impl Docker {
             });
         }
         Ok(writers)
+    }
+
+    /// Returns the paths on the node that any container may write to, also one that is stopped.
+    pub(crate) async fn writable_paths(&self) -> EngineResult<Vec<PathBuf>> {
+        let client = self.client().await?;
+        let all = ListContainersOptionsBuilder::new().all(true).build();
+        let containers = self.quickly(client.list_containers(Some(all))).await?;
+        let bound = self.bound_folders().await?;
+
+        let mounts = containers.into_iter().filter_map(|it| it.mounts).flatten();
+        let writable = mounts.filter(|it| it.rw != Some(false));
+        let sources = writable.filter_map(|it| it.source).map(PathBuf::from);
+        Ok(sources
+            .map(|it| bound.get(&it).cloned().unwrap_or(it))
+            .collect())
+    }
+
+    /// For a volume that binds a folder, a container lists only where the engine mounts that.
+    /// Returns the folder for each such path.
+    async fn bound_folders(&self) -> EngineResult<BTreeMap<PathBuf, PathBuf>> {
+        // Without the filter, the list would wait for plugins.
+        let filters = HashMap::from([("driver", vec!["local"])]);
+        let local = ListVolumesOptionsBuilder::new().filters(&filters).build();
+
+        let client = self.client().await?;
+        let listed = self
+            .quickly(Box::pin(client.list_volumes(Some(local))))
+            .await?;
+        let volumes = listed.volumes.into_iter().flatten();
+        let bound =
+            volumes.filter_map(|it| Some((PathBuf::from(&it.mountpoint), folder_bound_by(&it)?)));
+        Ok(bound.collect())
     }
 }
 

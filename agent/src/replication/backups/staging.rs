@@ -1,8 +1,11 @@
-//! The temporary copies of one attempt at a backup, each on the disk of its volume.
+//! The temporary copies of one attempt at a backup, each on the disk of its volume if possible.
 
 use super::BackupError;
 use crate::replication::source::LocalCopy;
-use crate::replication::{COPIES, copies_folder_for, has_data, name_in_copy, on_host_thread};
+use crate::replication::{
+    COPIES, copies_folder_for, disks, has_data, name_in_copy, on_host_thread,
+};
+use agent_core::replication::backup_attempts::is_exposed;
 use common::volume::VolumeName;
 use copier::{FolderWatch, InPlace, Replica, ReplicaError, Survey};
 use std::collections::BTreeSet;
@@ -17,6 +20,14 @@ const COPY_PREFIX: &str = "backup-";
 /// Its folders are deleted even if the job is cancelled.
 pub(super) struct Staging {
     pub(super) copies: Vec<LocalCopy>,
+}
+
+/// Where the copies may be.
+pub(super) struct Places {
+    pub(super) data_root: PathBuf,
+    pub(super) run_dir: PathBuf,
+    /// Containers can change what is below these paths.
+    pub(super) writable: Vec<PathBuf>,
 }
 
 /// A volume as it was at the point.
@@ -36,30 +47,35 @@ impl Staging {
     pub(super) fn create(
         volumes: Vec<(VolumeName, PathBuf)>,
         copied_whole: &BTreeSet<VolumeName>,
-        data_root: &Path,
-        run_dir: &Path,
+        places: &Places,
     ) -> Result<Staging, BackupError> {
+        let data_root = fs::canonicalize(&places.data_root)?;
+        let run_dir = fs::canonicalize(&places.run_dir)?;
+        let writable: Vec<PathBuf> = places.writable.iter().flat_map(fs::canonicalize).collect();
+
         let attempt = format!("{COPY_PREFIX}{:016x}", runtime::clock::seed());
         let mut staging = Staging { copies: Vec::new() };
 
         for (position, (name, path)) in volumes.into_iter().enumerate() {
-            let replica_name = format!("{attempt}-{position}");
-            let create_in = |copies: &Path| {
-                remove_leftovers(copies, &attempt);
-                create_private(copies.join(&replica_name))
-            };
+            let on_own_disk = copies_folder_for(&data_root, &path)?;
+            let mut folders = vec![on_own_disk.clone(), data_root.join(COPIES)];
+            let mut in_place = InPlace::Resting;
 
             // A read-only disk needs little more than stubs, for which even the memory has room.
-            let (replica, mut in_place) = match create_in(&copies_folder_for(data_root, &path)?) {
-                Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
-                    let created = create_in(&data_root.join(COPIES));
-                    (
-                        created.or_else(|_| create_in(&run_dir.join(COPIES)))?,
-                        InPlace::All,
-                    )
-                }
-                created => (created?, InPlace::Resting),
-            };
+            if disks::is_read_only(&path) {
+                folders.push(run_dir.join(COPIES));
+                in_place = InPlace::All;
+            }
+            for folder in &folders {
+                remove_leftovers(folder, &attempt);
+            }
+
+            // A container that can write to the data root controls the node in any case.
+            if is_exposed(&on_own_disk, &writable) {
+                folders.remove(0);
+            }
+            let replica = create_in_first(&folders, &format!("{attempt}-{position}"))?;
+
             if copied_whole.contains(&name) {
                 in_place = InPlace::Nothing;
             }
@@ -79,7 +95,7 @@ impl Drop for Staging {
     fn drop(&mut self) {
         // The threads run without their futures.
         for copy in self.copies.drain(..) {
-            drop(on_host_thread(move || fs::remove_dir_all(copy.replica)));
+            drop(on_host_thread(move || copier::delete(&copy.replica)));
         }
     }
 }
@@ -142,12 +158,27 @@ fn remove_leftovers(copies: &Path, attempt: &str) {
     for entry in fs::read_dir(copies).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with(COPY_PREFIX) && !name.starts_with(attempt) {
-            drop(fs::remove_dir_all(entry.path()));
+            drop(copier::delete(&entry.path()));
         }
     }
 }
 
+/// Uses the first of the folders that works, and otherwise returns the error of the last.
+fn create_in_first(folders: &[PathBuf], name: &str) -> io::Result<PathBuf> {
+    let mut created = Err(io::ErrorKind::NotFound.into());
+    for folder in folders {
+        created = created.or_else(|_| create_private(folder.join(name)));
+    }
+    created
+}
+
 fn create_private(folder: PathBuf) -> io::Result<PathBuf> {
+    // A container that is gone may have left it.
+    if let Some(link) = folder.ancestors().find(|it| it.is_symlink()) {
+        let text = format!("{} is a symlink (remove it)", link.display());
+        return Err(io::Error::other(text));
+    }
+
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true).mode(0o700).create(&folder)?;
     Ok(folder)

@@ -22,7 +22,7 @@ pub(super) struct View {
 
 impl View {
     pub(super) fn mount(volumes: &[StagedVolume], run_dir: &Path) -> io::Result<View> {
-        let top = run_dir.join(MOUNT_POINT);
+        let top = fs::canonicalize(run_dir)?.join(MOUNT_POINT);
         let folder = top.join("snapshot");
 
         let namespace = private_namespace(|| {
@@ -59,22 +59,19 @@ fn mount_overlay(volume: &StagedVolume, mount_point: &Path) -> io::Result<PathBu
     };
 
     // The names are only those of the point, without any that the volume has got since.
-    rustix::fs::setxattr(
-        &volume.path,
+    rustix::fs::fsetxattr(
+        open(&volume.path, OFlags::DIRECTORY)?,
         "trusted.overlay.opaque",
         b"y",
         XattrFlags::empty(),
     )?;
 
-    // A container may be able to put a symlink into the volume's path.
-    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let resolve = ResolveFlags::NO_SYMLINKS;
-    let originals = rustix::fs::openat2(CWD, &volume.copy.path, flags, Mode::empty(), resolve)?;
+    let originals = open(&volume.copy.path, OFlags::DIRECTORY)?;
     let watch = volume.watch.as_ref();
     if !watch.is_some_and(|it| it.is_of(originals.as_fd())) {
         return Err(io::Error::other("another folder has replaced the volume"));
     }
-    let stubs = File::open(parent)?;
+    let stubs = open(parent, OFlags::DIRECTORY)?;
 
     let options = CString::new(format!(
         "lowerdir=/proc/self/fd/{}:/proc/self/fd/{},metacopy=on,redirect_dir=on",
@@ -93,11 +90,21 @@ fn mount_overlay(volume: &StagedVolume, mount_point: &Path) -> io::Result<PathBu
 }
 
 fn bind(content: &Path, place: &Path) -> io::Result<()> {
-    if fs::metadata(content)?.is_dir() {
+    let content = open(content, OFlags::PATH)?;
+    if content.metadata()?.is_dir() {
         fs::create_dir_all(place)?;
     } else {
         fs::create_dir_all(place.parent().unwrap_or(place))?;
         File::options().append(true).create(true).open(place)?;
     }
-    Ok(mount_bind(content, place)?)
+
+    let source = format!("/proc/self/fd/{}", content.as_raw_fd());
+    Ok(mount_bind(source, place)?)
+}
+
+/// Follows no symlink, because a container may be able to put one into the path.
+fn open(path: &Path, flags: OFlags) -> io::Result<File> {
+    let flags = flags | OFlags::CLOEXEC;
+    let opened = rustix::fs::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)?;
+    Ok(opened.into())
 }
