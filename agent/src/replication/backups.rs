@@ -28,7 +28,7 @@ use nix::sys::signal::Signal;
 use proto::v1::{self, frame, task_frame, task_request::Exec};
 use runtime::restic::{Restic, ResticError};
 use runtime::supervisor::{OnFailure, Scope};
-use staging::{Places, StagedVolume, Staging};
+use staging::{Disk, Places, StagedVolume, Staging};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -60,6 +60,11 @@ enum BackupError {
          time with `skep backup setup --schedule`, or free enough space for a copy of the data)"
     )]
     KeepsChanging,
+    #[error("{on_own_disk}; a copy in Docker's data root has failed too")]
+    NoPlace {
+        on_own_disk: String,
+        source: Box<BackupError>,
+    },
     #[error("cannot use a temporary folder")]
     Disk(#[from] io::Error),
     #[error("the connection to the leader was lost")]
@@ -91,6 +96,13 @@ pub(crate) struct Backup {
 struct RunningHook<'a> {
     backup: &'a Backup,
     process: Option<Process>,
+}
+
+/// The volumes as they were at one moment.
+struct Point {
+    _staging: Staging,
+    volumes: Vec<StagedVolume>,
+    size_bytes: u64,
 }
 
 /// How an attempt to save volumes has ended.
@@ -181,9 +193,9 @@ impl Backup {
 
         let mut copied_whole = BTreeSet::new();
         for number in 1..=ATTEMPTS_MAX {
-            let staging = self.create_staging(given, copied_whole.clone()).await?;
+            let point = Box::pin(self.stage(given, &copied_whole)).await?;
 
-            match Box::pin(self.attempt(restic, given, &staging, number)).await? {
+            match Box::pin(self.attempt(restic, given, point, number)).await? {
                 Attempt::Saved(saved) => {
                     return Ok(SavedSnapshot {
                         left_out,
@@ -221,10 +233,48 @@ impl Backup {
         Ok(left_out)
     }
 
+    /// Falls back to the data root, because a volume's disk may lack room, hard links or owners.
+    async fn stage(
+        &self,
+        given: &VolumesToSave,
+        copied_whole: &BTreeSet<VolumeName>,
+    ) -> Result<Point, BackupError> {
+        let create_on = |disk| self.create_staging(given, copied_whole, disk);
+        let staging = create_on(Disk::OfVolume).await?;
+        if staging.is_all_in_data_root {
+            return self.fill(staging, given).await;
+        }
+
+        let on_own_disk = match self.fill(staging, given).await {
+            ended @ (Ok(_) | Err(BackupError::Source(SourceError::TooBusy(_)))) => return ended,
+            Err(error) => describe(&error),
+        };
+        tracing::info!(error = on_own_disk, "staging a backup in the data root");
+
+        let in_data_root = async { self.fill(create_on(Disk::OfDataRoot).await?, given).await };
+        in_data_root.await.map_err(|error| BackupError::NoPlace {
+            on_own_disk,
+            source: Box::new(error),
+        })
+    }
+
+    async fn fill(&self, staging: Staging, given: &VolumesToSave) -> Result<Point, BackupError> {
+        let copies = staging.copies.clone();
+        let size_bytes = source::copy_locally(&self.context, &copies, given.max_pause).await?;
+        let volumes = on_host_thread(move || staging::promote(copies)).await??;
+
+        Ok(Point {
+            _staging: staging,
+            volumes,
+            size_bytes,
+        })
+    }
+
     async fn create_staging(
         &self,
         given: &VolumesToSave,
-        copied_whole: BTreeSet<VolumeName>,
+        copied_whole: &BTreeSet<VolumeName>,
+        preferred: Disk,
     ) -> Result<Staging, BackupError> {
         let mut volumes = Vec::new();
         for name in &given.volumes {
@@ -239,7 +289,9 @@ impl Backup {
             data_root: Box::pin(docker.free_space()).await?.folder,
             run_dir: self.context.run_dir.clone(),
             writable: Box::pin(docker.writable_paths()).await?,
+            preferred,
         };
+        let copied_whole = copied_whole.clone();
         on_host_thread(move || Staging::create(volumes, &copied_whole, &places)).await?
     }
 
@@ -247,12 +299,14 @@ impl Backup {
         &self,
         restic: &Restic,
         given: &VolumesToSave,
-        staging: &Staging,
+        point: Point,
         number: u32,
     ) -> Result<Attempt, BackupError> {
-        let copies = staging.copies.clone();
-        let size_bytes = source::copy_locally(&self.context, &copies, given.max_pause).await?;
-        let volumes = on_host_thread(move || staging::promote(copies)).await??;
+        let Point {
+            _staging,
+            volumes,
+            size_bytes,
+        } = point;
         if let Some(spoiled) = find_spoiled(&volumes, number).await? {
             return Ok(spoiled);
         }

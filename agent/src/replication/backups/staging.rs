@@ -20,6 +20,7 @@ const COPY_PREFIX: &str = "backup-";
 /// Its folders are deleted even if the job is cancelled.
 pub(super) struct Staging {
     pub(super) copies: Vec<LocalCopy>,
+    pub(super) is_all_in_data_root: bool,
 }
 
 /// Where the copies may be.
@@ -28,6 +29,13 @@ pub(super) struct Places {
     pub(super) run_dir: PathBuf,
     /// Containers can change what is below these paths.
     pub(super) writable: Vec<PathBuf>,
+    pub(super) preferred: Disk,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Disk {
+    OfVolume,
+    OfDataRoot,
 }
 
 /// A volume as it was at the point.
@@ -54,7 +62,10 @@ impl Staging {
         let writable: Vec<PathBuf> = places.writable.iter().flat_map(fs::canonicalize).collect();
 
         let attempt = format!("{COPY_PREFIX}{:016x}", runtime::clock::seed());
-        let mut staging = Staging { copies: Vec::new() };
+        let mut staging = Staging {
+            copies: Vec::new(),
+            is_all_in_data_root: true,
+        };
 
         for (position, (name, path)) in volumes.into_iter().enumerate() {
             let on_own_disk = copies_folder_for(&data_root, &path)?;
@@ -71,10 +82,11 @@ impl Staging {
             }
 
             // A container that can write to the data root controls the node in any case.
-            if is_exposed(&on_own_disk, &writable) {
+            if places.preferred == Disk::OfDataRoot || is_exposed(&on_own_disk, &writable) {
                 folders.remove(0);
             }
             let replica = create_in_first(&folders, &format!("{attempt}-{position}"))?;
+            staging.is_all_in_data_root &= replica.starts_with(&data_root);
 
             if copied_whole.contains(&name) {
                 in_place = InPlace::Nothing;
