@@ -344,6 +344,10 @@ fn a_full_disk_beside_a_small_card_is_saved_in_place() {
     let snapshots = host.shell(&format!("{restic} snapshots --json")).ok();
     assert!(!snapshots.contains("unverified"), "{snapshots}");
 
+    // The second attempt copies the small volume whole, so a second change cannot spoil it.
+    back_up_during("rm 2020/4 && echo 'echo rm /srv/usb/photos/2020/5 >/root/meddle' >/root/undo");
+    assert!(saved_photos().contains("2020/5"));
+
     let fail_disk = "echo last >/srv/usb/photos/last && sync -f /srv/usb &&
         echo test >/sys/fs/ext4/$(basename $(findmnt -no SOURCE /srv/usb))/trigger_fs_error &&
         ! touch /srv/usb/file";
@@ -424,4 +428,94 @@ fn a_volume_that_binds_a_folder_is_saved_moved_and_restored() {
     lab.wait_for("the kept folder is gone", WAIT_LIMIT, || {
         !second.shell("ls /srv/usb").ok().contains("kept")
     });
+}
+
+const AWKWARD: &str = r#"
+services:
+  db:
+    image: box:1
+    command: [graceful]
+    deploy: {placement: {constraints: [node.hostname == rasp2]}}
+    volumes: [rows:/data, /srv/usb/photos:/photos, linked:/linked, outer:/outer, inner:/inner]
+volumes:
+  rows:
+  linked: {driver_opts: {type: none, o: bind, device: /srv/usb/link}}
+  outer: {driver_opts: {type: none, o: bind, device: /srv/usb/outer}}
+  inner: {driver_opts: {type: none, o: bind, device: /srv/usb/outer/inner}}
+"#;
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_database_is_saved_despite_awkward_folders_disks_and_locks() {
+    let lab = boot_with_cards("awkward", 2);
+    let [manager, home] = [1, 2].map(|it| lab.host(it));
+    plug_in_disk(&lab, home);
+    let on_disk = |script: &str| home.shell(&format!("cd /srv/usb && {script}")).ok();
+    on_disk("mkdir -p photos real outer/inner && ln -s real link");
+    on_disk("seq 9999 >photos/old && touch -d 2020-01-01 photos/old");
+
+    let passphrase = runtime::clock::seed().to_string();
+    manager.write_file("/root/passphrase", passphrase.as_bytes());
+    manager.write_file("/root/app.yml", AWKWARD.as_bytes());
+    skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
+    in_volume(home, "app_rows", "echo saved >row");
+
+    let back_up = |command: &str| {
+        let before = skep(&lab, "backup ls app_rows").stdout;
+        let failure = skep(&lab, command).refused();
+        assert!(failure.contains("app_linked is not saved"), "{failure}");
+
+        let newest = snapshots_of_rows(&lab).pop().expect("there is a snapshot");
+        assert!(!before.contains(&newest), "{before}");
+        newest
+    };
+
+    // Nothing is staged within the reach of a container.
+    on_disk("docker create --name browser -v /srv/usb:/disk box:1 graceful");
+    let nas = lab.folder().join("nas").display().to_string();
+    back_up(&format!("backup setup {PASSPHRASE} {nas}"));
+    on_disk("test ! -e .skep-copies && docker rm browser");
+
+    let warnings = skep(&lab, "backup ls").stderr;
+    assert!(
+        warnings.contains("back up app_inner, app_outer"),
+        "{warnings}"
+    );
+
+    // A symlink is not followed, and the lock of another client fails nothing.
+    on_disk("mkdir -p victim/backup-1 && ln -s victim .skep-copies");
+    let restic = format!("restic --no-cache -q -r {nas} -p /root/passphrase");
+    let hold_lock = format!(
+        "timeout 300 sh -c 'until test -e /root/end; do sleep 1; done; echo' |
+        {restic} backup --stdin"
+    );
+    manager.start_program("client", &["sh", "-c", &hold_lock].map(str::to_owned));
+    let is_locked = || !manager.shell(&format!("ls {nas}/locks")).ok().is_empty();
+    lab.wait_for("the lock", WAIT_LIMIT, is_locked);
+    let under_lock = back_up("backup run");
+    manager.write_file("/root/end", &[]);
+    lab.wait_for("the end of the lock", WAIT_LIMIT, || !is_locked());
+    on_disk("test -d victim/backup-1 && rm .skep-copies");
+
+    // The disk has no room for a copy.
+    on_disk("fallocate -l $(($(df --output=avail . | tail -1) - 9000))K filler");
+    back_up("backup run");
+    on_disk("rm filler");
+
+    in_volume(home, "app_rows", "echo newer >row");
+    skep(
+        &lab,
+        &format!("volume restore --yes --snapshot {under_lock} app_rows"),
+    )
+    .ok();
+    assert_eq!(in_volume(home, "app_rows", "cat row"), "saved");
+
+    let fail_card = "echo last >row && sync -f . &&
+        card=$(basename $(findmnt -nfvo SOURCE -T .)) && test -d /sys/block/$card/loop &&
+        mount -o remount,errors=remount-ro $(findmnt -nfo TARGET -T .) &&
+        echo test >/sys/fs/ext4/$card/trigger_fs_error && ! touch file";
+    in_volume(home, "app_rows", fail_card);
+    let last = back_up("backup run");
+    let row = manager.shell(&format!("{restic} dump {last} /volumes/app_rows/row"));
+    assert_eq!(row.ok(), "last");
 }
