@@ -48,6 +48,8 @@ enum TargetError {
         .0.display()
     )]
     Unmounted(PathBuf),
+    #[error("{} is {} on the new node (check its disk)", .0.display(), .1)]
+    FailedPlace(PathBuf, DiskFailure),
     #[error(
         "the new node has {} free in {}, and the copy needs {} more (free space there)",
         display_bytes(*free_bytes),
@@ -258,6 +260,7 @@ impl Target {
         self.finish_pending_sync().await?;
 
         self.verify().await?;
+        self.storage.check_places(order).await?;
 
         // The home may have restarted while the link was idle.
         if self.link.as_ref().is_some_and(Link::has_ended) {
@@ -381,6 +384,13 @@ impl Target {
             return Err(TargetError::Interrupted);
         }
 
+        // A restore is for folders that are gone, and an installation that has begun must end.
+        let is_from_other_node =
+            order.restore.is_none() && !order.is_set_aside && order.source != order.target;
+        if is_from_other_node && !self.storage.is_promoted().await? {
+            self.storage.check_places(order).await?;
+        }
+
         // From here on, the copy is no standby any more.
         self.forget_point().await;
         self.storage.install(order).await
@@ -447,6 +457,7 @@ impl TargetError {
             TargetError::Occupied(_)
                 | TargetError::Missing(_)
                 | TargetError::Unmounted(_)
+                | TargetError::FailedPlace(..)
                 | TargetError::FailedDisk(_)
                 | TargetError::NoSpace { .. }
                 | TargetError::Replica(

@@ -140,7 +140,7 @@ fn a_home_that_shuts_down_hands_its_data_over() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_standby_whose_files_are_gone_is_made_again_although_the_data_is_idle() {
+fn a_standby_checks_its_files_and_its_disks_although_the_data_is_idle() {
     let lab = boot("lost-standby", 3);
     form(&lab, 1);
     let ledger = deploy(&lab, "{every: 2s}");
@@ -155,6 +155,10 @@ fn a_standby_whose_files_are_gone_is_made_again_although_the_data_is_idle() {
             .shell("ls /var/lib/docker/.skep-copies/*/point")
             .is_ok()
     });
+
+    // The copy is in Docker's data root, but one of its volumes belongs on this disk.
+    standby.shell("mount -o remount,bind,ro /var/lib/data").ok();
+    wait_for_status(&lab, lab.host(1), "/var/lib/data is read-only");
 }
 
 #[test]

@@ -74,6 +74,30 @@ impl Storage {
         .await
     }
 
+    /// Checks the disks on which the folders of the volumes belong. The copy may be on another one.
+    pub(super) async fn check_places(&self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        for volume in &order.volumes {
+            let Some(place) = volume.path_on_node().map(Path::new) else {
+                continue;
+            };
+
+            for path in place.ancestors() {
+                match disks::check(path.to_owned()).await {
+                    None => break,
+                    // The data would land on the card, below the empty mount point.
+                    Some(DiskFailure::Missing) if volume.has_listed_data => {
+                        return Err(TargetError::Unmounted(place.to_owned()));
+                    }
+                    Some(DiskFailure::Missing) => {}
+                    Some(failure) => {
+                        return Err(TargetError::FailedPlace(path.to_owned(), failure));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn check_point(&self) -> Option<DiskFailure> {
         disks::check(Replica::point_file(&self.link)).await
     }
@@ -142,13 +166,6 @@ impl Storage {
             };
             if is_blocked(volume, is_occupied(path.clone()).await?) {
                 return Err(TargetError::Occupied(path));
-            }
-
-            // The copy would fill the card below the mount point, until the disk hides it again.
-            if volume.has_listed_data
-                && disks::check(path.clone()).await == Some(DiskFailure::Missing)
-            {
-                return Err(TargetError::Unmounted(path));
             }
         }
 
