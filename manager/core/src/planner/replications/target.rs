@@ -133,7 +133,14 @@ pub(crate) fn candidates(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> 
             .reported
             .node_load(node.id)
             .map(|it| it.disk_free_bytes);
-        (has_other_data, copies, Reverse(free_bytes), node.id)
+        let is_shutting_down = draft.reported.shutting_down_since(node.id).is_some();
+        (
+            has_other_data,
+            is_shutting_down,
+            copies,
+            Reverse(free_bytes),
+            node.id,
+        )
     });
     nodes.into_iter().map(|it| it.id).collect()
 }
