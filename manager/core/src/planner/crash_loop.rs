@@ -1,6 +1,7 @@
 //! Crash loop back-off: a slot whose tasks keep failing, or keep taking their nodes down, gets new
 //! tasks at growing intervals. It is derived from the slot's history.
 
+use crate::planner::scheduler::stack_affinity;
 use crate::state::homes;
 use common::node::{Availability, Node};
 use common::service::Service;
@@ -31,10 +32,14 @@ pub(crate) fn next_start<'a>(
         return None;
     }
 
-    // A database must be back after the fourth power cut as fast as after the first. It stays on
-    // its node, so it cannot take others down.
-    let has_data = homes::has_sources(&service.spec.task);
-    if has_data && last.status.failure == Some(Failure::MachineRestarted) {
+    // An application must be back after the fourth power cut as fast as after the first, unless it
+    // has other replicas that serve meanwhile.
+    let is_irreplaceable =
+        homes::has_sources(&service.spec.task) || stack_affinity::is_single(service);
+    if is_irreplaceable
+        && last.desired <= DesiredState::Running
+        && last.status.failure == Some(Failure::MachineRestarted)
+    {
         return None;
     }
 
