@@ -20,7 +20,7 @@ pub(crate) struct Candidate {
     /// The values of the labels over which the service is spread.
     pub(crate) zone: Vec<String>,
     pub(crate) recent_failures: u32,
-    /// The task is of a global service, so it cannot go to a more stable node instead.
+    /// A more stable node would be of no use, such as for the task of a global service.
     pub(crate) is_only_choice: bool,
     pub(crate) image: ImageView,
     /// The node has too little free memory for the task. It is set only for a task that replaces

@@ -156,8 +156,8 @@ fn slots_with_replacement(draft: &Draft<'_>, group: TaskGroup<'_>) -> BTreeSet<S
 /// Returns as how many failures of its node the task counts.
 fn failure_weight(task: &Task) -> u32 {
     match (task.status.state, &task.status.failure) {
-        // The node was only cut off from the managers.
-        (TaskState::Failed, Some(Failure::CutOff)) => 0,
+        // These say nothing about whether the service works on the node.
+        (TaskState::Failed, Some(Failure::CutOff | Failure::MachineRestarted)) => 0,
         // The task always fails on this node until a user creates the directory. One such
         // failure must be enough to prefer another node. With a smaller weight, the task could
         // alternate between two nodes forever, as old failures expire.

@@ -24,6 +24,10 @@ pub(super) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
 
     for candidate in candidates {
         candidate.is_away_from_stack = !preferred.contains(&candidate.node);
+
+        // After a blackout, the task must not flee from a node whose data it needs in any case.
+        candidate.is_only_choice |=
+            !candidate.is_away_from_stack && depends_on_data_of(draft, service, candidate.node);
     }
 }
 
