@@ -329,6 +329,8 @@ impl Entry {
             // These events are late. The ID of a removed container is never used again.
             (ContainerStatus::Gone, _)
             | (ContainerStatus::Ended(..), Died(_) | KilledByWatchdog | Checked(_)) => return,
+            // The event of a start precedes that of its end, so this end is of the previous run.
+            (ContainerStatus::Starting(_), Died(_)) if self.end_before_restart.is_some() => return,
             (_, Removed) => ContainerStatus::Gone,
             (_, Started(health) | Checked(health)) => self.running(id, health),
             (_, KilledByWatchdog) => ContainerStatus::Ended(id, EndReason::LeaseExpired),

@@ -230,3 +230,19 @@ fn a_clone_stops_what_it_has_restarted_and_forgets_its_tasks() {
     assert_eq!(node.run_for(100), "stop 1 at 20");
     assert_eq!(node.restarts.tasks().count(), 0);
 }
+
+#[test]
+fn a_late_end_of_the_previous_run_does_not_end_a_restart() {
+    let task_id = TaskId(1);
+    let mut node = Node::boot(vec![task(1, |_| {})]);
+    node.run_for(10);
+    node.exit(1, 137);
+
+    node.worker.handle(Input::Restart(task_id));
+    node.exit(1, 137);
+    node.handle(Input::Finished {
+        task: task_id,
+        outcome: Outcome::Started(Ok(Health::Unchecked)),
+    });
+    assert!(node.worker.is_running(task_id));
+}
