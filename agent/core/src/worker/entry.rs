@@ -115,6 +115,11 @@ impl Entry {
         self.container.id() == Some(id) && (self.is_running() || is_starting || self.is_uncertain)
     }
 
+    /// Whether a restart has been requested, and has neither succeeded nor certainly failed.
+    fn is_restarting(&self) -> bool {
+        self.is_starting() && self.end_before_restart.is_some()
+    }
+
     /// Whether the container was created and nothing is in progress.
     pub(super) fn waits_for_start(&self) -> bool {
         let is_created = matches!(self.container, ContainerStatus::Created(_));
@@ -215,6 +220,7 @@ impl Entry {
                 })
             }
             OperationKind::Create => Operation::Create(Arc::clone(assignment?)),
+            OperationKind::Start if self.is_restarting() => Operation::Restart(id?),
             OperationKind::Start => Operation::Start(id?),
             OperationKind::Stop if end == EndReason::LeaseExpired => Operation::StopQuickly(id?),
             OperationKind::Stop => Operation::Stop(id?),
@@ -303,6 +309,7 @@ impl Entry {
         self.container = match phase {
             // The engine may still carry out a start that has had no answer.
             Phase::Created if self.is_starting() => ContainerStatus::Starting(id),
+            Phase::Exited(_) if self.is_restarting() => ContainerStatus::Starting(id),
             Phase::Created => ContainerStatus::Created(id),
             Phase::Starting => ContainerStatus::Starting(id),
             Phase::Running(health) => self.running(id, health),
@@ -330,7 +337,7 @@ impl Entry {
             (ContainerStatus::Gone, _)
             | (ContainerStatus::Ended(..), Died(_) | KilledByWatchdog | Checked(_)) => return,
             // The event of a start precedes that of its end, so this end is of the previous run.
-            (ContainerStatus::Starting(_), Died(_)) if self.end_before_restart.is_some() => return,
+            (_, Died(_)) if self.is_restarting() => return,
             (_, Removed) => ContainerStatus::Gone,
             (_, Started(health) | Checked(health)) => self.running(id, health),
             (_, KilledByWatchdog) => ContainerStatus::Ended(id, EndReason::LeaseExpired),
@@ -368,10 +375,10 @@ impl Entry {
         self.has_changed = true;
 
         // After a restart that has certainly failed, the task has ended as it had before.
-        if let Some(end) = self.end_before_restart.take()
+        if !outcome.is_unanswered_launch()
+            && let Some(end) = self.end_before_restart.take()
             && let Outcome::Started(Err(failure)) = &outcome
             && let ContainerStatus::Starting(id) = &self.container
-            && !outcome.is_unanswered_launch()
         {
             self.container = ContainerStatus::Ended(id.clone(), end);
             self.restart_failure = Some(failure.clone());

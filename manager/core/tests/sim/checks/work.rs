@@ -83,14 +83,14 @@ fn stops_needed_task(world: &World, node: NodeId, id: TaskId) -> Option<Violatio
     })
 }
 
-/// Only a node without a leader restarts a task, and neither a job nor an at-most-one task.
+/// Neither a job nor an at-most-one task is restarted. A restart that has had no answer may be
+/// repeated after a leader is back.
 fn restarts_wrongly(world: &World, node: NodeId, task: TaskId) -> Option<Violation> {
     let state = world.log.state();
     let service = state.task(task).and_then(|it| state.service(it.service));
 
-    let is_wrong = world.machine(node).agent.session().is_some()
-        || world.at_most_one.contains_key(&task)
-        || service.is_some_and(|it| it.spec.mode.is_job());
+    let is_wrong =
+        world.at_most_one.contains_key(&task) || service.is_some_and(|it| it.spec.mode.is_job());
     is_wrong.then(|| Violation {
         rule: Rule::StartedOnce,
         detail: format!("{node} restarts {task}"),
