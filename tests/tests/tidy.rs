@@ -83,7 +83,7 @@ const CLOCK: &[&str] = &["common/runtime/src/clock.rs"];
 const CONVERSIONS: &[&str] = &[
     "proto/src/convert/",
     "manager/src/grpc/",
-    "manager/client/src/views.rs",
+    "manager/frontends/client/src/views.rs",
 ];
 const SUPERVISOR: &[&str] = &["common/runtime/src/supervisor.rs"];
 
@@ -101,7 +101,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
         ],
     ),
     (
-        "manager/cli/src/",
+        "manager/frontends/cli/src/",
         &[
             &["error"],
             &["args"],
@@ -346,7 +346,10 @@ fn only_the_grpc_layer_of_the_manager_has_status_codes() {
 /// Without the dependency, a front end can neither make a call by itself nor inspect a status.
 #[test]
 fn front_ends_leave_grpc_to_the_client() {
-    let manifests = ["manager/cli/Cargo.toml", "manager/dashboard/Cargo.toml"];
+    let manifests = [
+        "manager/frontends/cli/Cargo.toml",
+        "manager/frontends/dashboard/Cargo.toml",
+    ];
 
     let mut violations = Vec::new();
     for path in manifests {

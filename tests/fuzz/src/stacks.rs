@@ -14,13 +14,13 @@ const EXAMPLE: &str = include_str!("../../../deploy/example/compose.yml");
 
 pub(crate) const FILES: [&str; 8] = [
     EXAMPLE,
-    include_str!("../../../manager/compose/tests/everything.yml"),
-    include_str!("../../../manager/compose/tests/stacks/assignment.yml"),
-    include_str!("../../../manager/compose/tests/stacks/counter.yml"),
-    include_str!("../../../manager/compose/tests/stacks/monitoring.yml"),
-    include_str!("../../../manager/compose/tests/stacks/shop.yml"),
-    include_str!("../../../manager/compose/tests/stacks/survey.yml"),
-    include_str!("../../../manager/compose/tests/stacks/workshop.yml"),
+    include_str!("../../../manager/frontends/compose/tests/everything.yml"),
+    include_str!("../../../manager/frontends/compose/tests/stacks/assignment.yml"),
+    include_str!("../../../manager/frontends/compose/tests/stacks/counter.yml"),
+    include_str!("../../../manager/frontends/compose/tests/stacks/monitoring.yml"),
+    include_str!("../../../manager/frontends/compose/tests/stacks/shop.yml"),
+    include_str!("../../../manager/frontends/compose/tests/stacks/survey.yml"),
+    include_str!("../../../manager/frontends/compose/tests/stacks/workshop.yml"),
 ];
 
 /// A Compose file, and all other files that it may refer to.
@@ -38,7 +38,9 @@ impl FileReader for Files<'_> {
             "compose.yml" => self.compose,
             "base.yml" => b"services: {base: {image: base, tty: true}, web: {image: other}}",
             "part.yml" => b"services: {part: {image: 'part:${PART}', volumes: [./x:/x]}}",
-            ".env" => include_bytes!("../../../manager/compose/tests/stacks/assignment.env"),
+            ".env" => {
+                include_bytes!("../../../manager/frontends/compose/tests/stacks/assignment.env")
+            }
             _ if name.ends_with(".env") => b"PART=1",
             _ => return Err(FileError::Missing),
         };

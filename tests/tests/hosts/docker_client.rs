@@ -8,8 +8,8 @@ use tests::cluster::{
 use tests::hosts::{Daemon, Host, Lab};
 use tests::images::testbox;
 
-const WORKSHOP: &str = include_str!("../../../manager/compose/tests/stacks/workshop.yml");
-const COUNTER: &str = include_str!("../../../manager/compose/tests/stacks/counter.yml");
+const WORKSHOP: &str = include_str!("../../../manager/frontends/compose/tests/stacks/workshop.yml");
+const COUNTER: &str = include_str!("../../../manager/frontends/compose/tests/stacks/counter.yml");
 
 /// It has options that Docker's API lacks, in the service and in the items of its lists.
 const WITH_OWN_OPTIONS: &str = "

@@ -9,31 +9,31 @@ use tests::images::{Image, testbox, testbox_at};
 const FILES: [(&str, &str); 7] = [
     (
         "shop.yml",
-        include_str!("../../../manager/compose/tests/stacks/shop.yml"),
+        include_str!("../../../manager/frontends/compose/tests/stacks/shop.yml"),
     ),
     (
         "assignment.yml",
-        include_str!("../../../manager/compose/tests/stacks/assignment.yml"),
+        include_str!("../../../manager/frontends/compose/tests/stacks/assignment.yml"),
     ),
     (
         "assignment.env",
-        include_str!("../../../manager/compose/tests/stacks/assignment.env"),
+        include_str!("../../../manager/frontends/compose/tests/stacks/assignment.env"),
     ),
     (
         "survey.yml",
-        include_str!("../../../manager/compose/tests/stacks/survey.yml"),
+        include_str!("../../../manager/frontends/compose/tests/stacks/survey.yml"),
     ),
     (
         "monitoring.yml",
-        include_str!("../../../manager/compose/tests/stacks/monitoring.yml"),
+        include_str!("../../../manager/frontends/compose/tests/stacks/monitoring.yml"),
     ),
     (
         "counter.yml",
-        include_str!("../../../manager/compose/tests/stacks/counter.yml"),
+        include_str!("../../../manager/frontends/compose/tests/stacks/counter.yml"),
     ),
     (
         "workshop.yml",
-        include_str!("../../../manager/compose/tests/stacks/workshop.yml"),
+        include_str!("../../../manager/frontends/compose/tests/stacks/workshop.yml"),
     ),
 ];
 /// The folder of the compose files.

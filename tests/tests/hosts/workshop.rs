@@ -8,8 +8,8 @@ use tests::cluster::{
 use tests::hosts::{Daemon, Host, Lab};
 use tests::images::testbox;
 
-const WORKSHOP: &str = include_str!("../../../manager/compose/tests/stacks/workshop.yml");
-const COUNTER: &str = include_str!("../../../manager/compose/tests/stacks/counter.yml");
+const WORKSHOP: &str = include_str!("../../../manager/frontends/compose/tests/stacks/workshop.yml");
+const COUNTER: &str = include_str!("../../../manager/frontends/compose/tests/stacks/counter.yml");
 const FILE: &str = "/root/docker-compose.yml";
 const ALL_HOSTS: [usize; 3] = [1, 2, 3];
 

@@ -137,5 +137,5 @@ fn the_json_schema_is_up_to_date() {
     domain["properties"] = domain["items"]["properties"].clone();
 
     let text = serde_json::to_string_pretty(&root).expect("all keys are strings");
-    expect_file!["../../../../docs/compose.schema.json"].assert_eq(&(text + "\n"));
+    expect_file!["../../../../../docs/compose.schema.json"].assert_eq(&(text + "\n"));
 }

@@ -99,7 +99,7 @@ type Flags = BTreeMap<String, BTreeMap<String, Option<char>>>;
 
 #[test]
 fn every_flag_of_docker_has_a_row() {
-    let file = expect_file!["../../../../../docs/docker-flags.md"];
+    let file = expect_file!["../../../../../../docs/docker-flags.md"];
     // Rows of other versions of Docker stay.
     let mut flags = read_rows(&file.data());
     for docker in installed_clients() {

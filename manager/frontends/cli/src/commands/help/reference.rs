@@ -30,7 +30,7 @@ fn commands_md_is_up_to_date() {
     let Reference { contents, sections } = reference;
     let options = tables(&skep);
     let text = format!("{INTRODUCTION}{contents}\n## Options of all commands\n{options}{sections}");
-    expect_file!["../../../../../docs/commands.md"].assert_eq(&text);
+    expect_file!["../../../../../../docs/commands.md"].assert_eq(&text);
 }
 
 #[derive(Default)]

@@ -101,7 +101,7 @@ fn read_if_owned_by(owner: u32, path: &Path) -> Option<String> {
 mod tests {
     use super::*;
 
-    const TEMPLATE: &str = include_str!("../../../../../deploy/install.sh");
+    const TEMPLATE: &str = include_str!("../../../../../../deploy/install.sh");
 
     #[test]
     fn only_the_owners_installer_of_a_release_is_used() {

@@ -7,15 +7,15 @@ use std::path::Path;
 
 const INSTALLER: File<'_> = File {
     name: "install.sh",
-    content: include_bytes!("../../../../../deploy/install.sh"),
+    content: include_bytes!("../../../../../../deploy/install.sh"),
 };
 const UNIT: File<'_> = File {
     name: "systemd/skep.service",
-    content: include_bytes!("../../../../../deploy/systemd/skep.service"),
+    content: include_bytes!("../../../../../../deploy/systemd/skep.service"),
 };
 const SETTINGS: File<'_> = File {
     name: "systemd/skep.env",
-    content: include_bytes!("../../../../../deploy/systemd/skep.env"),
+    content: include_bytes!("../../../../../../deploy/systemd/skep.env"),
 };
 
 /// Prints the progress after the machine's `name`. The shell command `then` runs afterwards.
