@@ -341,6 +341,7 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
     images::annotate(draft, group, &mut candidates);
     let volumes = homes::volumes(draft.state, group.service, group.spec, homes::FIRST_SLOT);
     volume_affinity::annotate_removals(draft, &volumes, &mut candidates);
+    volume_affinity::annotate_only_choice(draft, group, &volumes, &mut candidates);
     exclusive::annotate(draft, group.spec, &mut candidates);
     filter::annotate_addresses(draft, group.spec, &mut candidates);
     candidates

@@ -932,3 +932,18 @@ fn a_task_stays_on_a_silent_node_until_another_one_matches_its_constraints() {
         "#]],
     );
 }
+
+#[test]
+fn a_database_does_not_wait_until_its_home_is_stable() {
+    check(
+        "node a
+         service db replicas=1 volume=/srv/db
+         settle
+         down a
+         up a
+         db.1 rebooted
+         service web replicas=1
+         plan",
+        expect![""],
+    );
+}

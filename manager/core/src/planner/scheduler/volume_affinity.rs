@@ -2,7 +2,8 @@
 
 mod first_home;
 
-use super::candidate::{Candidate, VolumeAffinity};
+use super::candidate::{Candidate, VolumeAffinity, index_of};
+use super::stack_affinity::is_single;
 use super::task_group::TaskGroup;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
@@ -68,6 +69,26 @@ pub(super) fn annotate_removals(
             refusal,
             volumes_elsewhere: 0,
         };
+    }
+}
+
+/// Marks the home of a single replica. Other tasks avoid a node that has failed often, but a
+/// database would only be down for longer.
+pub(super) fn annotate_only_choice(
+    draft: &Draft<'_>,
+    group: TaskGroup<'_>,
+    volumes: &[TaskVolume<'_>],
+    candidates: &mut [Candidate],
+) {
+    if !is_single(group.service) {
+        return;
+    }
+
+    let pinning = volumes.iter().filter(|it| it.tie == Tie::Home);
+    for home in pinning.filter_map(|it| draft.state.home(&it.name)) {
+        if let Some(index) = index_of(candidates, home) {
+            candidates[index].is_only_choice = true;
+        }
     }
 }
 

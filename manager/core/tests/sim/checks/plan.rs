@@ -10,8 +10,8 @@ use common::node::{Availability, NodeState};
 use common::service::update::UpdateOrder;
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use common::{NodeId, Timestamp, Version};
-use manager_core::state::State;
 use manager_core::state::change::{Batch, Change};
+use manager_core::state::{State, homes};
 
 /// The minimum time without contact before a node may count as down.
 const TIMEOUT_MIN_MS: u64 = 2_000;
@@ -126,6 +126,20 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
     })
 }
 
+/// Whether the task would be of no use on another node.
+fn needs_node(task: &Task, state: &State, node: NodeId) -> bool {
+    let has_data_there = |task: &Task| homes::pinning_volume(state, task, node).is_some();
+    let service = state.service(task.service);
+    let needed_volumes = service
+        .iter()
+        .flat_map(|it| &it.spec.depends_on)
+        .filter_map(|it| state.service_named(it.service.as_str()))
+        .flat_map(|it| homes::volumes_of_service(state, it));
+    let mut needed_homes = needed_volumes.filter_map(|it| state.home(&it.name));
+
+    task.slot == Slot::Node(node) || has_data_there(task) || needed_homes.any(|it| it == node)
+}
+
 fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
     let id = task.placement.node()?;
     let node = after.node(id)?;
@@ -136,7 +150,7 @@ fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
         (NodeState::Down(_) | NodeState::Joining, _) => "is not ready",
         (_, Availability::Drain | Availability::Pause) => "accepts no tasks",
         (NodeState::Ready, _)
-            if now < node.status.schedulable_at && task.slot != Slot::Node(id) =>
+            if now < node.status.schedulable_at && !needs_node(task, after, id) =>
         {
             "has just returned"
         }
