@@ -1,6 +1,7 @@
 //! Reports what this node has at the paths of bind mounts and devices.
 //!
-//! The leader asks only while a task waits for a node. Without such a task, nothing here runs.
+//! The leader asks only while a task waits for a node, or while a single replica has a read-only
+//! bind mount. Otherwise nothing here runs.
 
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::waiting::sleep_until;

@@ -1,6 +1,7 @@
 //! Moves tasks away from nodes that are down, draining or no longer suitable.
 
 use crate::planner::draft::Draft;
+use crate::planner::local_inputs::LocalInputs;
 use crate::planner::reported_state::ReportedState;
 use crate::planner::{anonymous_volumes, scheduler, scheduler::TaskGroup, sidecars};
 use crate::state::homes::{self, Tie};
@@ -94,6 +95,11 @@ pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: 
 
     // The task may still run, and its replacement could only start on the same node.
     if !reason.is_orderly() && !service.spec.mode.is_job() && is_only_match(draft, service, node) {
+        return Failover::Never;
+    }
+
+    let inputs = LocalInputs::of(draft, service, &service.spec.task);
+    if inputs.missing_on_all_nodes(draft).is_some() {
         return Failover::Never;
     }
 

@@ -68,6 +68,8 @@ pub enum Refusal {
     AnonymousVolumesOnOtherNode { on: Name },
     #[error("without {}", device.describe())]
     DeviceMissing { device: VolumeName },
+    #[error("without the files in {path}")]
+    InputMissing { path: VolumeName },
     #[error("where the first replica writes to {}", volume.describe())]
     VolumeOfFirstReplica { volume: VolumeName },
     #[error("where a previous task still writes to its data")]

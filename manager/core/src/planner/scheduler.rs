@@ -18,6 +18,7 @@ mod zones;
 pub(crate) use task_group::TaskGroup;
 
 use crate::planner::draft::Draft;
+use crate::planner::local_inputs::LocalInputs;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::replacements::{self, Replacements};
 use crate::planner::{
@@ -323,12 +324,14 @@ fn release(
 
 /// Returns all nodes, with everything that the filter and the ranking need for the group.
 fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Candidate> {
+    let inputs = LocalInputs::of(draft, group.service, group.spec);
     let candidate = |(load, node): (&Load, &Node)| Candidate {
         node: node.id,
         total: node.description.resources,
         load: *load,
         is_only_choice: group.service.spec.mode.is_per_node(),
         sidecar_refusal: sidecars::refusal(draft, group.service, group.spec, node.id).map(Box::new),
+        missing_input: inputs.missing_on(draft, node.id).cloned(),
         is_overloaded: draft.reported.overload(node.id).is_some(),
         ..Candidate::default()
     };

@@ -25,7 +25,8 @@ pub enum Tie {
     Home,
     /// The task runs on the home if it can, and otherwise with other data.
     PreferHome,
-    /// The task only reads files that it does not own. It prefers a node that has them.
+    /// The task only reads files that it does not own. The first one prefers a node that has them,
+    /// and later ones need such a node.
     PreferContent,
     /// The service was scaled up, and its first replica writes to the data. This one must not.
     AvoidHome,

@@ -3,6 +3,7 @@
 use super::ClusterView;
 use crate::planner::draft::Draft;
 use crate::planner::eviction::{self, Failover};
+use crate::planner::local_inputs::LocalInputs;
 use crate::planner::outage;
 use common::Timestamp;
 use common::cluster::alert::{Problem, ProblemKind};
@@ -18,7 +19,12 @@ pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option
 
     view.with_draft(|draft| {
         let remark = match eviction::failover(draft, service, task, node) {
-            Failover::Now | Failover::Never => return None,
+            Failover::Now => return None,
+            Failover::Never => {
+                let inputs = LocalInputs::of(draft, service, &service.spec.task);
+                let path = inputs.missing_on_all_nodes(draft)?;
+                format!("waits for its node, because no other has the files in {path}")
+            }
             Failover::At(at) => {
                 let left = seconds_until(draft, at);
                 format!("waits {left} s for its node, because the job may still run")

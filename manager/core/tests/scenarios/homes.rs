@@ -17,7 +17,7 @@ fn only_data_keeps_a_task_on_a_node_that_is_down() {
          service scratch replicas=1 volume=/var/cache/app:none
          settle
          node b
-         files b /dev/ttyUSB0
+         files b /dev/ttyUSB0 /etc/app
          down a
          plan",
         expect![[r#"
@@ -43,9 +43,8 @@ fn only_data_keeps_a_task_on_a_node_that_is_down() {
             nas.1 on a shutdown
             nas.1 on b new
             next plan in 86399998 ms
-            reader.1 new
             reader.1 on a shutdown
-            reader.1 on b placed
+            reader.1 on b new
             scratch.1 on a shutdown
             scratch.1 on b new
             system.1 on a shutdown
@@ -944,6 +943,73 @@ fn a_database_does_not_wait_until_its_home_is_stable() {
          db.1 rebooted
          service web replicas=1
          plan",
-        expect![""],
+        expect![[r#"
+            db.1 new
+            db.1 on a placed
+            --
+            --
+            db.1 new
+            db.1 on a placed
+            next plan in 1995 ms
+            web.1 new
+            web.1 waits: no suitable node: 1 recently down and not yet stable
+        "#]],
+    );
+}
+
+#[test]
+fn a_reader_moves_only_to_a_node_with_its_files() {
+    check(
+        "node a
+         node b
+         files a /mnt/films
+         service player replicas=1 volume=/mnt/films:ro
+         settle
+         down a
+         plan
+         status player
+         files b /mnt/films
+         plan",
+        expect![[r#"
+            player.1 new
+            player.1 on a placed
+            --
+            --
+            --
+            0 of 1, progressing: player.1: on a, which is down: waits for its node, because no other has the files in /mnt/films: its heartbeats stopped (noticed after 2.0 s)
+              player.1: on a, which is down (waits for its node, because no other has the files in /mnt/films: its heartbeats stopped (noticed after 2.0 s))
+            --
+            next plan in 86399999 ms
+            player.1 on a shutdown
+            player.1 on b new
+        "#]],
+    );
+}
+
+#[test]
+fn a_reader_waits_for_a_disk_that_is_not_mounted() {
+    check(
+        "node a
+         node b
+         files a /mnt/films
+         service player replicas=1 volume=/mnt/films:ro
+         settle
+         files a
+         plan
+         player.1 rebooted
+         plan
+         files a /mnt/films
+         plan",
+        expect![[r#"
+            player.1 new
+            player.1 on a placed
+            --
+            --
+            --
+            player.1 new
+            player.1 waits: no suitable node: 2 without the files in /mnt/films
+            --
+            player.1 on a placed
+        "#]],
     );
 }

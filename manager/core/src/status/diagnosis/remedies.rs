@@ -460,6 +460,10 @@ impl Remedies<'_> {
                 let command = format!("skep volume rm --forget {}", quoted(device));
                 vec![remedy("look for it on other nodes", command)]
             }
+            Refusal::InputMissing { path } => {
+                let flags = format!("--volume-policy {}=none", quoted(path.source()));
+                vec![self.update("run without these files", &flags)]
+            }
             Refusal::OldCopy { volume } => {
                 let command = format!("skep volume rm --node {} {}", node.name, quoted(volume));
                 vec![remedy(

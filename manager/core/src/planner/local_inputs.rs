@@ -1,0 +1,89 @@
+//! Local inputs: the files of a node that a single replica only reads, such as films.
+//!
+//! They have no home, and skep does not copy them. On a node without them, Docker would create an
+//! empty folder, and the task would look healthy. So once a task has run with them, the next one
+//! goes only to a node that has them too.
+
+use crate::planner::draft::Draft;
+use crate::state::State;
+use crate::state::homes::{self, FIRST_SLOT, Tie};
+use common::container::Access;
+use common::service::{Service, TaskSpec};
+use common::volume::{PathState, VolumeKind, VolumeName};
+use common::{NodeId, ServiceId};
+
+/// The inputs with which a service has run, each with the node that has provided it last.
+pub(crate) struct LocalInputs(Vec<(VolumeName, NodeId)>);
+
+impl LocalInputs {
+    pub(crate) fn of(draft: &Draft<'_>, service: &Service, spec: &TaskSpec) -> LocalInputs {
+        let with_last_node = |path: VolumeName| {
+            let readers = draft
+                .tasks_of(service.id)
+                .filter(|it| it.ran.is_some() && draft.state.is_mounted_by(it, &path));
+            let node = readers.max_by_key(|it| it.ran)?.placement.node()?;
+            Some((path, node))
+        };
+
+        let paths = paths(draft.state, service, spec);
+        LocalInputs(paths.into_iter().filter_map(with_last_node).collect())
+    }
+
+    /// Returns an input that a task would lack on this node.
+    pub(crate) fn missing_on(&self, draft: &Draft<'_>, node: NodeId) -> Option<&VolumeName> {
+        for (path, last_node) in &self.0 {
+            let state_on = |node| draft.reported.volume_state(node, path);
+
+            let is_missing = if node == *last_node {
+                state_on(node) == Some(PathState::Missing)
+            } else {
+                // A folder that is empty there too is no reason to stay.
+                state_on(node) != Some(PathState::Content)
+                    && state_on(*last_node) != Some(PathState::Empty)
+            };
+            if is_missing {
+                return Some(path);
+            }
+        }
+        None
+    }
+
+    /// Returns an input that keeps the task on a node that is down, because no node that is up has
+    /// all of them.
+    pub(crate) fn missing_on_all_nodes(&self, draft: &Draft<'_>) -> Option<&VolumeName> {
+        let mut missing = None;
+        for node in draft.nodes().filter(|it| !it.status.state.is_down()) {
+            missing = Some(self.missing_on(draft, node.id)?);
+        }
+        missing
+    }
+}
+
+/// Keeps the nodes reporting on all inputs, so that a move or a failover need not ask first.
+/// Returns the services that have inputs.
+pub(super) fn inspect(draft: &mut Draft<'_>) -> Vec<ServiceId> {
+    let state = draft.state;
+    let mut readers = Vec::new();
+
+    for service in state.active_services() {
+        for path in paths(state, service, &service.spec.task) {
+            draft.inspect(&path);
+            readers.push(service.id);
+        }
+    }
+    readers
+}
+
+fn paths(state: &State, service: &Service, spec: &TaskSpec) -> Vec<VolumeName> {
+    // Each plan asks this about each service.
+    let mounts = &spec.container.mounts;
+    if mounts.iter().all(|it| it.access == Access::ReadWrite) {
+        return Vec::new();
+    }
+
+    homes::volumes(state, service, spec, FIRST_SLOT)
+        .into_iter()
+        .filter(|it| it.tie == Tie::PreferContent && it.name.kind() == VolumeKind::Bind)
+        .map(|it| it.name)
+        .collect()
+}
