@@ -165,6 +165,8 @@ pub enum OperationFailure {
     ImageCopyFailed { detail: String },
     #[error("bind source path does not exist: {path}")]
     BindSourceMissing { path: String },
+    #[error("no disk is mounted at {mount_point}")]
+    DiskNotMounted { mount_point: String },
     /// The lease expired between the request and the start.
     #[error("the node has no lease to start the task")]
     NoLease,

@@ -7,7 +7,7 @@
 //! Only the same volume or path counts. A mount of a parent folder does not, because file browsers
 //! and backup programs have those.
 
-use super::{VolumePolicy, is_system_path};
+use super::{VolumePolicy, bound_folder, is_system_path};
 use crate::container::{Access, MountSource};
 use crate::id::TaskId;
 use crate::image::ImageRef;
@@ -43,14 +43,19 @@ pub enum Relation {
     SecondInstance,
 }
 
-/// Returns the paths of the bind mounts that have data, also of those that the task only reads.
+/// Returns the paths on the node that have the task's data, also those that it only reads: its bind
+/// mounts, and the folders that its volumes bind.
 pub fn data_paths(spec: &TaskSpec) -> Vec<String> {
     let mut paths = Vec::new();
     for mount in &spec.container.mounts {
-        if let MountSource::Bind(bind) = &mount.source
-            && is_data_of(spec, &bind.path)
-        {
-            paths.push(bind.path.clone());
+        match &mount.source {
+            MountSource::Bind(bind) if is_data_of(spec, &bind.path) => {
+                paths.push(bind.path.clone());
+            }
+            MountSource::Volume(volume) => {
+                paths.extend(bound_folder(&volume.options).map(str::to_owned));
+            }
+            MountSource::Bind(_) | MountSource::Tmpfs(_) => {}
         }
     }
     paths

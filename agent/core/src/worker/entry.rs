@@ -594,6 +594,7 @@ impl Entry {
             | OperationFailure::RegistryUnreachable { .. }
             | OperationFailure::ImageCopyFailed { .. }
             | OperationFailure::BindSourceMissing { .. }
+            | OperationFailure::DiskNotMounted { .. }
             | OperationFailure::NameTaken
             | OperationFailure::Refused { .. } => {}
         }
@@ -706,6 +707,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
             tries: 0,
         },
         OperationFailure::BindSourceMissing { path } => Failure::BindSourceMissing { path },
+        OperationFailure::DiskNotMounted { mount_point } => Failure::DiskNotMounted { mount_point },
         OperationFailure::Refused { .. }
         | OperationFailure::EngineUnreachable { .. }
         | OperationFailure::NameTaken
