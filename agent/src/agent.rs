@@ -181,7 +181,7 @@ pub fn start<C: ContainerEngine>(
             owner,
             &engine,
             docker_sockets,
-            run_dir,
+            &config,
         ),
         doctor: Doctor {
             kind: config.kind,

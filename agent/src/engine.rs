@@ -4,6 +4,7 @@ pub mod docker;
 pub mod fake;
 pub(crate) mod host;
 pub(crate) mod mount_namespace;
+pub(crate) mod mount_points;
 pub(crate) mod own_images;
 pub(crate) mod watch;
 

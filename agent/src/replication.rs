@@ -20,6 +20,7 @@ pub(crate) use source::thaw_after_crash;
 
 use crate::engine::docker::Docker;
 use crate::engine::mount_namespace::in_host_namespace;
+use crate::engine::mount_points::{MountPoints, has_data};
 use crate::transfer::Peers;
 use crate::waiting::send_if_new;
 use agent_core::container::ContainerId;
@@ -29,14 +30,13 @@ use common::volume::home_report::HomeReport;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationReport};
 use common::{NodeId, ReplicationId, TaskId};
 use copier::InstallError;
-use runtime::files::if_exists;
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 use tokio::sync::{Mutex, oneshot, watch};
 use tonic::service::Routes;
 
@@ -75,6 +75,17 @@ pub(crate) struct Context {
     pub(crate) peers: Peers,
     pub(crate) data_dir: PathBuf,
     pub(crate) run_dir: PathBuf,
+}
+
+impl Context {
+    /// Returns the mount point of the disk on which the path belongs, if that is not mounted.
+    async fn find_unmounted(&self, path: &Path) -> Option<PathBuf> {
+        let mount_points = MountPoints::at(&self.data_dir);
+        let path = path.to_owned();
+        on_host_thread(move || mount_points.find_unmounted(&path))
+            .await
+            .ok()?
+    }
 }
 
 pub(crate) struct Replications {
@@ -247,17 +258,6 @@ fn copies_folder_for(data_root: &Path, path: &Path) -> Result<PathBuf, InstallEr
         return Ok(in_data_root);
     }
     Ok(mount.join(COPIES))
-}
-
-/// Whether there is a file, or a folder with more than a new file system has.
-fn has_data(path: &Path) -> io::Result<bool> {
-    match if_exists(fs::metadata(path))? {
-        Some(found) if found.is_dir() => {
-            let is_of_file_system = |it: &fs::DirEntry| it.file_name() == "lost+found";
-            Ok(fs::read_dir(path)?.any(|it| !it.as_ref().is_ok_and(is_of_file_system)))
-        }
-        found => Ok(found.is_some()),
-    }
 }
 
 fn free_bytes(folder: &Path) -> io::Result<u64> {

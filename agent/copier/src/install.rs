@@ -4,6 +4,7 @@
 //! to write to the folders above a place, so no symlink is followed on the way there. After a
 //! crash, call the same function again.
 
+use crate::mount_table::{self, MOUNTED};
 use crate::replica::layout;
 use crate::sender::source::FILE_SUFFIX;
 use crate::{Options, Replica, ReplicaError, SendError, Sender, Volume};
@@ -18,8 +19,6 @@ use std::{fs, io, thread};
 
 /// Docker gives this mode to the folders that it creates for a bind mount.
 const PARENT_MODE: Mode = Mode::from_raw_mode(0o755);
-/// A thread can have a mount namespace of its own.
-const MOUNT_TABLE: &str = "/proc/thread-self/mounts";
 
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
@@ -342,18 +341,9 @@ impl<'a> Parent<'a> {
 
     /// A rename would take a mounted disk along, and the deletion of the copy would empty it.
     fn check_no_mount_inside(&self) -> Result<(), InstallError> {
-        let table = fs::read(MOUNT_TABLE).map_err(|it| disk(Path::new(MOUNT_TABLE), it))?;
+        let mounted = mount_table::read(MOUNTED).map_err(|it| disk(Path::new(MOUNTED), it))?;
 
-        for line in String::from_utf8_lossy(&table).lines() {
-            let escaped = line.split(' ').nth(1).unwrap_or_default();
-            let mount_point = PathBuf::from(
-                escaped
-                    .replace(r"\040", " ")
-                    .replace(r"\011", "\t")
-                    .replace(r"\012", "\n")
-                    .replace(r"\134", r"\"),
-            );
-
+        for mount_point in mounted {
             if mount_point.starts_with(self.path) {
                 return Err(InstallError::NestedMount(mount_point));
             }

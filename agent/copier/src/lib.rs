@@ -11,6 +11,7 @@ mod census;
 mod export;
 mod format;
 mod install;
+pub mod mount_table;
 mod pause;
 mod replica;
 mod sender;

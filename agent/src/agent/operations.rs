@@ -4,6 +4,8 @@
 
 use crate::agent::paths::Inspections;
 use crate::agent::task_io::TaskIo;
+use crate::engine::mount_namespace::prefer_host_namespace;
+use crate::engine::mount_points::MountPoints;
 use crate::engine::{
     ContainerEngine, NetworkAttachment, NetworkAttachments, OperationResult, Owner, PullProgress,
 };
@@ -18,9 +20,10 @@ use common::image::platform::Platform;
 use common::node::overload::Overload;
 use common::service::placeholder::PlaceholderContext;
 use common::task::assignment::Assignment;
-use common::volume::writers::data_paths;
 use common::{NetworkId, TaskId, container::ImageShare};
+use runtime::threads::run_blocking;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::Path;
 use std::{net::IpAddr, num::NonZero, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::Instant;
@@ -61,6 +64,8 @@ pub(crate) struct Job {
     pub(crate) guard: Option<LeaseGuard>,
     /// Only the start of a task that writes to data has a check.
     pub(crate) start_check: Option<StartCheck>,
+    /// The paths on this node that have the task's data.
+    pub(crate) data_paths: Vec<String>,
     pub(crate) placeholder_context: PlaceholderContext,
     pub(crate) is_one_off: bool,
     pub(crate) stop_grace: Option<Duration>,
@@ -122,6 +127,7 @@ impl<C: ContainerEngine> Operations<C> {
         extras: Option<DockerExtras>,
         networks: Networks,
         owner: Owner,
+        mount_points: MountPoints,
         overload: watch::Sender<Option<Overload>>,
     ) -> Operations<C> {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
@@ -138,6 +144,7 @@ impl<C: ContainerEngine> Operations<C> {
             owner,
             progress: sender,
             inspections: Mutex::default(),
+            mount_points,
         };
 
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
@@ -402,6 +409,7 @@ struct Executor<C> {
     owner: Owner,
     progress: mpsc::Sender<PullProgress>,
     inspections: Mutex<Inspections>,
+    mount_points: MountPoints,
 }
 
 impl<C: ContainerEngine> Executor<C> {
@@ -431,6 +439,7 @@ impl<C: ContainerEngine> Executor<C> {
     }
 
     async fn create(&self, assignment: &Assignment, job: &Job) -> OperationResult<ContainerId> {
+        self.check_disks(job)?;
         let attachments = self.attachments(job).await?;
 
         let mut assignment = job.expand_placeholders(assignment)?;
@@ -473,6 +482,7 @@ impl<C: ContainerEngine> Executor<C> {
                 })?;
         }
 
+        self.check_disks(job)?;
         self.check_writers(job).await?;
 
         let started = job
@@ -491,7 +501,8 @@ impl<C: ContainerEngine> Executor<C> {
         let assignment = job.expand_placeholders(assignment)?;
 
         // Without its disk, Docker would create an empty directory, and a database in it.
-        let paths = data_paths(&assignment.spec);
+        self.check_disks(job)?;
+        let paths = job.data_paths.clone();
         let missing = self.inspections.lock().await.find_missing(paths).await;
         if let Some(path) = missing {
             return Err(OperationFailure::BindSourceMissing { path });
@@ -510,6 +521,29 @@ impl<C: ContainerEngine> Executor<C> {
         tracing::info!(task = %assignment.container_name(), "restarted a task without a leader");
         self.networks.tasks_started(vec![(job.task, id.clone())]);
         Ok(health)
+    }
+
+    /// Fails unless the disks with the task's data are mounted, and remembers where they are.
+    fn check_disks(&self, job: &Job) -> OperationResult {
+        if job.data_paths.is_empty() || self.containers.docker().is_none() {
+            return Ok(());
+        }
+
+        let check = || {
+            for path in job.data_paths.iter().map(Path::new) {
+                if let Some(unmounted) = self.mount_points.find_unmounted(path) {
+                    let mount_point = unmounted.display().to_string();
+                    return Err(OperationFailure::DiskNotMounted { mount_point });
+                }
+
+                // A full card must not stop a task whose data is on another disk.
+                if let Err(error) = self.mount_points.remember(path) {
+                    tracing::warn!(%error, ?path, "cannot record on which disk this data is");
+                }
+            }
+            Ok(())
+        };
+        run_blocking(|| prefer_host_namespace(check))
     }
 
     async fn check_writers(&self, job: &Job) -> OperationResult {
@@ -544,7 +578,6 @@ mod tests {
     use crate::engine::fake::{Delays, FakeEngine};
     use common::{ClusterId, NodeId};
     use runtime::supervisor::Scope;
-    use std::path::Path;
 
     #[tokio::test(start_paused = true)]
     async fn hanging_stops_do_not_block_their_lane_for_ever() {
@@ -570,6 +603,7 @@ mod tests {
             None,
             networks,
             owner,
+            MountPoints::at(Path::new("")),
             watch::Sender::default(),
         );
 
@@ -584,6 +618,7 @@ mod tests {
                 config_mounts: None,
                 guard: None,
                 start_check: None,
+                data_paths: Vec::new(),
                 placeholder_context: PlaceholderContext {
                     node_name,
                     platform,

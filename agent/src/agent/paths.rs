@@ -4,6 +4,7 @@
 //! bind mount. Otherwise nothing here runs.
 
 use crate::engine::mount_namespace::prefer_host_namespace;
+use crate::engine::mount_points::{MountPoints, has_data};
 use crate::waiting::sleep_until;
 use common::volume::PathState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,15 @@ pub(crate) type PathStates = BTreeMap<String, PathState>;
 pub(super) async fn report(
     mut requests: watch::Receiver<BTreeSet<String>>,
     reports: watch::Sender<PathStates>,
+    mount_points: MountPoints,
 ) {
+    let inspect_with_disk = move |path: &Path| {
+        prefer_host_namespace(|| match mount_points.find_unmounted(path) {
+            Some(_) => PathState::Missing,
+            None => inspect(path),
+        })
+    };
+
     let mut inspections = Inspections::default();
     let mut next = None;
     loop {
@@ -39,7 +48,7 @@ pub(super) async fn report(
             continue;
         }
 
-        let states = inspections.run(paths, inspect_on_host).await;
+        let states = inspections.run(paths, inspect_with_disk.clone()).await;
         if is_requested || states != *reports.borrow() {
             reports.send_replace(states);
         }
@@ -69,11 +78,14 @@ impl Inspections {
     async fn run(
         &mut self,
         paths: BTreeSet<String>,
-        inspect: fn(&Path) -> PathState,
+        inspect: impl Fn(&Path) -> PathState + Clone + Send + 'static,
     ) -> PathStates {
         self.hanging.retain(|_, it| !it.is_finished());
 
-        let start = |path: String| (path.clone(), spawn_blocking(move || inspect(path.as_ref())));
+        let start = |path: String| {
+            let inspect = inspect.clone();
+            (path.clone(), spawn_blocking(move || inspect(path.as_ref())))
+        };
         let responsive = paths
             .into_iter()
             .filter(|it| !self.hanging.contains_key(it));
@@ -108,10 +120,7 @@ fn inspect(path: &Path) -> PathState {
         Err(_) => return PathState::Empty,
     }
 
-    // A new file system is not quite empty.
-    let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
-    let mut names = entries.map(|it| it.file_name());
-    if names.any(|it| it != "lost+found") {
+    if has_data(path).unwrap_or(false) {
         PathState::Content
     } else {
         PathState::Empty

@@ -4,6 +4,7 @@ mod stream;
 
 use crate::agent::paths::{self, PathStates};
 use crate::agent::settings::AgentConfig;
+use crate::engine::mount_points::MountPoints;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::membership::Membership;
 use crate::replication;
@@ -174,7 +175,11 @@ pub(crate) fn start(
     scope.spawn_until_cancelled(
         "paths",
         OnFailure::StopScope,
-        paths::report(path_requests, path_reports),
+        paths::report(
+            path_requests,
+            path_reports,
+            MountPoints::at(&config.data_dir),
+        ),
     );
 
     let session = Session {

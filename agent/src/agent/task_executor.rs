@@ -2,8 +2,10 @@
 //! lease that they need.
 
 use crate::agent::operations::{DockerExtras, Job, Operations};
+use crate::agent::settings::AgentConfig;
 use crate::docker_sockets::TaskSockets;
 use crate::engine::host;
+use crate::engine::mount_points::MountPoints;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::engine::{ContainerEngine, NetworkAttachment, Owner};
 use crate::waiting::{Running, sleep_until};
@@ -16,8 +18,9 @@ use agent_core::start_check::StartCheck;
 use agent_core::worker::{Input, Worker};
 use agent_core::{health::Probe, leased_state};
 use common::service::placeholder::PlaceholderContext;
+use common::volume::writers::data_paths;
 use common::{TaskId, network::ListeningPorts};
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 use tokio::{sync::watch, time::Instant};
 
 pub(super) struct TaskExecutor<C> {
@@ -41,15 +44,24 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         owner: Owner,
         engine: &EngineWatchHandle,
         docker_sockets: Option<TaskSockets>,
-        run_dir: &Path,
+        config: &AgentConfig,
     ) -> TaskExecutor<C> {
+        let run_dir = &config.run_dir;
+        let mount_points = MountPoints::at(&config.data_dir);
         let containers = Arc::clone(containers);
         let overload = engine.slow_operations.clone();
         let socket = containers.docker().map(|it| it.socket().to_owned());
 
         TaskExecutor {
             watchdog: WatchdogHandle::open(run_dir, owner.node, socket),
-            operations: Operations::new(Arc::clone(&containers), extras, networks, owner, overload),
+            operations: Operations::new(
+                Arc::clone(&containers),
+                extras,
+                networks,
+                owner,
+                mount_points,
+                overload,
+            ),
             containers,
             probes: Running::default(),
             configs: ConfigStore::open(run_dir),
@@ -100,12 +112,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             platform: platform.unwrap_or_default(),
         };
 
+        let expanded = assignment.and_then(|it| it.expand_placeholders(&placeholder_context).ok());
         let mut start_check = None;
-        if let (Operation::Start(_) | Operation::Restart(_), Some(assignment)) =
-            (&operation, assignment)
-            && let Ok(expanded) = assignment.expand_placeholders(&placeholder_context)
+        if let (Operation::Start(_) | Operation::Restart(_), Some(expanded)) =
+            (&operation, &expanded)
         {
-            start_check = StartCheck::of(&expanded, worker.assignments());
+            start_check = StartCheck::of(expanded, worker.assignments());
         }
 
         let job = Job {
@@ -116,6 +128,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             operation,
             placeholder_context,
             start_check,
+            data_paths: expanded.map(|it| data_paths(&it.spec)).unwrap_or_default(),
             is_one_off: assignment.is_some_and(|it| it.is_one_off()),
             stop_grace: assignment.map(|it| it.spec.container.stop_grace),
             addresses: assignment

@@ -5,6 +5,7 @@ use super::cleanup::{Cleanup, clean_up};
 use super::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
 use super::{DISCONNECT_LIMIT, LocalNode, NodeError, stop};
 use crate::agent::offline;
+use crate::engine::mount_points::MountPoints;
 use crate::{agent::DisconnectReason, engine::ContainerEngine};
 use common::{node::Role, volume::is_anonymous};
 use proto::v1;
@@ -174,6 +175,12 @@ where
                 "cannot erase the stored tasks and secrets: {error}"
             ))
         })?;
+
+        MountPoints::at(&self.options.data_dir)
+            .erase()
+            .map_err(|error| {
+                NodeError::Failed(format!("cannot erase the list of disks: {error}"))
+            })?;
 
         self.managers.stop(RaftLog::Erase).await;
         self.identities.erase()?;

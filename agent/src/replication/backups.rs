@@ -278,10 +278,9 @@ impl Backup {
     ) -> Result<Staging, BackupError> {
         let mut volumes = Vec::new();
         for name in &given.volumes {
-            volumes.push((
-                name.clone(),
-                source::locate(&self.context, name).await?.path,
-            ));
+            let path = source::locate(&self.context, name).await?.path;
+            source::check_current(&self.context, std::slice::from_ref(&path)).await?;
+            volumes.push((name.clone(), path));
         }
 
         let docker = &self.context.docker;

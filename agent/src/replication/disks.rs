@@ -90,6 +90,10 @@ impl Disks {
             },
         };
 
+        if self.context.find_unmounted(&path).await.is_some() {
+            return Some(DiskFailure::Missing);
+        }
+
         // After a failure the engine is asked again, because its data root may have moved.
         let failure = check(path.clone()).await;
         if failure != Some(DiskFailure::Missing) {

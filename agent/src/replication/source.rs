@@ -15,7 +15,7 @@ pub(crate) use process::thaw_after_crash;
 
 use super::{COPIES, Context, Orders, on_host_thread};
 use crate::engine::EngineError;
-use crate::engine::docker::Writer;
+use crate::engine::docker::{RunningMount, Writer};
 use crate::transfer::REQUEST_BYTES_MAX;
 use agent_core::replication::too_busy::TooBusy;
 use common::formats::units::display_bytes;
@@ -55,6 +55,14 @@ pub(super) enum SourceError {
     NoOrder,
     #[error("the home has no {}", .0.describe())]
     Missing(VolumeName),
+    #[error("the home has no disk at {} (mount its disk)", .0.display())]
+    NoDisk(PathBuf),
+    #[error(
+        "{container} writes to another folder than the one that is now at {}, such as after a disk \
+         was mounted there (save its files with `skep cp`, then restart it)",
+        path.display()
+    )]
+    StaleMount { container: String, path: PathBuf },
     #[error("the container {0} still writes to the data (stop it)")]
     OtherWriter(String),
     #[error("on the home, {0}")]
@@ -235,6 +243,9 @@ impl Connection {
         for path in &order.inner_paths {
             inner_volumes.push(locate(&context, path).await?);
         }
+
+        let paths: Vec<PathBuf> = volumes.iter().map(|it| it.path.clone()).collect();
+        check_current(&context, &paths).await?;
         let generation_files = generation_files(&context, order).await?;
 
         let (control, content) = start_process(child)?;
@@ -243,7 +254,7 @@ impl Connection {
 
         let connection = Connection {
             id: order.id,
-            paths: volumes.iter().map(|it| it.path.clone()).collect(),
+            paths,
             to_target: to_target.clone(),
             to_process: Mutex::new(to_process),
             is_last_sync_due,
@@ -326,6 +337,8 @@ impl Connection {
     async fn check(&self, request: v1::SyncRequest) -> Result<ToProcess, SourceError> {
         self.is_in_last_sync
             .store(*self.is_last_sync_due.borrow(), Ordering::Relaxed);
+
+        check_current(&self.context, &self.paths).await?;
 
         let time_ms = request.wall_millis;
         if !request.is_final {
@@ -423,6 +436,24 @@ pub(super) async fn locate(
 
     let name = name.clone();
     Ok(SourceVolume { name, path })
+}
+
+/// Fails unless the paths lead to the data in use. A copy of anything else would look up to date.
+pub(super) async fn check_current(context: &Context, paths: &[PathBuf]) -> Result<(), SourceError> {
+    for path in paths {
+        if let Some(mount_point) = context.find_unmounted(path).await {
+            return Err(SourceError::NoDisk(mount_point));
+        }
+    }
+
+    let mounts = Box::pin(context.docker.running_mounts(paths)).await?;
+    match on_host_thread(|| mounts.into_iter().find(RunningMount::is_stale)).await? {
+        Some(stale) => Err(SourceError::StaleMount {
+            container: stale.container,
+            path: stale.source,
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Returns the files in which the commits of the replication are counted. Each shares the fate of

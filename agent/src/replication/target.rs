@@ -48,6 +48,8 @@ enum TargetError {
         .0.display()
     )]
     Unmounted(PathBuf),
+    #[error("the new node has no disk at {} (mount its disk)", .0.display())]
+    NoDisk(PathBuf),
     #[error("{} is {} on the new node (check its disk)", .0.display(), .1)]
     FailedPlace(PathBuf, DiskFailure),
     #[error(
@@ -260,6 +262,7 @@ impl Target {
         self.finish_pending_sync().await?;
 
         self.verify().await?;
+        self.check_mounted(order).await?;
         self.storage.check_places(order).await?;
 
         // The home may have restarted while the link was idle.
@@ -289,6 +292,16 @@ impl Target {
         .await;
 
         self.finish_pending_sync().await
+    }
+
+    /// Fails if data that belongs on a disk would land on the card.
+    async fn check_mounted(&self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        for place in order.volumes.iter().filter_map(|it| it.path_on_node()) {
+            if let Some(mount_point) = self.context.find_unmounted(place.as_ref()).await {
+                return Err(TargetError::NoDisk(mount_point));
+            }
+        }
+        Ok(())
     }
 
     /// A sync without changes does not touch the copy, and would renew the age of one that is gone.
@@ -368,6 +381,8 @@ impl Target {
             return Ok(());
         };
 
+        self.check_mounted(order).await?;
+
         let downloading = download::download(&self.context, &self.storage, order, restore);
         tokio::select! {
             downloaded = Box::pin(downloading) => downloaded,
@@ -383,6 +398,8 @@ impl Target {
         if self.orders.has_changed().unwrap_or(true) {
             return Err(TargetError::Interrupted);
         }
+
+        self.check_mounted(order).await?;
 
         // A restore is for folders that are gone, and an installation that has begun must end.
         let is_from_other_node =
@@ -457,6 +474,7 @@ impl TargetError {
             TargetError::Occupied(_)
                 | TargetError::Missing(_)
                 | TargetError::Unmounted(_)
+                | TargetError::NoDisk(_)
                 | TargetError::FailedPlace(..)
                 | TargetError::FailedDisk(_)
                 | TargetError::NoSpace { .. }

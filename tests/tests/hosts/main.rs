@@ -68,6 +68,7 @@ mod torture_disks;
 mod torture_kills;
 mod traffic;
 mod updates;
+mod usb_disks;
 mod volumes;
 mod why;
 mod workshop;

@@ -27,6 +27,7 @@ mod processes;
 mod pull;
 mod readiness;
 mod removal;
+mod running_mounts;
 mod volume_files;
 
 use crate::engine::{
@@ -53,6 +54,7 @@ pub(crate) use image_digests::DigestError;
 pub(crate) use inventory::FreeSpace;
 use patience::Patience;
 pub(crate) use processes::{Attached, Process};
+pub(crate) use running_mounts::RunningMount;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{path::Path, sync::Arc, sync::OnceLock, time::Duration};

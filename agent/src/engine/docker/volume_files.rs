@@ -157,7 +157,7 @@ impl Docker {
 
     /// For a volume that binds a folder, a container lists only where the engine mounts that.
     /// Returns the folder for each such path.
-    async fn bound_folders(&self) -> EngineResult<BTreeMap<PathBuf, PathBuf>> {
+    pub(super) async fn bound_folders(&self) -> EngineResult<BTreeMap<PathBuf, PathBuf>> {
         // Without the filter, the list would wait for plugins.
         let filters = HashMap::from([("driver", vec!["local"])]);
         let local = ListVolumesOptionsBuilder::new().filters(&filters).build();
@@ -205,7 +205,7 @@ fn running_writer(container: ContainerSummary, node: NodeId) -> RunningWriter {
     }
 }
 
-fn name_of(container: &ContainerSummary) -> &str {
+pub(super) fn name_of(container: &ContainerSummary) -> &str {
     let name = container
         .names
         .iter()

@@ -1,0 +1,77 @@
+//! Neither a task nor a copy takes a folder on the card for the disk that belongs there.
+
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, skep, wait_running};
+use tests::hosts::Lab;
+
+const MOUNT: &str = "cd /var/lib/data; mkdir -p disk usb; mount --bind disk usb";
+const ADD_TO_FSTAB: &str = "echo 'LABEL=data /var/lib/data/usb ext4 nofail' >>/etc/fstab";
+
+fn deploy(lab: &Lab, folder: &str) {
+    let compose = format!(
+        r#"
+services:
+  db: {{image: "box:1", command: [stamps, /data], volumes: ["{folder}:/data"]}}
+"#
+    );
+    lab.host(1).write_file("/root/app.yml", compose.as_bytes());
+    skep(lab, "stack deploy -d -c /root/app.yml app").ok();
+}
+
+fn wait_for_text(lab: &Lab, command: &str, text: &str) {
+    lab.wait_for(text, 2 * WAIT_LIMIT, || {
+        skep(lab, command).stdout.contains(text)
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_task_waits_for_its_disk() {
+    let lab = boot("usb-task", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+
+    host.shell(ADD_TO_FSTAB).ok();
+    deploy(&lab, "/var/lib/data/usb");
+    wait_for_text(&lab, "why app_db", "no disk is mounted");
+    host.shell(MOUNT).ok();
+    wait_running(&lab, host, "app_db", 1);
+
+    // From now on, the node remembers the disk.
+    host.shell("rm /etc/fstab").ok();
+    lab.power_off(1);
+    lab.power_on(1);
+    wait_for_text(&lab, "why app_db", "is its disk mounted?");
+    assert_eq!(containers(host, "app_db"), [""; 0]);
+    assert_eq!(host.shell("ls /var/lib/data/usb").ok(), "");
+
+    host.shell(MOUNT).ok();
+    wait_running(&lab, host, "app_db", 1);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_needs_its_disk_and_the_folder_that_the_task_writes_to() {
+    let lab = boot("usb-standby", 2);
+    form(&lab, 2);
+    let [home, standby] = [1, 2].map(|it| lab.host(it));
+    let status = "status --format json";
+
+    home.shell("cd /var/lib/data; mkdir -p usb/db; touch usb/db/row")
+        .ok();
+    standby.shell(ADD_TO_FSTAB).ok();
+    deploy(&lab, "/var/lib/data/usb/db");
+    skep(
+        &lab,
+        "volume update --default --standby 1 --standby-every 2s",
+    )
+    .ok();
+    wait_for_text(&lab, status, "has no disk at /var/lib/data/usb");
+
+    standby.shell(MOUNT).ok();
+    wait_for_text(&lab, status, r#""Problems":[]"#);
+
+    // The owner copies the data to a disk, and forgets to stop the task.
+    home.shell("cd /var/lib/data; cp -a usb disk").ok();
+    home.shell(MOUNT).ok();
+    wait_for_text(&lab, status, "writes to another folder");
+}
