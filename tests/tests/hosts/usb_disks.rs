@@ -75,3 +75,23 @@ fn a_standby_needs_its_disk_and_the_folder_that_the_task_writes_to() {
     home.shell(MOUNT).ok();
     wait_for_text(&lab, status, "writes to another folder");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_volume_does_not_seem_to_move_with_its_device() {
+    let compose = r#"
+services:
+  db: {image: "box:1", volumes: ["rows:/data"]}
+volumes:
+  rows: {driver_opts: {type: none, o: bind, device: /var/lib/data/usb}}
+"#;
+    let lab = boot("usb-device", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    host.shell(MOUNT).ok();
+    host.docker(&["volume", "create", "app_rows"]).ok();
+
+    host.write_file("/root/app.yml", compose.as_bytes());
+    skep(&lab, "stack deploy -d -c /root/app.yml app").ok();
+    wait_for_text(&lab, "why app_db", "Docker cannot change");
+}

@@ -8,9 +8,11 @@ use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::{NetworkAttachments, OperationResult, Owner};
 use agent_core::container::{ContainerId, OperationFailure};
 use bollard::query_parameters::CreateContainerOptionsBuilder;
-use common::container::ContainerSpec;
+use common::container::{ContainerSpec, MountSource};
 use common::task::assignment::Assignment;
+use common::volume::bound_folder;
 use runtime::threads::run_blocking;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 /// `image` is the name under which the engine has the image.
@@ -26,6 +28,8 @@ pub(super) async fn create(
     if let Some(detail) = convert::unsupported_by(client.client_version(), spec) {
         return Err(OperationFailure::Refused { detail });
     }
+
+    Box::pin(check_bound_folders(docker, spec)).await?;
 
     for folder in convert::folders_to_create(spec) {
         let create_folder = || std::fs::create_dir_all(&folder);
@@ -60,6 +64,27 @@ pub(super) async fn create(
     let created = client.create_container(Some(options.build()), body).await;
     let created = created.map_err(|error| operation_failure(Context::Create, &error))?;
     Ok(ContainerId(created.id))
+}
+
+/// Fails if a volume should bind a folder, but exists with another one. The engine would ignore the
+/// new options, while the managers would take that folder for the place of the data.
+async fn check_bound_folders(docker: &super::Docker, spec: &ContainerSpec) -> OperationResult {
+    for mount in &spec.mounts {
+        if let MountSource::Volume(volume) = &mount.source
+            && let Some(name) = &volume.name
+            && let Some(wanted) = bound_folder(&volume.options)
+            && let Ok(Some(actual)) = docker.volume_path(name).await
+            && actual != Path::new(wanted)
+        {
+            let actual = actual.display();
+            let detail = format!(
+                "volume {name} is in {actual}, and Docker cannot change that to {wanted}: stop the \
+                 stack, copy the files, and give the volume a new name"
+            );
+            return Err(OperationFailure::Refused { detail });
+        }
+    }
+    Ok(())
 }
 
 /// Whether the spec has an empty list of arguments. The engine would then use the image's own
