@@ -131,7 +131,9 @@ impl Life<'_> {
             Step::UseKept(position) => self.type_on_kept("use", self.file.rows, position)?,
             Step::RemoveKept(position) => self.type_on_kept("rm", self.file.rows, position)?,
             Step::BackUp => self.back_up()?,
-            Step::RestoreCluster => anyhow::bail!("only the simulation plays it"),
+            Step::RestoreCluster | Step::TakeOver | Step::RebootAll => {
+                anyhow::bail!("only the simulation plays it")
+            }
             Step::FollowRemedies => self.follow_remedy()?,
 
             Step::ComposeUp(which) => self.compose_up(self.board(which))?,

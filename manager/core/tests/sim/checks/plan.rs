@@ -61,7 +61,7 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Ve
     };
     if known.events_under_way == 0 {
         let tasks = after.tasks().filter(|it| !is_drained_now(it));
-        found.extend(tasks.filter_map(|it| stranded(it, &after)));
+        found.extend(tasks.filter_map(|it| stranded(it, before, &after)));
     }
     found.extend(update::violations(leading, batch, &after));
     found.extend(order::violations(before, batch, &after));
@@ -99,8 +99,9 @@ fn placed<'a>(change: &Change, after: &'a State) -> Option<&'a Task> {
         .filter(|it| it.placement.node().is_some())
 }
 
-/// All tasks must leave a node immediately when it fails alone, is drained, or is removed.
-fn stranded(task: &Task, after: &State) -> Option<Violation> {
+/// All tasks must leave a node immediately when it fails alone, is drained, or is removed. One
+/// that depends on a database follows it in the plan after its failover.
+fn stranded(task: &Task, before: &State, after: &State) -> Option<Violation> {
     let id = task.placement.node().filter(|_| task.is_live())?;
     let service = after.service(task.service)?;
     let why = match after.node(id) {
@@ -112,6 +113,7 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
             if node.status.state.is_down()
                 && failover::wait_on(node, service, task).is_none()
                 && !service.spec.mode.is_per_node()
+                && !depends_on_data_on(task, before, id)
                 && (task.desired < DesiredState::Running
                     || !data::has_home_on(after, task, id)) =>
         {
@@ -128,16 +130,19 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
 
 /// Whether the task would be of no use on another node.
 fn needs_node(task: &Task, state: &State, node: NodeId) -> bool {
-    let has_data_there = |task: &Task| homes::pinning_volume(state, task, node).is_some();
+    task.slot == Slot::Node(node)
+        || data::has_home_on(state, task, node)
+        || depends_on_data_on(task, state, node)
+}
+
+fn depends_on_data_on(task: &Task, state: &State, node: NodeId) -> bool {
     let service = state.service(task.service);
-    let needed_volumes = service
+    service
         .iter()
         .flat_map(|it| &it.spec.depends_on)
         .filter_map(|it| state.service_named(it.service.as_str()))
-        .flat_map(|it| homes::volumes_of_service(state, it));
-    let mut needed_homes = needed_volumes.filter_map(|it| state.home(&it.name));
-
-    task.slot == Slot::Node(node) || has_data_there(task) || needed_homes.any(|it| it == node)
+        .flat_map(|it| homes::volumes_of_service(state, it))
+        .any(|it| state.home(&it.name) == Some(node))
 }
 
 fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {

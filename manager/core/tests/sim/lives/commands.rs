@@ -18,7 +18,7 @@ pub(super) const PLAYED: &str = "stack deploy, stack cancel, stack rollback, sta
     stack start, stack rm, service rollback, service scale, service rm, restart, join, rejoin, \
     node update, node drain, node promote, node demote, node rm, volume create, volume mv, \
     volume failover, volume restore, volume kept use, volume kept rm, volume update, volume rm, \
-    backup run, restore";
+    backup run, restore, takeover, node reboot";
 
 /// Reasons, each with its commands.
 const LEFT_OUT: &[(&str, &str)] = &[
@@ -35,9 +35,8 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "it makes the same changes as a command that is played",
-        "service create, service update, add, volume prune, backup setup, dashboard, takeover",
+        "service create, service update, add, volume prune, backup setup, dashboard",
     ),
-    ("a life shuts its boards down itself", "node reboot"),
     ("each life begins with it", "init, daemon"),
     (
         "it concerns neither a volume, nor a member, nor where a task with data runs",

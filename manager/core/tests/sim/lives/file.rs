@@ -2,7 +2,7 @@
 
 use super::steps::Edit;
 use common::container::{Access, BindMount, ContainerSpec, Mount, MountSource, VolumeMount};
-use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
 use common::volume::standby::{FailoverMode, StandbyPolicy};
 use common::{IdGen, Name};
@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const UPLOADS: &str = "uploads";
+const PAGES: &str = "pages";
 
 /// The Compose file of the stack `shop`, which has a database and a web server.
 #[derive(Debug, Clone)]
@@ -23,6 +24,16 @@ pub(super) struct File {
     pub(super) failover: FailoverMode,
     /// Each deployment changes the web server, so that its migration runs.
     version: u64,
+    web: Web,
+}
+
+/// What ties the web server to the database.
+#[derive(Debug, Clone, Copy)]
+enum Web {
+    Independent,
+    DependsOnDatabase,
+    /// Its volume has the same standby policy, so that the stack is synced to one point.
+    HasOwnVolume,
 }
 
 impl File {
@@ -44,6 +55,11 @@ impl File {
                 FailoverMode::Manual
             },
             version: 0,
+            web: match random.below(4) {
+                0 => Web::DependsOnDatabase,
+                1 => Web::HasOwnVolume,
+                _ => Web::Independent,
+            },
         }
     }
 
@@ -107,16 +123,35 @@ impl File {
 
         let mut web = task("web:1");
         web.container.args = Some(vec![self.version.to_string()]);
-        let web = service("web", web);
+
+        let database = service(self.database, database);
+        let mut depends_on = Vec::new();
+        match self.web {
+            Web::Independent => {}
+            Web::DependsOnDatabase => depends_on.push(Dependency {
+                service: database.name.clone(),
+                condition: DependencyCondition::Started,
+                required: true,
+            }),
+            Web::HasOwnVolume => {
+                web.standby_policies.insert(PAGES.to_owned(), policy);
+                web.container.mounts.push(mount(PAGES, "/pages"));
+            }
+        }
+        let web = ServiceSpec {
+            depends_on,
+            ..service("web", web)
+        };
 
         let mut migrations = BTreeMap::new();
-        if self.has_migration {
+        // A migration would write to the web server's volume beside it.
+        if self.has_migration && !matches!(self.web, Web::HasOwnVolume) {
             migrations.insert(web.name.clone(), vec!["migrate".to_owned()]);
         }
 
         StackSpec {
             name: name(stack),
-            services: vec![service(self.database, database), web],
+            services: vec![database, web],
             migrations,
             configs: Vec::new(),
             networks: Vec::new(),

@@ -11,7 +11,7 @@ use crate::{agent, faults};
 use common::backup::{BackupRepository, BackupSettings, Snapshot};
 use common::cluster::FEATURE_LEVEL;
 use common::cluster::alert::Problem;
-use common::node::{Node, Role};
+use common::node::{DownReason, Node, Role};
 use common::service::Service;
 use common::volume::replication::ReplicationStep;
 use common::volume::standby::FailoverMode;
@@ -19,12 +19,15 @@ use common::volume::writers::{RunningWriter, WritableMount};
 use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, TaskId};
 use manager_core::features::backups as backup_runs;
+use manager_core::features::reboots;
+use manager_core::leader::Disconnect;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
 use manager_core::requests::{recovery, volumes, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
+use manager_core::state::reboots::RebootChange;
 use manager_core::state::volume_groups;
 use manager_core::status;
 use std::collections::BTreeMap;
@@ -35,6 +38,12 @@ const REPORT_SECONDS: u64 = 20;
 /// A node that has failed often gets new tasks only after 300 s.
 const RECOVERY_ROUNDS: u64 = 40;
 const RECOVERY_ROUND_SECONDS: u64 = 15;
+/// A life has no Raft, and asks only while there is a leader.
+const QUORUM: status::Quorum = status::Quorum {
+    reachable: 1,
+    voters: 1,
+    has_leader: true,
+};
 
 impl Life {
     pub(super) fn take(&mut self, step: Step) {
@@ -69,6 +78,8 @@ impl Life {
             }
             Step::RestoreCluster => self.restore_cluster(),
             Step::FollowRemedies => self.follow_remedies(),
+            Step::TakeOver => self.take_over_from(self.node(Which::Home)),
+            Step::RebootAll => self.reboot_all(),
 
             Step::ComposeUp(on) => self.compose_up(self.node(on)),
             Step::EmptyVolume => {
@@ -202,12 +213,7 @@ impl Life {
 
     /// Returns `None` while there is no leader.
     pub(super) fn problems(&self) -> Option<Vec<Problem>> {
-        let quorum = status::Quorum {
-            reachable: 1,
-            voters: 1,
-            has_leader: true,
-        };
-        Some(status::problems(self.view()?, quorum))
+        Some(status::problems(self.view()?, QUORUM))
     }
 
     /// The machine waits for a shorter time than a real one, so that some moves are cut off.
@@ -220,7 +226,18 @@ impl Life {
                 self.run_for(1);
             }
         }
-        faults::shut_down(&mut self.world, node);
+
+        // Like a real daemon, it waits a moment until the leader has recorded the shutdown.
+        let goodbye = Disconnect::Down(DownReason::ShutDown);
+        agent::send_disconnect(&mut self.world, node, goodbye);
+        let deadline = self.world.now + 2_000;
+        while self.world.log.state().is_up(node) && self.world.now < deadline {
+            self.world.run_for(5);
+            if !self.world.violations.is_empty() {
+                return;
+            }
+        }
+        faults::cut_power(&mut self.world, node);
     }
 
     /// The board must run its tasks again by itself, as it would under Docker alone.
@@ -579,6 +596,67 @@ impl Life {
         faults::power_on(&mut self.world);
         self.run_for(REPORT_SECONDS);
         self.check_old_data_is_reported(&before, &saved);
+    }
+
+    /// Does nothing unless the node is one of two managers. No confirmed write is excused: what the
+    /// standby lacks must be in the kept copy.
+    fn take_over_from(&mut self, dead: NodeId) {
+        let managers = Vec::from_iter(self.world.managers.iter().copied());
+        let survivor = match managers[..] {
+            [one, other] | [other, one] if one == dead => other,
+            _ => return,
+        };
+
+        self.heal();
+        faults::lose_machine(&mut self.world, dead);
+        self.run_for(REPORT_SECONDS);
+
+        let state = self.world.log.state();
+        let machine = Node::clone(state.node(survivor).expect("it is a manager"));
+        let mut recovered = recovery::recover(state, machine).expect("it is a member");
+        recovered.note_complete_log(state);
+
+        self.tell(format!("skep takeover    # node{} is unplugged", dead.0));
+        self.world.log.replace(recovered.state);
+        self.follow_membership();
+        self.run_for(REPORT_SECONDS);
+
+        self.run(&format!("volume failover {}", self.file.rows));
+    }
+
+    /// The reboots of a healthy cluster must reach their end.
+    fn reboot_all(&mut self) {
+        self.heal();
+        self.run_for(REPORT_SECONDS);
+
+        let is_healthy = self.problems().is_some_and(|it| it.is_empty());
+        let started = self.view().map(|it| reboots::start(it, QUORUM, &[], None));
+        let (true, Some(Ok(start))) = (is_healthy, started) else {
+            return;
+        };
+        self.tell("skep node reboot --all".to_owned());
+        self.world.request(vec![Change::Reboot(start)]);
+
+        for _ in 0..RECOVERY_ROUNDS * RECOVERY_ROUND_SECONDS {
+            if !self.world.log.state().reboots().is_under_way() {
+                return;
+            }
+
+            self.run_for(1);
+            let Some(step) = self.view().and_then(|it| reboots::next_step(it, QUORUM)) else {
+                continue;
+            };
+            self.world.request(vec![Change::Reboot(step.clone())]);
+
+            if let RebootChange::Next(node) = step {
+                self.shut_down(node);
+                self.run_for(10);
+                faults::power_on(&mut self.world);
+            }
+        }
+
+        let detail = format!("the reboots do not end: {:?}", self.problems());
+        self.world.report_violation(Rule::Replicas, detail);
     }
 
     fn compose_up(&mut self, node: NodeId) {

@@ -4,6 +4,7 @@ use common::IdGen;
 use common::node::Role;
 
 const STEPS: usize = 24;
+const CANCEL: &str = "stack cancel shop";
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
@@ -25,6 +26,9 @@ pub(super) enum Step {
     /// The cluster continues with its state from the last backup.
     RestoreCluster,
     FollowRemedies,
+    /// The home dies, and the other one of two managers continues the cluster and the data.
+    TakeOver,
+    RebootAll,
 
     /// Docker Compose runs the database, while skep does not.
     ComposeUp(Which),
@@ -109,7 +113,13 @@ pub(super) fn generate(seed: u64) -> Vec<Step> {
 
     for _ in 0..STEPS {
         let kind = kinds(random).swap_remove(choose(random, &own_kinds));
-        steps.push(choose(random, &kind));
+        let step = choose(random, &kind);
+
+        // A migration rarely lasts until the next step.
+        if matches!(step, Step::Type(CANCEL, _)) {
+            steps.push(Step::Deploy(Edit::Nothing));
+        }
+        steps.push(step);
 
         let seconds = choose(random, &[1, 2, 5, 10, 20]);
         steps.push(Step::Wait { seconds });
@@ -137,10 +147,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
     vec![
         vec![Step::Deploy(Edit::RenameService)],
         vec![Step::Deploy(Edit::RenameVolume)],
-        vec![
-            Step::Deploy(Edit::ToggleMigration),
-            skep("stack cancel shop"),
-        ],
+        vec![Step::Deploy(Edit::ToggleMigration), skep(CANCEL)],
         vec![Step::Deploy(Edit::ToggleUploads)],
         vec![Step::Deploy(Edit::Standbys(random.below(3) as u32))],
         vec![Step::DeployOtherStack],
@@ -197,7 +204,8 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::NewCard(node)],
         vec![Step::BreakDisk(node, fault)],
         vec![Step::Unplug(node)],
-        vec![Step::ShutDown(node)],
+        vec![Step::ShutDown(node), Step::RebootAll],
+        vec![Step::TakeOver, skep("node promote NODE")],
         [Death::InLongBlackout, Death::ReadOnlyDisk, Death::Shutdown]
             .map(Step::LoseHome)
             .to_vec(),
