@@ -24,6 +24,8 @@ pub(super) struct Ledger {
     pub(super) may_share: bool,
     /// The owner has given a volume up, to which a task that is cut off may still write.
     pub(super) has_forgotten: bool,
+    /// A home has failed whose data had to fail over by itself.
+    pub(super) has_expected_failover: bool,
     /// What has happened, as commands and comments.
     pub(super) story: Vec<String>,
 }

@@ -53,11 +53,13 @@ fn no_life_loses_a_confirmed_write() {
 
     let mut failures = 0;
     let mut reasons = Vec::new();
+    let mut has_expected_failover = false;
     let mut unplayed: Vec<&str> = commands::PLAYED.split(", ").collect();
     for seed in seeds.clone() {
         let _running = crate::Running { seed };
         let steps = steps::generate(seed);
         let life = Life::play(seed, &steps);
+        has_expected_failover |= life.ledger.has_expected_failover;
         reasons.extend(
             life.world
                 .log
@@ -92,6 +94,7 @@ fn no_life_loses_a_confirmed_write() {
     // Lives in which nothing happens would break no rule either.
     if seeds.count() as u64 >= LIVES {
         assert!(unplayed.is_empty(), "no life has {unplayed:?}");
+        assert!(has_expected_failover, "no life expects a failover");
 
         use KeptReason::{Emptied, FailedOver, HomeChanged, Moved, Recovered, Restored};
         for reason in [Moved, FailedOver, Restored, HomeChanged, Emptied, Recovered] {

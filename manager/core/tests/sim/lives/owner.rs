@@ -173,6 +173,7 @@ impl Life {
         let rows = VolumeName::new(self.file.rows);
         let home = self.node(Which::Home);
         let is_promised = self.promises_failover(&rows);
+        self.ledger.has_expected_failover |= is_promised;
 
         match death {
             Death::ReadOnlyDisk => self.break_disk(home, DiskFault::ReadOnly),
@@ -213,7 +214,11 @@ impl Life {
 
     /// Returns `None` while there is no leader.
     pub(super) fn problems(&self) -> Option<Vec<Problem>> {
-        Some(status::problems(self.view()?, QUORUM))
+        let mut problems = status::problems(self.view()?, QUORUM);
+
+        // The simulated clocks are wrong on purpose, so the status would never be quiet.
+        problems.retain(|it| !it.summary.starts_with("the clock of"));
+        Some(problems)
     }
 
     /// The machine waits for a shorter time than a real one, so that some moves are cut off.
