@@ -1,5 +1,8 @@
 //! The status of services and tasks, as shown to users. `manager_core::status` determines it.
 
+pub mod problem;
+pub mod volume;
+
 use crate::formats::text::quoted;
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId, Version};
 use crate::network::Port;
@@ -178,6 +181,11 @@ pub enum RemedyAction {
     ActivateNode { node: String },
     FailOver { volume: String },
     MoveVolume { volume: String, node: String },
+    CancelMove { volume: String },
+    AcceptLoss { volume: String },
+    Rebalance { service: String },
+    PruneImages,
+    BackUp,
     ShowLogs { service: String },
     ShowService { service: String },
     ShowNode { node: String },
@@ -207,6 +215,13 @@ impl RemedyAction {
             Action::ActivateNode { node } => format!("node update --availability active {node}"),
             Action::FailOver { volume } => format!("volume failover {}", quoted(volume)),
             Action::MoveVolume { volume, node } => format!("volume mv {} {node}", quoted(volume)),
+            Action::CancelMove { volume } => format!("volume mv --cancel {}", quoted(volume)),
+            Action::AcceptLoss { volume } => {
+                format!("volume update --accept-loss {}", quoted(volume))
+            }
+            Action::Rebalance { service } => format!("rebalance {service}"),
+            Action::PruneImages => "image prune --all".to_owned(),
+            Action::BackUp => "backup run".to_owned(),
             Action::ShowLogs { service } => format!("service logs --tail 50 {service}"),
             Action::ShowService { service } => format!("why {service}"),
             Action::ShowNode { node } => format!("node inspect --pretty {node}"),

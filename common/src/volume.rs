@@ -15,7 +15,7 @@ pub use paths::{PathState, is_system_path, parent_paths};
 use crate::container::{ContainerSpec, MountSource, VolumeMount};
 use crate::id::{NodeId, Version};
 use crate::name::Name;
-use crate::time::{Stamp, Timestamp};
+use crate::time::{Stamp, Timestamp, WallTime};
 use kept::Kept;
 use serde::{Deserialize, Serialize};
 use standby::StandbyPolicy;
@@ -137,6 +137,20 @@ pub struct Volume {
     pub move_failure: Option<String>,
     /// The log entry with which the data in use has begun a new timeline. See [`kept`].
     pub timeline_start: Version,
+    pub lost_writes: Option<LostWrites>,
+}
+
+/// What a failover has lost that no user was asked about. It stays until a user accepts the loss,
+/// or chooses other data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostWrites {
+    /// The name of the node that has taken the writes.
+    pub former_home: String,
+    /// The last point of the standby. A leader that was elected during the failover may lack it.
+    pub after: Option<WallTime>,
+    pub failed_over_at: WallTime,
+    /// The number of failovers before this one whose loss no user has accepted either.
+    pub earlier_failovers: u32,
 }
 
 /// The settings of a named volume.
@@ -207,6 +221,7 @@ impl Volume {
             holders: BTreeMap::new(),
             standby: None,
             move_failure: None,
+            lost_writes: None,
             timeline_start: Version::default(),
         }
     }

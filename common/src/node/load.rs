@@ -7,6 +7,8 @@ const CLOCK_OFFSET_MILLIS_MAX: u64 = 60_000;
 /// A disk is almost full if both limits are reached.
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 const DISK_FREE_BYTES_MIN: u64 = 10 << 30;
+/// For so long, an agent reports a failure of its proxy.
+pub const PROXY_FAILURES_PERIOD: Duration = Duration::from_secs(600);
 
 string_enum! {
     /// The periods for which agents keep the load in memory.
@@ -76,6 +78,8 @@ pub struct NodeLoad {
     pub is_under_voltage: bool,
     /// A negative number means that the node's certificate has expired.
     pub certificate_seconds_left: i64,
+    /// How often the proxy has crashed or failed to start within [`PROXY_FAILURES_PERIOD`].
+    pub proxy_failures: u32,
 }
 
 /// What the agent samples every second, because the task's service is scaled by it.

@@ -1,26 +1,44 @@
 //! Problems, the receivers of alerts, and the dashboard.
 
-use super::field::enums;
-use crate::v1;
-use common::cluster::alert::{Problem, ReceiverKind};
+use super::field::{enums, oneof_messages, oneofs, same_messages};
+use crate::v1::{self, Empty, subject};
+use common::cluster::alert::ReceiverKind;
+use common::status::problem::{
+    ClusterStatus, HealthCount, Problem, ProblemId, ProblemKind, Severity, Subject,
+};
 use std::fmt;
 
 enums! {
     "receiver.kind": v1::ReceiverKind = ReceiverKind { Ntfy Webhook Gotify Email Heartbeat }
+    "problem.severity": v1::Severity = Severity { Progress Warning Critical }
+    "problem.kind": v1::ProblemKind = ProblemKind {
+        Quorum OldState FailoverDelayed FailoverPossible DataMissing DataLost WritesLost OldData
+        SecondWriter NodeCloned NodeDown Firewall CrashLoop UpdateFailed JobFailed ReplicasMissing
+        Stalled Address Proxy Domain Standby Backup Overdue Progressing Unbalanced NoRoom Overloaded
+        DiskFull TooHot UnderVoltage Certificate NodeWarning Versions
+    }
 }
 
-impl From<Problem> for v1::Problem {
-    fn from(problem: Problem) -> v1::Problem {
-        v1::Problem {
-            kind: problem.kind.to_string(),
-            text: problem.text(),
-            summary: problem.summary,
-            reason: problem.reason.unwrap_or_default(),
-            subject: problem.subject,
-            command: problem.command,
-            is_of_service: problem.kind.is_of_service(),
-            is_of_volume: problem.kind.is_of_volume(),
-        }
+same_messages! {
+    "status": ClusterStatus;
+    "status.count": HealthCount;
+    "problem": Problem;
+    "problem.caused_by": ProblemId;
+}
+
+oneof_messages! {
+    "problem.subject": v1::Subject = Subject;
+}
+
+oneofs! {
+    subject::Of = Subject {
+        [Cluster(Empty {})] = [Cluster];
+        [Node(node)] = [Node(node)] node;
+        [Service(service)] = [Service(service)] service;
+        [Volume(volume)] = [Volume(volume)] volume;
+        [Domain(domain)] = [Domain(domain)] domain;
+        [Address(address)] = [Address(address)] address;
+        [Backup(part)] = [Backup(part)] part;
     }
 }
 

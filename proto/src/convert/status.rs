@@ -54,6 +54,11 @@ oneofs! {
         [ActivateNode(node)] = [ActivateNode { node }] node;
         [FailOver(volume)] = [FailOver { volume }] volume;
         [MoveVolume(MoveVolume { volume, node })] = [MoveVolume { volume, node }] volume node;
+        [CancelMove(volume)] = [CancelMove { volume }] volume;
+        [AcceptLoss(volume)] = [AcceptLoss { volume }] volume;
+        [Rebalance(service)] = [Rebalance { service }] service;
+        [PruneImages(Empty {})] = [PruneImages];
+        [BackUp(Empty {})] = [BackUp];
         [ShowLogs(service)] = [ShowLogs { service }] service;
         [ShowService(service)] = [ShowService { service }] service;
         [ShowNode(node)] = [ShowNode { node }] node;

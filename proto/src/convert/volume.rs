@@ -1,19 +1,49 @@
-//! What nodes report about the paths of bind mounts and devices, and who writes to them.
+//! The views of volumes, what nodes report about their paths, and who writes to them.
 
 use super::Malformed;
-use super::field::{Field, enums, same_messages};
-use crate::v1;
+use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
+use crate::v1::{self, Empty, volume_action};
+use common::status::volume::{
+    CopyHealth, CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView,
+    NodePresence, VolumeAction, VolumeView,
+};
 use common::volume::PathState;
+use common::volume::kept::KeptReason;
 use common::volume::writers::{RunningWriter, WritableMount};
 use std::collections::BTreeMap;
 
 same_messages! {
+    "volume": VolumeView;
+    "holder": HolderView;
+    "copy": CopyView;
+    "kept_copy": KeptCopyView;
     "writers": RunningWriter;
     "writers.mounts": WritableMount;
 }
 
 enums! {
     "paths": v1::PathState = PathState { Missing Empty Content }
+    "presence": v1::NodePresence = NodePresence { Up Down Removed }
+    "holder.role": v1::HolderRole = HolderRole { Home KeptCopy Other }
+    "holder.state": v1::HolderState = HolderState { Present Leaving Lost }
+    "copy.state": v1::CopyState = CopyState { Standby Moving FailingOver Restoring }
+    "copy.health": v1::CopyHealth = CopyHealth { Ready InProgress Failing }
+    "kept_copy.reason": v1::KeptReason = KeptReason {
+        Moved Regrouped Interrupted FailedOver Missing Restored HomeChanged Emptied WentBack Found
+        Recovered MoveForgotten
+    }
+}
+
+oneof_messages! {
+    "volume.action": v1::VolumeAction = VolumeAction;
+}
+
+oneofs! {
+    volume_action::Of = VolumeAction {
+        [MoveTo(nodes)] = [Move { nodes }] nodes;
+        [CancelMove(Empty {})] = [CancelMove];
+        [FailOver(Empty {})] = [FailOver];
+    }
 }
 
 impl TryFrom<v1::PathStates> for BTreeMap<String, PathState> {

@@ -1,0 +1,156 @@
+//! Volumes and their copies, as shown to users. `manager_core::status` determines them.
+
+use crate::volume::VolumeName;
+use crate::volume::kept::KeptReason;
+use crate::volume::replication::PointTime;
+use crate::{NodeId, ReplicationId, Stamp, WallTime};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A named volume, a bind mount or a device.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct VolumeView {
+    pub name: String,
+    pub driver: Option<String>,
+    pub options: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    pub created: Stamp,
+    /// The home comes first.
+    pub holders: Vec<HolderView>,
+    /// The names of the services that mount it.
+    pub services: Vec<String>,
+    /// How it got its home, in words that follow the name of the home. It is empty without a home.
+    pub home_reason: String,
+    /// The policy for standbys, and where it is set. It is empty if there is none.
+    pub standby_policy: String,
+    /// The other volumes that are copied and moved with this one.
+    pub group: Vec<String>,
+    pub copies: Vec<CopyView>,
+    /// Why the last move, failover or restore was aborted. It is empty if it was not.
+    pub move_failure: String,
+    pub last_backup: Option<PointTime>,
+    /// The size of the whole group. Only a copy or a backup measures it.
+    pub size_bytes: Option<u64>,
+    pub kept_copies: Vec<KeptCopyView>,
+    pub action: Option<VolumeAction>,
+}
+
+/// The change of a volume's home that makes sense now, and that the managers accept.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VolumeAction {
+    /// It can move to each of the nodes with these names.
+    Move {
+        nodes: Vec<String>,
+    },
+    CancelMove,
+    FailOver,
+}
+
+/// A node that has data in the volume's own place.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HolderView {
+    pub node: NodeId,
+    pub node_name: String,
+    pub presence: NodePresence,
+    pub since: Stamp,
+    pub role: HolderRole,
+    pub state: HolderState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodePresence {
+    Up,
+    Down,
+    Removed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HolderRole {
+    Home,
+    KeptCopy,
+    /// The node has data of its own under the same name.
+    Other,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HolderState {
+    Present,
+    /// The node has yet to remove the volume.
+    Leaving,
+    /// The node is connected, but no longer has the volume.
+    Lost,
+}
+
+/// A standby, or the copy that is becoming the home.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyView {
+    pub node: NodeId,
+    pub node_name: String,
+    pub node_down: bool,
+    pub state: CopyState,
+    pub health: CopyHealth,
+    /// The copy has all that was written before this time. An incomplete copy has no point.
+    pub point: Option<PointTime>,
+    /// The size of the whole group.
+    pub size_bytes: Option<u64>,
+    /// The longest time for which the last sync has frozen the writers.
+    pub pause: Duration,
+    /// What it does or waits for, or why it fails. It is empty for a standby that works.
+    pub activity: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CopyState {
+    Standby,
+    Moving,
+    FailingOver,
+    Restoring,
+}
+
+/// The verdict on a copy, the best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CopyHealth {
+    /// It is a complete and recent standby.
+    Ready,
+    InProgress,
+    /// It is down, too old, or gets no further.
+    Failing,
+}
+
+/// Data that is neither in use nor a standby.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeptCopyView {
+    pub id: ReplicationId,
+    pub volumes: BTreeSet<VolumeName>,
+    pub node_name: String,
+    pub presence: NodePresence,
+    /// The copy has no write from after this time.
+    pub time: WallTime,
+    pub size_bytes: Option<u64>,
+    pub reason: KeptReason,
+    /// It is `None` if the copy stays until a user removes it.
+    pub expires_in: Option<Duration>,
+}
+
+impl VolumeView {
+    pub fn home(&self) -> Option<&HolderView> {
+        self.holders.iter().find(|it| it.is_home())
+    }
+
+    /// Whether it has a home, and that is down or removed.
+    pub fn is_home_down(&self) -> bool {
+        self.home().is_some_and(|it| !it.presence.is_up())
+    }
+}
+
+impl HolderView {
+    pub fn is_home(&self) -> bool {
+        self.role == HolderRole::Home
+    }
+}
+
+impl NodePresence {
+    pub fn is_up(self) -> bool {
+        self == NodePresence::Up
+    }
+}
