@@ -11,16 +11,18 @@ use crate::engine::host;
 use agent_core::container::ContainerId;
 use agent_core::usage::{History, Sample};
 use cgroup::Cgroup;
-use common::node::load::{NodeLoad, ScalingMetrics};
+use common::node::load::{NodeLoad, PROXY_FAILURES_PERIOD, ScalingMetrics};
 use common::task::assignment::Assignment;
 use common::{ServiceId, TaskId};
 use proto::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 const CPU_SAMPLE_MIN: Duration = Duration::from_millis(500);
+const PROXY_FAILURES_MAX: usize = 100;
 
 /// What the sampler has found, and the proxy has reported. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -32,6 +34,8 @@ struct Sampled {
     history: History,
     node: NodeLoad,
     traffic: traffic::RecordedTraffic,
+    /// When the proxy has crashed or failed to start, the oldest first.
+    proxy_failures: VecDeque<Instant>,
 }
 
 #[derive(Debug)]
@@ -73,6 +77,24 @@ impl RunningTask {
 }
 
 impl Usage {
+    pub(crate) fn add_proxy_failure(&self) {
+        self.0.send_modify(|sampled| {
+            if sampled.proxy_failures.len() == PROXY_FAILURES_MAX {
+                sampled.proxy_failures.pop_front();
+            }
+            sampled.proxy_failures.push_back(Instant::now());
+        });
+    }
+
+    fn recent_proxy_failures(&self) -> u32 {
+        let sampled = self.0.borrow();
+        let recent = sampled
+            .proxy_failures
+            .iter()
+            .filter(|it| it.elapsed() < PROXY_FAILURES_PERIOD);
+        recent.count() as u32
+    }
+
     fn tasks(&self) -> Vec<Arc<RunningTask>> {
         self.0.borrow().tasks.values().cloned().collect()
     }

@@ -138,6 +138,7 @@ impl Supervisor {
 
                     if let Err(error) = self.send_tables(link, ports).await {
                         tracing::warn!(%error, "the proxy has ended; starting it again");
+                        self.usage.add_proxy_failure();
                         tokio::time::sleep(RESTART_AFTER).await;
                     }
                 }
@@ -145,6 +146,11 @@ impl Supervisor {
                     if self.last_error != error.to_string() {
                         tracing::warn!(%error, "cannot start the proxy, so this node serves no domain");
                         self.last_error = error.to_string();
+                    }
+
+                    // A port that another program uses is a problem of its own.
+                    if self.foreign_ports.borrow().is_empty() {
+                        self.usage.add_proxy_failure();
                     }
                     tokio::time::sleep(RETRY_AFTER).await;
                 }

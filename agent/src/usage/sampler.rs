@@ -196,6 +196,7 @@ impl Sampler {
             temperature_celsius: machine::temperature_celsius(classes),
             is_under_voltage: std::mem::take(&mut self.was_under_voltage),
             certificate_seconds_left: (end.cast_signed() - now.cast_signed()) / 1000,
+            proxy_failures: self.usage.recent_proxy_failures(),
         }
     }
 }
