@@ -28,7 +28,7 @@ use crate::leader::liveness::Liveness;
 use crate::planner::draft::{Draft, ObservationResult};
 use crate::planner::pending_reason::PendingReason;
 use crate::planner::replications::shutdown;
-use crate::planner::reported_state::{ReportedState, SessionRefusal};
+use crate::planner::reported_state::{AddressProbe, ReportedState, SessionRefusal};
 use crate::planner::{CREATED_PER_PLAN_MAX, Planner, eviction};
 use crate::state::State;
 use crate::state::change::{Atomicity, Batch};
@@ -51,7 +51,7 @@ use pending_reports::PendingReports;
 use proposal::ProposalState;
 use sessions::Sessions;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,6 +172,10 @@ pub enum Input {
         at: Timestamp,
     },
     UplinkChecked(Uplink),
+    /// The leader has tried to connect to each floating address that has a holder.
+    AddressesProbed {
+        undelivered: BTreeSet<Ipv4Addr>,
+    },
 }
 
 /// An effect that the caller must carry out.
@@ -355,6 +359,12 @@ impl Leader {
                     self.loads_reported(node, load, tasks, now);
                 }
             }
+            Input::AddressesProbed { undelivered } => {
+                self.reported.address_probe = AddressProbe {
+                    at: now.at,
+                    undelivered,
+                };
+            }
             Input::Traffic { session, report } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.traffic_reported(node, &report, now);
@@ -402,6 +412,7 @@ impl Leader {
     ) {
         if let Some(load) = load {
             self.reported.set_node_load(node, load);
+            self.reported.node_loads_at.insert(node, now.at);
         }
 
         for (id, load) in tasks {

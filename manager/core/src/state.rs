@@ -19,6 +19,7 @@ pub mod homes;
 pub mod image_updates;
 pub mod kept_copies;
 pub mod lookup;
+mod lost_writes;
 mod milestones;
 pub mod networks;
 mod node_tasks;

@@ -41,6 +41,8 @@ pub(crate) enum Decision {
         reason: String,
         until: Option<Timestamp>,
     },
+    /// The step fails for this reason. It is not aborted, because nothing else would help.
+    Failing(String),
     Continue(ReplicationStep),
     /// This other standby gets a new order, which makes it sync at once.
     Sync {
@@ -266,6 +268,7 @@ fn carry_out(
 
     let change = match decision {
         Decision::Wait { until, .. } => return until,
+        Decision::Failing(_) => return None,
         Decision::Continue(step) => ReplicationChange::SetStep { id, base, step },
         Decision::Sync { standby, base } => ReplicationChange::SetStep {
             id: standby,
@@ -282,6 +285,7 @@ fn carry_out(
                 base,
                 installation,
                 left_behind: left_behind(draft, replication),
+                point: draft.reported.last_replication_point(id),
             }
         }
         Decision::Abort(reason) => ReplicationChange::Abort { id, base, reason },

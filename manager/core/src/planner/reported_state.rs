@@ -21,7 +21,7 @@ use common::volume::writers::RunningWriter;
 use common::volume::{PathState, VolumeKind, VolumeName};
 use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -41,10 +41,13 @@ pub struct ReportedState {
     /// Nodes with an up-to-date session.
     up_to_date: BTreeSet<NodeId>,
     /// When this manager became the leader.
-    pub(super) leader_since: Timestamp,
+    pub(crate) leader_since: Timestamp,
     /// When this leader last granted a node a lease.
     leases: BTreeMap<NodeId, Timestamp>,
     node_loads: BTreeMap<NodeId, NodeLoad>,
+    /// When each of these loads has arrived.
+    pub(crate) node_loads_at: BTreeMap<NodeId, Timestamp>,
+    pub address_probe: AddressProbe,
     /// Only nodes whose firewall has problems are listed.
     firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     /// The containers with data that are not tasks.
@@ -69,6 +72,14 @@ pub enum SessionRefusal {
     Clone(IpAddr),
     /// The node has seen changes that the leader lacks.
     NewerHistory,
+}
+
+/// The leader's last attempt to connect to the floating addresses.
+#[derive(Debug, Clone, Default)]
+pub struct AddressProbe {
+    pub at: Timestamp,
+    /// These had a holder, but did not answer.
+    pub undelivered: BTreeSet<Ipv4Addr>,
 }
 
 /// The last two loads of an autoscaled task.
@@ -458,6 +469,7 @@ impl ReportedState {
         self.forget_home(node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);
+        self.node_loads_at.remove(&node);
         self.overloads.remove(&node);
         self.firewall_problems.remove(&node);
     }

@@ -200,6 +200,19 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
     })
 }
 
+/// Ends the report of what the failovers of the volume's group have lost. It changes no data.
+pub fn accept_lost_writes(state: &State, given: &str) -> Answer<Vec<Change>> {
+    let mut volumes = find_group(state, given)?.volumes;
+    volumes.retain(|name| {
+        state
+            .volume(name)
+            .is_some_and(|it| it.lost_writes.is_some())
+    });
+
+    let changes = volumes.into_iter().map(ReplicationChange::AcceptLostWrites);
+    Ok(changes.map(Change::Replication).collect())
+}
+
 /// Lets the standbys take over from a node that rejoins, unless that turns out to have its data.
 ///
 /// The failovers begin before the node connects. So no task starts with an empty directory, and no
@@ -305,7 +318,7 @@ pub(super) fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()>
     ))
 }
 
-fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
+pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
     check_not_moving(state, group)?;
 
     let name = group.name();
@@ -331,7 +344,7 @@ fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
     Ok(())
 }
 
-fn check_target(draft: &Draft<'_>, group: &VolumeGroup, node: NodeId) -> Answer<()> {
+pub(crate) fn check_target(draft: &Draft<'_>, group: &VolumeGroup, node: NodeId) -> Answer<()> {
     let node_name = node_name(draft.state, node);
 
     if let Err(cause) = target::check_can_run(draft, group, node)

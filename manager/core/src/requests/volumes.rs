@@ -11,6 +11,7 @@ use crate::state::replications::ReplicationChange;
 use common::NodeId;
 use common::container::VolumeMount;
 use common::service::Service;
+use common::volume::kept::Kept;
 use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::{Home, HomeReason, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeSet;
@@ -258,13 +259,7 @@ fn check_home_is_up(state: &State, volume: &Volume) -> Answer<()> {
 /// copy would silently replace the data that a user gives up.
 fn check_no_copy_in_place(state: &State, volume: &Volume) -> Answer<()> {
     let name = &volume.name;
-    let mut reachable = volume
-        .holders
-        .keys()
-        .filter(|it| state.is_up(**it) && state.is_unused_beside_home(volume, **it));
-    let Some((node, kept)) =
-        reachable.find_map(|it| Some((*it, state.kept_in_place(volume, *it)?)))
-    else {
+    let Some((node, kept)) = copy_in_place(state, volume) else {
         return Ok(());
     };
 
@@ -279,6 +274,15 @@ fn check_no_copy_in_place(state: &State, volume: &Volume) -> Answer<()> {
          remove that copy with `skep volume kept rm {id}`",
         kept.reason
     ))
+}
+
+/// Returns a kept copy with which tasks would start if the volume had no home, and its node.
+pub(crate) fn copy_in_place(state: &State, volume: &Volume) -> Option<(NodeId, Kept)> {
+    let mut reachable = volume
+        .holders
+        .keys()
+        .filter(|it| state.is_up(**it) && state.is_unused_beside_home(volume, **it));
+    reachable.find_map(|it| Some((*it, state.kept_in_place(volume, *it)?)))
 }
 
 /// The relative paths of a service that was deployed on `node`.

@@ -3,11 +3,12 @@
 
 use super::State;
 use super::outcome::{Conflict, Event, Outcome};
-use common::cluster::alert::{AlertStatus, Notification, ProblemKind, Receiver, ReceiverKind};
+use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
 use common::service::Service;
+use common::status::problem::ProblemKind;
 use common::{Name, Stamp};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The number of notifications that can wait. An unreachable receiver loses the oldest ones.
@@ -19,11 +20,18 @@ pub type Cause = (ProblemKind, String);
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Alerts {
     pub receivers: BTreeMap<Name, Receiver>,
-    /// The alerts that are firing, with the text of their notification.
-    pub firing: BTreeMap<Cause, String>,
+    pub firing: BTreeMap<Cause, FiringAlert>,
     /// The notifications that a receiver has not accepted yet, oldest first.
     pub outbox: VecDeque<Notification>,
     last_number: u64,
+}
+
+/// What the receivers have got about a cause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FiringAlert {
+    pub summary: String,
+    /// The problems that the notification has named as effects. They need no alerts of their own.
+    pub effects: BTreeSet<Cause>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +43,8 @@ pub enum AlertChange {
     },
     Fire {
         cause: Cause,
+        alert: FiringAlert,
+        /// The summaries of the cause and of its effects.
         text: String,
         command: String,
     },
@@ -75,9 +85,10 @@ impl State {
             },
             AlertChange::Fire {
                 cause,
+                alert,
                 text,
                 command,
-            } => alerts.fire(cause, text, command, now)?,
+            } => alerts.fire(cause, alert, text, command, now)?,
             AlertChange::Resolve { cause } => alerts.resolve(cause, now)?,
             AlertChange::Delivered { number, receiver } => {
                 alerts.acknowledge(receiver, |it| it.number == *number);
@@ -148,6 +159,7 @@ impl Alerts {
     fn fire(
         &mut self,
         cause: &Cause,
+        alert: &FiringAlert,
         text: &str,
         command: &str,
         now: Stamp,
@@ -155,7 +167,7 @@ impl Alerts {
         if self.firing.contains_key(cause) {
             return Err(Conflict::Outdated);
         }
-        self.firing.insert(cause.clone(), text.to_owned());
+        self.firing.insert(cause.clone(), alert.clone());
 
         let (kind, subject) = cause;
         let message = Message {
@@ -170,14 +182,14 @@ impl Alerts {
     }
 
     fn resolve(&mut self, cause: &Cause, now: Stamp) -> Result<(), Conflict> {
-        let text = self.firing.remove(cause).ok_or(Conflict::Outdated)?;
+        let alert = self.firing.remove(cause).ok_or(Conflict::Outdated)?;
 
         let (kind, subject) = cause;
         let text = if *kind == ProblemKind::NodeDown {
             // The first message has said for how long, which is outdated.
             format!("node {subject} is no longer down")
         } else {
-            format!("this is over: {text}")
+            format!("this is over: {}", alert.summary)
         };
 
         let message = Message {

@@ -465,6 +465,9 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
         ReplicationChange::Abort { id, reason, .. } => {
             event("abort", &state.replication(*id)?.volumes).with(reason)
         }
+        ReplicationChange::AcceptLostWrites(volume) => {
+            entry(ObjectKind::Volume, "accept", volume).with("the writes that a failover has lost")
+        }
         ReplicationChange::SetVolumePolicy { volume, policy } => {
             entry(ObjectKind::Volume, "update", volume).with(describe(policy))
         }

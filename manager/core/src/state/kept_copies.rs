@@ -235,6 +235,10 @@ impl State {
     pub(super) fn replace_data(&mut self, name: &VolumeName, reason: KeptReason) {
         self.start_timeline(name);
         self.keep_standbys(name, reason);
+
+        if let Some(volume) = self.volume_mut(name) {
+            volume.lost_writes = None;
+        }
     }
 
     /// Call this when the home may have started from an image that is older than the last move.
@@ -250,6 +254,18 @@ impl State {
             .max_by_key(|it| it.version);
         if let Some(kept) = last.filter(|it| it.reason == KeptReason::Moved) {
             kept.reason = KeptReason::MoveForgotten;
+        }
+    }
+
+    /// Call this when a standby has replaced a home without data, as with a new card. Such a home
+    /// has forgotten its move too, but had no older data that the standby could have followed.
+    pub(super) fn end_doubt_about_move(&mut self, name: &VolumeName) {
+        let doubts = self.copies_in_doubt(name);
+        if doubts
+            .iter()
+            .all(|it| it.kept.reason == KeptReason::MoveForgotten)
+        {
+            self.end_doubt(name);
         }
     }
 

@@ -18,7 +18,7 @@ use common::volume::replication::{
 };
 use common::volume::standby::StandbyPolicy;
 use common::volume::{Home, HomeReason, VolumeHolderPhase, VolumeName};
-use common::{NodeId, ReplicationId, Version};
+use common::{NodeId, ReplicationId, Version, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,7 +89,11 @@ pub enum ReplicationChange {
         base: Version,
         installation: Installation,
         left_behind: LeftBehind,
+        /// The copy had all that was written before this time.
+        point: Option<WallTime>,
     },
+    /// A user accepts what the failovers of the volume have lost.
+    AcceptLostWrites(VolumeName),
     /// Ends a move or failover. The volumes keep their home.
     Abort {
         id: ReplicationId,
@@ -366,9 +370,15 @@ impl State {
                 base,
                 installation,
                 left_behind,
+                point,
             } => {
-                self.complete(self.replication_at(*id, *base)?, installation, *left_behind)?;
+                let replication = self.replication_at(*id, *base)?;
+                let lost_writes = self.lost_writes_after(&replication, *point);
+
+                self.complete(replication, installation, *left_behind)?;
+                self.record_lost_writes(lost_writes);
             }
+            ReplicationChange::AcceptLostWrites(volume) => self.accept_lost_writes(volume),
             ReplicationChange::Abort { id, base, reason } => {
                 self.abort(self.replication_at(*id, *base)?, reason)?;
             }
@@ -638,6 +648,10 @@ impl State {
                     ..self.kept_of_home(main_volume, reason_at_home, former)
                 };
                 self.set_kept_in_place(name, former, Some(kept));
+            }
+
+            if home_reason == HomeReason::Failover && left_behind == LeftBehind::Nothing {
+                self.end_doubt_about_move(name);
             }
 
             self.set_kept_in_place(name, replication.target, None);

@@ -337,13 +337,15 @@ fn while_promoting(
         Some(failure) if failure.attempts >= PROMOTION_ATTEMPTS && has_next_standby => {
             Decision::Abort(failure.text.clone())
         }
-        _ if !is_target_up => Decision::wait(format!("waiting for {target}, which is down")),
+        _ if !is_target_up => Decision::Failing(format!("waiting for {target}, which is down")),
         Some(failure)
             if failure.is_target_unsuitable && replication.restore.is_none() && !is_automatic =>
         {
             Decision::Abort(failure.text.clone())
         }
-        Some(failure) => Decision::wait(format!("trying again after a failure: {}", failure.text)),
+        Some(failure) => {
+            Decision::Failing(format!("trying again after a failure: {}", failure.text))
+        }
         None if replication.restore.is_some() => Decision::wait("restoring the snapshot"),
         None => Decision::wait("putting the volumes in their places"),
     }

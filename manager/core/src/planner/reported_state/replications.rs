@@ -51,6 +51,8 @@ impl Point {
 pub(super) struct Received {
     report: ReplicationReport,
     point: Option<Point>,
+    /// The time of the last point. It stays when an installation has used the copy up.
+    last_point: Option<WallTime>,
     /// When the copy has last advanced.
     progress_at: Timestamp,
 }
@@ -110,6 +112,9 @@ impl ReportedState {
             let received = Received {
                 report,
                 point,
+                last_point: point
+                    .map(|it| it.wall)
+                    .or(previous.and_then(|it| it.last_point)),
                 progress_at,
             };
             self.replications.insert(id, received);
@@ -138,6 +143,10 @@ impl ReportedState {
     /// The copy has all that was written before this time.
     pub(crate) fn replication_point(&self, id: ReplicationId) -> Option<Point> {
         self.replications.get(&id)?.point
+    }
+
+    pub(crate) fn last_replication_point(&self, id: ReplicationId) -> Option<WallTime> {
+        self.replications.get(&id)?.last_point
     }
 
     pub(crate) fn replication_progress_at(&self, id: ReplicationId) -> Timestamp {
