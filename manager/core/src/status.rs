@@ -2,14 +2,18 @@
 //! codes all depend on these functions.
 
 mod backups;
+mod causes;
+mod data;
 pub mod deployment;
 mod diagnosis;
 mod domains;
 mod drain;
+mod expectations;
 mod failover;
 mod floating_addresses;
 mod kept_copies;
 mod node;
+mod operations;
 mod problems;
 mod rebalancing;
 pub mod reboots;
@@ -17,6 +21,7 @@ mod replications;
 mod service;
 mod stall_reason;
 mod task;
+mod volume_views;
 mod volumes;
 mod writers;
 
@@ -24,14 +29,15 @@ pub use diagnosis::diagnose;
 pub use domains::{DomainView, domains};
 pub use drain::drain;
 pub use floating_addresses::{AddressView, addresses};
-pub use kept_copies::{KeptCopyView, kept_copies};
+pub use kept_copies::kept_copies;
 pub use node::{NodeView, node};
-pub use problems::{Quorum, problems};
+pub use problems::{Quorum, cluster, problems};
 pub use rebalancing::{MoveView, current_move, planned_moves};
-pub use replications::{CopyView, Protection, protections, unprotected_volumes};
+pub use replications::{Protection, protections};
 pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;
 pub use task::task;
+pub use volume_views::volume_views;
 pub use volumes::volume_locations;
 
 use crate::planner::draft::Draft;

@@ -1,8 +1,9 @@
 //! What needs attention about the backups.
 
-use super::ClusterView;
+use super::{ClusterView, causes};
 use crate::state::backups::BackupPart;
-use common::cluster::alert::{Problem, ProblemKind};
+use common::status::RemedyAction;
+use common::status::problem::{Problem, ProblemKind, Subject};
 
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let backups = view.state.backups();
@@ -16,7 +17,20 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         }
 
         let summary = failure.summary(part);
-        problems.push(problem(part, summary, Some(failure.text.clone())));
+        let mut failed = problem(part, summary).because(failure.text.clone());
+
+        if let BackupPart::Volumes(volume) = part {
+            failed.caused_by = view
+                .state
+                .home(volume)
+                .and_then(|it| causes::node_down(view.state, it));
+        }
+        if failed.caused_by.is_none() && backups.pending.is_empty() {
+            failed
+                .remedies
+                .push(RemedyAction::BackUp.remedy("back up now"));
+        }
+        problems.push(failed);
     }
 
     if let Some(part) = backups.current_part()
@@ -25,23 +39,16 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     {
         let activity = part.activity();
         let summary = format!("a backup is due, but the previous one is still {activity}");
-        problems.push(problem(part, summary, None));
+        problems.push(problem(part, summary));
     }
     problems
 }
 
-fn problem(part: &BackupPart, summary: String, reason: Option<String>) -> Problem {
+fn problem(part: &BackupPart, summary: String) -> Problem {
     let subject = match part {
-        BackupPart::Volumes(volume) => volume.to_string(),
-        BackupPart::State => "cluster state".to_owned(),
-        BackupPart::Cleanup => "expired snapshots".to_owned(),
+        BackupPart::Volumes(volume) => Subject::Volume(volume.clone()),
+        BackupPart::State => Subject::Backup("cluster state".to_owned()),
+        BackupPart::Cleanup => Subject::Backup("expired snapshots".to_owned()),
     };
-
-    Problem {
-        kind: ProblemKind::Backup,
-        subject,
-        summary,
-        reason,
-        command: "skep backup ls".to_owned(),
-    }
+    Problem::new(ProblemKind::Backup, subject, summary, "skep backup ls")
 }

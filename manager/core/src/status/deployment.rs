@@ -1,14 +1,15 @@
 //! How far the deployment of a stack is, for the clients that watch it and for `skep status`.
 
+use super::operations::{Operation, progress_of_service};
 use super::{ClusterView, Goal, combined};
 use crate::requests::stacks;
 use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
 use crate::state::lookup::{self, NotFound};
 use common::Name;
-use common::cluster::alert::{Problem, ProblemKind};
 use common::service::{Service, ServicePhase};
 use common::stack::ServiceRevision;
 use common::status::Progress;
+use common::status::problem::{Problem, ProblemKind, Subject};
 
 /// The step of a deployment that a client waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,13 +128,11 @@ pub(super) fn problem(
     stack: &Name,
     deployment: &Deployment,
 ) -> Option<Problem> {
-    let job = &view.state.jobs_of(deployment).first()?.spec.name;
-    let failure = |summary, reason| Problem {
-        kind: ProblemKind::JobFailed,
-        subject: job.to_string(),
-        summary,
-        reason: Some(reason),
-        command: format!("skep stack watch {stack}"),
+    let jobs = view.state.jobs_of(deployment);
+    let subject = Subject::Service(jobs.first()?.spec.name.clone());
+    let command = format!("skep stack watch {stack}");
+    let failure = |summary: String, reason: String| {
+        Problem::new(ProblemKind::JobFailed, subject.clone(), summary, &command).because(reason)
     };
 
     match &deployment.step {
@@ -142,10 +141,14 @@ pub(super) fn problem(
                 return None;
             };
             let summary = format!("the deployment of stack {stack} waits for its migration");
-            Some(Problem {
-                kind: ProblemKind::Progressing,
-                ..failure(summary, reason)
-            })
+            let operation = Operation {
+                subject,
+                summary,
+                activity: Some(reason),
+                command,
+                progress_at: jobs.iter().map(|it| progress_of_service(view, it)).max()?,
+            };
+            Some(operation.judge(view))
         }
         DeploymentStep::Stopped(reason) => {
             let summary = match reason {

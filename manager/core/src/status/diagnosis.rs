@@ -5,6 +5,8 @@
 
 mod remedies;
 
+pub(super) use remedies::replace_data;
+
 use super::ClusterView;
 use super::problems::recent_rollback;
 use super::service::{Goal, paused_update, shown_tasks};
@@ -373,6 +375,10 @@ fn describe_refusal(service: &Service, node: &Node, refusal: &Refusal) -> String
 
     if let Refusal::Generic { needed, free, .. } = refusal {
         return format!("{refusal}: needs {needed}, but {free} are unreserved");
+    }
+    // The usual text points to `skep why`.
+    if let Refusal::VolumeMissing { volume } = refusal {
+        return format!("missing {} (is its disk mounted?)", volume.describe());
     }
     if let (Refusal::Down, NodeState::Down(reason)) = (refusal, &node.status.state) {
         return format!("down: {reason}");

@@ -1,20 +1,26 @@
 //! Whether each domain works, and if not, why.
 
 use super::ClusterView;
+use super::operations::Operation;
 use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::obstacles;
-use common::cluster::alert::{Problem, ProblemKind};
 use common::domains::{Auth, DomainName, Route, TlsMode};
 use common::formats::units::display_age;
 use common::network::Protocol;
+use common::node::Node;
+use common::node::load::PROXY_FAILURES_PERIOD;
 use common::service::Service;
+use common::status::problem::{Problem, ProblemKind, Subject};
 use common::task::TaskState;
 use common::{Name, WallTime};
 use std::time::Duration;
 
 /// Users renew their own certificates by hand, which takes time.
 const OWN_CERTIFICATE_WARNING: Duration = Duration::from_secs(14 * 86_400);
+/// The agent starts a proxy again within a moment, so one crash harms few requests.
+const PROXY_FAILURES_MIN: u32 = 3;
+const LIST_COMMAND: &str = "skep domain ls";
 
 /// A route, or a name that redirects to one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,40 +81,71 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let mut problems = problems_of_certificates(view);
 
     for (_, route) in view.state.routes() {
-        let is_listed = problems.iter().any(|it| it.subject == route.name.as_str());
+        let subject = Subject::Domain(route.name.clone());
+        let is_listed = problems
+            .iter()
+            .any(|it| it.subject == subject && it.needs_attention());
         if !is_listed && let Some(reason) = of_auth(view, route) {
-            problems.push(Problem {
-                kind: ProblemKind::Domain,
-                subject: route.name.to_string(),
-                summary: format!("no visitor can log in to {}", route.name),
-                reason: Some(reason),
-                command: "skep domain ls".to_owned(),
-            });
+            let summary = format!("no visitor can log in to {}", route.name);
+            problems.push(
+                Problem::new(ProblemKind::Domain, subject, summary, LIST_COMMAND).because(reason),
+            );
         }
     }
 
     for service in view.state.active_services().filter(|it| it.can_sleep()) {
         if let Some(reason) = view.with_draft(|draft| sleep_obstacle(draft, service)) {
             let name = &service.spec.name;
-            problems.push(Problem {
-                kind: ProblemKind::Domain,
-                subject: name.to_string(),
-                summary: format!("service {name} cannot sleep"),
-                reason: Some(reason),
-                command: format!("skep service inspect {name}"),
-            });
+            let subject = Subject::Service(name.clone());
+            let summary = format!("service {name} cannot sleep");
+            let command = format!("skep service inspect {name}");
+            problems
+                .push(Problem::new(ProblemKind::Domain, subject, summary, command).because(reason));
         }
     }
     problems
 }
 
-/// A first order that is under way is no problem.
+pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
+    let failures = view.reported.node_load(node.id)?.proxy_failures;
+    if failures < PROXY_FAILURES_MIN {
+        return None;
+    }
+
+    let name = &node.name;
+    let period = display_age(PROXY_FAILURES_PERIOD);
+    let summary = format!("the proxy of node {name} has failed {failures} times within {period}");
+    let command = format!("ssh {name} journalctl -u 'skep*' --grep proxy");
+    Some(Problem::new(
+        ProblemKind::Proxy,
+        Subject::Node(name.clone()),
+        summary,
+        command,
+    ))
+}
+
+/// Returns the state of a name that has neither a certificate nor a failure.
+fn problem_of_order(view: ClusterView<'_>, name: &DomainName) -> Problem {
+    let routes = view
+        .state
+        .routes()
+        .filter(|(_, route)| route.names().any(|it| it == name));
+    let requested_at = routes.map(|(service, _)| service.updated.at).max();
+
+    let operation = Operation {
+        subject: Subject::Domain(name.clone()),
+        summary: format!("the certificate of {name} is being ordered"),
+        activity: None,
+        command: LIST_COMMAND.to_owned(),
+        // The domain of the dashboard has no time, so the last commit stands in for that.
+        progress_at: requested_at.unwrap_or(view.state.clock().at),
+    };
+    operation.judge(view)
+}
+
 fn problems_of_certificates(view: ClusterView<'_>) -> Vec<Problem> {
     let domains = view.state.domains();
     let is_clock_set = view.now.wall >= WallTime::PLAUSIBLE;
-    if domains.failures.is_empty() && domains.certificates.is_empty() && is_clock_set {
-        return Vec::new();
-    }
 
     let problem = |name: &DomainName| {
         let failure = domains.failures.get(name);
@@ -121,16 +158,15 @@ fn problems_of_certificates(view: ClusterView<'_>) -> Vec<Problem> {
             (None, None) if !is_clock_set => {
                 format!("{name} gets no certificate, because the leader's clock is not set")
             }
+            (None, None) if of_own_certificate(view, name).is_none() => {
+                return Some(problem_of_order(view, name));
+            }
             (_, None) => format!("{name}: {}", of_own_certificate(view, name)?),
         };
 
-        Some(Problem {
-            kind: ProblemKind::Domain,
-            subject: name.to_string(),
-            summary,
-            reason: failure.map(|it| it.reason.clone()),
-            command: "skep domain ls".to_owned(),
-        })
+        let subject = Subject::Domain(name.clone());
+        let reason = failure.map(|it| it.reason.clone());
+        Some(Problem::new(ProblemKind::Domain, subject, summary, LIST_COMMAND).because(reason))
     };
     view.state
         .names_with_tls()

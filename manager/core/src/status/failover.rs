@@ -1,13 +1,13 @@
 //! What the leader waits for before it replaces the tasks of a node that is down.
 
-use super::ClusterView;
+use super::{ClusterView, causes};
 use crate::planner::draft::Draft;
 use crate::planner::eviction::{self, Failover};
 use crate::planner::local_inputs::LocalInputs;
 use crate::planner::outage;
 use common::Timestamp;
-use common::cluster::alert::{Problem, ProblemKind};
 use common::node::Node;
+use common::status::problem::{Problem, ProblemKind, Subject};
 use common::task::Task;
 
 /// Returns why a live task stays on its node, which is down.
@@ -76,12 +76,17 @@ pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
         _ => format!("waits {seconds_left} s before it replaces {tasks}"),
     };
 
+    let first = view.state.node_named(names.first()?)?;
+    let summary = format!("the network may have failed: skep {action} (a drain does it now)");
+    let command = format!("skep node update --availability drain {}", first.name);
     Some(Problem {
-        kind: ProblemKind::FailoverDelayed,
-        subject: String::new(),
-        summary: format!("the network may have failed: skep {action} (a drain does it now)"),
-        reason: None,
-        command: format!("skep node update --availability drain {}", names.first()?),
+        caused_by: causes::node_down(view.state, first.id),
+        ..Problem::new(
+            ProblemKind::FailoverDelayed,
+            Subject::Cluster,
+            summary,
+            command,
+        )
     })
 }
 

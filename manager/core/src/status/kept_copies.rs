@@ -1,38 +1,25 @@
 //! The kept copies as users see them, and the losses of data that they have saved from.
 
 use super::ClusterView;
+use super::volume_views::presence;
 use crate::planner::draft::Draft;
 use crate::planner::replications::removal::{self, Fate, is_gone};
 use crate::requests::kept_copies::{node_of, time};
 use crate::state::kept_copies::KeptCopy;
 use crate::state::volume_groups::main_volume;
-use common::cluster::alert::{Problem, ProblemKind};
 use common::formats::text::quoted;
 use common::formats::units::display_bytes;
+use common::status::problem::{Problem, ProblemKind, Subject};
+use common::status::volume::KeptCopyView;
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use common::volume::kept::{KEPT_FOR, KeptReason};
-use common::{NodeId, ReplicationId, WallTime};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// An emptied volume is a problem for this long. Its kept copy stays listed afterwards.
 const EMPTIED_SHOWN_FOR: Duration = Duration::from_secs(24 * 3600);
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeptCopyView {
-    pub id: ReplicationId,
-    pub volumes: BTreeSet<VolumeName>,
-    pub node: NodeId,
-    pub node_name: String,
-    /// The copy has no write from after this time.
-    pub time: WallTime,
-    pub size_bytes: Option<u64>,
-    pub reason: KeptReason,
-    /// It is `None` if the copy stays until a user removes it.
-    pub expires_in: Option<Duration>,
-}
 
 pub fn kept_copies(view: ClusterView<'_>) -> Vec<KeptCopyView> {
     let all = view.state.kept_copies();
@@ -41,7 +28,7 @@ pub fn kept_copies(view: ClusterView<'_>) -> Vec<KeptCopyView> {
         let describe = |copy: &KeptCopy<'_>| KeptCopyView {
             id: copy.kept.id,
             volumes: removal::present_volumes(draft, copy),
-            node: copy.node,
+            presence: presence(view.state, copy.node),
             node_name: node_of(view.state, copy),
             time: time(draft, copy),
             size_bytes: size_bytes(draft, &all, copy),
@@ -126,22 +113,17 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                 .state
                 .backups()
                 .snapshots_of(name)
-                .find(|it| it.time < copy.kept.time)
+                .find(|it| it.time < copy.kept.time && !it.empty.contains(name))
             {
                 advice += &format!("; there is also a backup of {}", rfc3339(snapshot.time));
             }
         }
 
-        problems.push(Problem {
-            kind: ProblemKind::DataLost,
-            subject: name.to_string(),
-            summary: format!(
-                "{name} {what}; {node} keeps its {size} as of {}",
-                rfc3339(copy.kept.time)
-            ),
-            reason: Some(advice),
-            command: format!("skep volume kept ls {}", quoted(name)),
-        });
+        let summary = format!(
+            "{name} {what}; {node} keeps its {size} as of {}",
+            rfc3339(copy.kept.time)
+        );
+        problems.push(problem(ProblemKind::DataLost, name, summary).because(advice));
     }
     problems
 }
@@ -200,18 +182,19 @@ fn doubt(view: ClusterView<'_>, name: &VolumeName, copies: &[&KeptCopy<'_>]) -> 
     };
     let choices: Vec<String> = copies.iter().map(describe).collect();
 
-    Some(Problem {
-        kind: ProblemKind::OldData,
-        subject: name.to_string(),
-        summary: format!("{name} may have old data on {home}, {cause}"),
-        reason: Some(format!(
-            "check whether the application has your last changes. If so, confirm that with `skep \
-             volume update --home {home} {}`. If not, {}",
-            quoted(name),
-            choices.join(" ")
-        )),
-        command: format!("skep volume kept ls {}", quoted(name)),
-    })
+    let summary = format!("{name} may have old data on {home}, {cause}");
+    let advice = format!(
+        "check whether the application has your last changes. If so, confirm that with `skep \
+         volume update --home {home} {}`. If not, {}",
+        quoted(name),
+        choices.join(" ")
+    );
+    Some(problem(ProblemKind::OldData, name, summary).because(advice))
+}
+
+pub(super) fn problem(kind: ProblemKind, volume: &VolumeName, summary: String) -> Problem {
+    let command = format!("skep volume kept ls {}", quoted(volume));
+    Problem::new(kind, Subject::Volume(volume.clone()), summary, command)
 }
 
 /// Returns `None` unless the copy has saved from a loss of which a user should know.

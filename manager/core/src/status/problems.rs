@@ -1,15 +1,11 @@
 //! What needs a user's attention: for `skep status`, the dashboard and alerts.
 
-use super::{
-    ClusterView, Goal, backups, deployment, domains, failover, kept_copies, rebalancing,
-    replications,
-};
+use super::operations::{Operation, progress_of_service};
+use super::{ClusterView, Goal, causes, expectations, rebalancing, replications};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::SessionRefusal;
-use crate::state::State;
-use common::Version;
-use common::cluster::alert::{Problem, ProblemKind};
+use crate::state::{State, homes, volume_groups};
 use common::cluster::event::ObjectKind;
 use common::doctor::Check;
 use common::formats::units::{display_age, display_bytes};
@@ -19,8 +15,12 @@ use common::node::{NodeKind, Role};
 use common::service::Service;
 use common::service::schedule::RunState;
 use common::service::update::UpdateFailure;
-use common::status::{Progress, ServiceStatus};
+use common::status::problem::{
+    ClusterStatus, HealthCount, Problem, ProblemKind, Severity, Subject,
+};
+use common::status::{Progress, RemedyAction, ServiceStatus};
 use common::task::{Slot, Task};
+use common::{Name, Timestamp, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -41,33 +41,31 @@ pub struct Quorum {
     pub has_leader: bool,
 }
 
+/// Returns the answer to `skep status`.
+pub fn cluster(view: ClusterView<'_>, quorum: Quorum) -> ClusterStatus {
+    let nodes = view.state.nodes().map(|it| &it.status.state);
+    let services = view
+        .state
+        .active_services()
+        .map(|it| super::service(view, it, Goal::Spec));
+
+    ClusterStatus {
+        problems: problems(view, quorum),
+        managers: count((0..quorum.voters).map(|it| it < quorum.reachable)),
+        nodes: count(nodes.map(|it| *it == NodeState::Ready)),
+        services: count(services.map(|it| it.progress == Progress::Converged)),
+        unprotected_volumes: replications::unprotected_volumes(view),
+    }
+}
+
 /// Returns all problems of the cluster, the most urgent first.
 pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
-    let mut problems = Vec::from_iter(of_quorum(view.state, quorum));
-    problems.extend(of_two_boards(view.state));
-    problems.extend(of_old_state(view));
-    problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
-
-    // The problem of a deployment says more than those of its jobs.
-    let mut jobs = BTreeSet::new();
-    for (stack, deployment) in view.state.deployments() {
-        problems.extend(deployment::problem(view, stack, deployment));
-        jobs.extend(deployment.jobs.iter().copied());
-    }
-    for service in view.state.active_services() {
-        if !jobs.contains(&service.id) {
-            problems.extend(of_service(view, service));
-        }
-    }
-
-    problems.extend(failover::problem(view));
-    problems.extend(kept_copies::problems(view));
-    problems.extend(replications::problems(view));
-    problems.extend(backups::problems(view));
-    problems.extend(super::floating_addresses::problems(view.state));
-    problems.extend(domains::problems(view));
-    problems.extend(of_versions(view));
-    problems.extend(super::reboots::problem(view, quorum));
+    let groups = volume_groups::groups(view.state);
+    let expectations = expectations::all(view.state, &groups);
+    let mut problems: Vec<Problem> = expectations
+        .iter()
+        .flat_map(|it| it.judge(view, quorum))
+        .collect();
 
     // The homes only seem to be down, and have newer data than this leader knows of.
     if problems.iter().any(|it| it.kind == ProblemKind::OldState) {
@@ -79,24 +77,37 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
         problems.retain(|it| it.kind == ProblemKind::Quorum);
     }
 
+    causes::link(view, &groups, &mut problems);
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));
     problems
 }
 
-/// Returns a problem without a reason. The summary must not quote a container or an engine.
-fn problem(
+fn count(are_healthy: impl Iterator<Item = bool>) -> HealthCount {
+    let mut count = HealthCount::default();
+    for is_healthy in are_healthy {
+        count.healthy += u32::from(is_healthy);
+        count.total += 1;
+    }
+    count
+}
+
+pub(super) fn of_cluster(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
+    let found = [
+        of_quorum(view.state, quorum),
+        of_two_boards(view.state),
+        of_old_state(view),
+        of_versions(view),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+fn node_problem(
     kind: ProblemKind,
-    subject: &str,
+    name: &Name,
     summary: String,
     command: impl Into<String>,
 ) -> Problem {
-    Problem {
-        kind,
-        subject: subject.to_owned(),
-        summary,
-        reason: None,
-        command: command.into(),
-    }
+    Problem::new(kind, Subject::Node(name.clone()), summary, command)
 }
 
 fn of_quorum(state: &State, quorum: Quorum) -> Option<Problem> {
@@ -111,17 +122,35 @@ fn of_quorum(state: &State, quorum: Quorum) -> Option<Problem> {
     if reachable < needed || !has_leader {
         let text = format!("no leader: changes and failover need {needed} of {voters} managers");
         if reachable >= needed {
-            return Some(problem(ProblemKind::Quorum, "", text, list));
+            return Some(Problem::new(
+                ProblemKind::Quorum,
+                Subject::Cluster,
+                text,
+                list,
+            ));
         }
 
         let text = format!("{text}. Start the others, or go on without them if they are lost");
-        return Some(problem(ProblemKind::Quorum, "", text, "skep takeover"));
+        return Some(Problem::new(
+            ProblemKind::Quorum,
+            Subject::Cluster,
+            text,
+            "skep takeover",
+        ));
     }
 
     // Two boards cannot do better than two managers.
-    let text = "the cluster loses its quorum if one more manager fails".to_owned();
-    (reachable == needed && voters > 1 && state.node_count() > 2)
-        .then(|| problem(ProblemKind::Quorum, "", text, list))
+    if reachable > needed || voters == 1 || state.node_count() <= 2 {
+        return None;
+    }
+
+    let text = "the cluster loses its quorum if one more manager fails";
+    let mut managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
+    Some(Problem {
+        severity: Severity::Warning,
+        caused_by: managers.find_map(|it| causes::node_down(state, it.id)),
+        ..Problem::new(ProblemKind::Quorum, Subject::Cluster, text, list)
+    })
 }
 
 /// A standby on the second of two boards helps only if that board also has the cluster's state.
@@ -134,9 +163,9 @@ fn of_two_boards(state: &State) -> Option<Problem> {
     })?;
     state.standbys_on(worker.id).next()?;
 
-    let name = worker.name.as_str();
+    let name = &worker.name;
     let text = format!("node {name} has standbys, but only a manager can take over");
-    Some(problem(
+    Some(node_problem(
         ProblemKind::NodeWarning,
         name,
         text,
@@ -150,27 +179,25 @@ fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
             && view.reported.refusal(it.id, view.now.at) == Some(SessionRefusal::NewerHistory)
     })?;
 
-    Some(Problem {
-        kind: ProblemKind::OldState,
-        subject: String::new(),
-        summary: format!(
-            "the leader lacks changes that node {} has seen, as on an old image of a card",
-            witness.name
-        ),
-        reason: Some(
-            "its own tasks may run with old data. Start the other managers, or use a newer card or \
-             backup. Or else give up those changes, and then run `skep volume update --home` for \
-             each volume that has moved since".to_owned(),
-        ),
-        command: "skep init --force-new-cluster".to_owned(),
-    })
+    let summary = format!(
+        "the leader lacks changes that node {} has seen, as on an old image of a card",
+        witness.name
+    );
+    let advice = "its own tasks may run with old data. Start the other managers, or use a newer \
+                  card or backup. Or else give up those changes, and then run `skep volume update \
+                  --home` for each volume that has moved since";
+    let command = "skep init --force-new-cluster";
+    Some(
+        Problem::new(ProblemKind::OldState, Subject::Cluster, summary, command)
+            .because(advice.to_owned()),
+    )
 }
 
-fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
-    let name = node.name.as_str();
+pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
+    let name = &node.name;
     let status = super::node(view, node);
     let about = |kind, text| {
-        problem(
+        node_problem(
             kind,
             name,
             text,
@@ -200,7 +227,7 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         let command = format!("skep node ps {name}");
         problems.push(Problem {
             reason: Some(detail),
-            ..problem(ProblemKind::Overloaded, name, text, command)
+            ..node_problem(ProblemKind::Overloaded, name, text, command)
         });
     }
 
@@ -224,7 +251,7 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         if let Some(failure) = view.reported.system_disk_failure(node.id) {
             let text = format!("the disk of skep or Docker on node {name} is {failure}");
             let command = format!("ssh -t {name} sudo dmesg --level crit,err");
-            problems.push(problem(ProblemKind::NodeWarning, name, text, command));
+            problems.push(node_problem(ProblemKind::NodeWarning, name, text, command));
         }
     }
     problems
@@ -235,22 +262,19 @@ fn of_clone(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
         return None;
     };
     let accepted = node.address.ip();
-    let name = node.name.as_str();
+    let name = &node.name;
 
-    Some(Problem {
-        kind: ProblemKind::NodeCloned,
-        subject: name.to_owned(),
-        summary: format!("two machines have the card of node {name}: {accepted} and {refused}"),
-        reason: Some(format!(
-            "skep uses {accepted}, but may take the other one after a blackout: switch the clone \
-             off, and if {refused} is the original, restart skep there"
-        )),
-        command: format!("skep node inspect --pretty {name}"),
-    })
+    let summary = format!("two machines have the card of node {name}: {accepted} and {refused}");
+    let advice = format!(
+        "skep uses {accepted}, but may take the other one after a blackout: switch the clone off, \
+         and if {refused} is the original, restart skep there"
+    );
+    let command = format!("skep node inspect --pretty {name}");
+    Some(node_problem(ProblemKind::NodeCloned, name, summary, command).because(advice))
 }
 
 fn of_firewall(node: &Node, check: &Check) -> Problem {
-    let name = node.name.as_str();
+    let name = &node.name;
 
     // The user pastes the command into a shell on another machine than the one that has sent it.
     let is_plain = |it: char| it.is_ascii_alphanumeric() || " ./:=-".contains(it);
@@ -261,11 +285,11 @@ fn of_firewall(node: &Node, check: &Check) -> Problem {
 
     let text = format!("on node {name}, {}", check.text);
     let command = format!("ssh -t {name} {remedy}");
-    problem(ProblemKind::Firewall, name, text, command)
+    node_problem(ProblemKind::Firewall, name, text, command)
 }
 
 fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
-    let name = node.name.as_str();
+    let name = &node.name;
     let availability = node.spec.availability;
     if availability == Availability::Active {
         return None;
@@ -276,7 +300,9 @@ fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
         .events_after(Version::default())
         .into_iter()
         .rfind(|it| {
-            it.kind == ObjectKind::Node && it.name == name && it.action == availability.as_str()
+            it.kind == ObjectKind::Node
+                && it.name == name.as_str()
+                && it.action == availability.as_str()
         });
 
     let since = change.map_or(String::new(), |it| {
@@ -284,21 +310,37 @@ fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
         format!(", set by {} {age} ago", it.author)
     });
     let text = format!("node {name} gets no new tasks: its availability is {availability}{since}");
-    let command = format!("skep node update --availability active {name}");
-    Some(problem(ProblemKind::NodeWarning, name, text, command))
+    let action = RemedyAction::ActivateNode {
+        node: name.to_string(),
+    };
+    let remedy = action.remedy(format!("let {name} run tasks"));
+    Some(Problem::with_remedy(
+        ProblemKind::NodeWarning,
+        Subject::Node(name.clone()),
+        text,
+        remedy,
+    ))
 }
 
-fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
+fn of_load(name: &Name, load: NodeLoad) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let mut add = |kind, text, command: &str| problems.push(problem(kind, name, text, command));
     let free = load.disk_free_bytes;
     let total = load.disk_bytes;
     if is_disk_almost_full(free, total) {
         let free = display_bytes(free);
         let total = display_bytes(total);
         let text = format!("the disk of node {name} is almost full: {free} of {total} are free");
-        add(ProblemKind::DiskFull, text, "skep image prune --all");
+        let remedy = RemedyAction::PruneImages.remedy("remove unused images");
+        problems.push(Problem::with_remedy(
+            ProblemKind::DiskFull,
+            Subject::Node(name.clone()),
+            text,
+            remedy,
+        ));
     }
+
+    let mut add =
+        |kind, text, command: &str| problems.push(node_problem(kind, name, text, command));
 
     if let Some(celsius) = load
         .temperature_celsius
@@ -330,8 +372,8 @@ fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
     problems
 }
 
-fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
-    let name = service.spec.name.as_str();
+pub(super) fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
+    let name = &service.spec.name;
     let ServiceStatus {
         running,
         desired,
@@ -341,7 +383,8 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
     let is_job = service.spec.mode.is_job();
     let update = service.update.as_ref();
 
-    let mut problems = Vec::from_iter(of_schedule(service));
+    let subject = Subject::Service(name.clone());
+    let mut problems = Vec::new();
     if let Progress::Progressing { reason } | Progress::Failed { reason, .. } = &progress {
         let kind = match progress {
             _ if update.is_some_and(|it| it.state.is_paused()) => ProblemKind::UpdateFailed,
@@ -366,9 +409,19 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
         } else {
             format!("service {name} {tasks}")
         };
-        problems.push(Problem {
-            reason: Some(reason.to_string()),
-            ..problem(kind, name, text, format!("skep why {name}"))
+        let command = format!("skep why {name}");
+
+        problems.push(if kind == ProblemKind::Progressing {
+            let operation = Operation {
+                subject: subject.clone(),
+                summary: text,
+                activity: Some(reason.clone()),
+                command,
+                progress_at: progress_of_service(view, service),
+            };
+            operation.judge(view)
+        } else {
+            Problem::new(kind, subject.clone(), text, command).because(reason.clone())
         });
     }
 
@@ -379,15 +432,15 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
         let command = format!("skep service history {name}");
         problems.push(Problem {
             reason: Some(reason.to_string()),
-            ..problem(ProblemKind::UpdateFailed, name, text, command)
+            ..Problem::new(ProblemKind::UpdateFailed, subject.clone(), text, command)
         });
     }
 
     if let Some(wanted) = service.autoscaling.replicas_wanted {
         let text = format!("service {name} wants {wanted} replicas, but has room for {desired}");
-        problems.push(problem(
+        problems.push(Problem::new(
             ProblemKind::NoRoom,
-            name,
+            subject,
             text,
             "skep stats --by node",
         ));
@@ -409,9 +462,32 @@ pub(super) fn recent_rollback<'a>(
     rollback?.trouble.as_ref()
 }
 
+pub(super) fn of_schedule(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    of_last_run(service).or_else(|| of_current_run(view, service))
+}
+
+/// Returns a problem if the run has stalled. One that advances is routine.
+fn of_current_run(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    let name = &service.spec.name;
+    let run = service
+        .schedule
+        .runs
+        .iter()
+        .find(|it| it.state == RunState::Running)?;
+
+    let operation = Operation {
+        subject: Subject::Service(name.clone()),
+        summary: format!("run {} of job {name} waits", run.number),
+        activity: None,
+        command: format!("skep why {name}"),
+        progress_at: progress_of_service(view, service).max(run.started?.at),
+    };
+    Some(operation.judge(view)).filter(Problem::needs_attention)
+}
+
 /// Returns a problem if the last run has failed, or takes so long that the next one was skipped.
-fn of_schedule(service: &Service) -> Option<Problem> {
-    let name = service.spec.name.as_str();
+fn of_last_run(service: &Service) -> Option<Problem> {
+    let name = &service.spec.name;
     let is_result = |state| matches!(state, RunState::Succeeded | RunState::Failed);
     let run = service.schedule.runs.iter().rfind(|it| {
         is_result(it.state) || it.state == RunState::Skipped && service.schedule.is_running()
@@ -427,13 +503,26 @@ fn of_schedule(service: &Service) -> Option<Problem> {
     let command = format!("skep cron logs {name}");
     Some(Problem {
         reason: Some(run.detail.to_string()),
-        ..problem(ProblemKind::JobFailed, name, text, command)
+        ..Problem::new(
+            ProblemKind::JobFailed,
+            Subject::Service(name.clone()),
+            text,
+            command,
+        )
     })
 }
 
-/// Whether a user has just changed the service, and nothing has gone wrong since.
+/// Whether the service or the home of its data has just changed, and nothing has gone wrong since.
 fn is_starting(view: ClusterView<'_>, service: &Service) -> bool {
-    let changed_at = service.updated.at.max(service.stop.started_at);
+    let volumes = homes::volumes_of_service(view.state, service);
+    let arrivals = volumes.iter().filter_map(|mounted| {
+        let volume = view.state.volume(&mounted.name)?;
+        Some(volume.holders.get(&volume.home_node()?)?.since.at)
+    });
+    let changed_at = arrivals.fold(
+        service.updated.at.max(service.stop.started_at),
+        Timestamp::max,
+    );
     if view.now.at.since(changed_at) > START_EXPECTED_WITHIN {
         return false;
     }
@@ -485,5 +574,10 @@ fn of_versions(view: ClusterView<'_>) -> Option<Problem> {
     let versions = Vec::from_iter(versions).join(", ");
     let text = format!("the nodes run different versions of skep: {versions}");
     let command = "skep node inspect --pretty $(skep node ls -q)";
-    Some(problem(ProblemKind::Versions, "", text, command))
+    Some(Problem::new(
+        ProblemKind::Versions,
+        Subject::Cluster,
+        text,
+        command,
+    ))
 }

@@ -4,9 +4,10 @@ use super::ClusterView;
 use crate::planner::rebalance::{self, Obstacle};
 use crate::planner::scheduler::spread::Move;
 use crate::state::{State, lookup};
-use common::cluster::alert::{Problem, ProblemKind};
 use common::service::Service;
 use common::service::rebalancing::TaskMove;
+use common::status::RemedyAction;
+use common::status::problem::{Problem, ProblemKind, Subject};
 use common::task::Task;
 use common::{ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,11 +90,14 @@ pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Proble
         .values()
         .flatten()
         .any(|it| !it.is_empty());
-    has_moves.then(|| Problem {
-        kind: ProblemKind::Unbalanced,
-        subject: name.to_string(),
-        summary,
-        reason,
-        command: format!("skep rebalance {name}"),
-    })
+    if !has_moves {
+        return None;
+    }
+
+    let action = RemedyAction::Rebalance {
+        service: name.to_string(),
+    };
+    let subject = Subject::Service(name.clone());
+    let remedy = action.remedy("spread its tasks");
+    Some(Problem::with_remedy(ProblemKind::Unbalanced, subject, summary, remedy).because(reason))
 }

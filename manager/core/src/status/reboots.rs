@@ -1,11 +1,12 @@
 //! What the next reboot of a node waits for.
 
+use super::operations::Operation;
 use super::{ClusterView, Goal, Quorum};
 use crate::planner::replications::standbys;
 use crate::state::lookup::node_name;
-use crate::state::volume_groups::main_volume;
-use common::cluster::alert::{Problem, ProblemKind};
+use crate::state::volume_groups::{self, main_volume};
 use common::node::NodeState;
+use common::status::problem::{Problem, ProblemKind, Subject};
 use common::volume::replication::ReplicationStep;
 use std::time::Duration;
 
@@ -63,7 +64,9 @@ fn of_services(view: ClusterView<'_>) -> Option<String> {
 }
 
 fn of_data(view: ClusterView<'_>) -> Option<Obstacle> {
-    let mut problems = super::replications::problems(view).into_iter();
+    let groups = volume_groups::groups(view.state);
+    let in_use = groups.iter().filter(|it| !it.services.is_empty());
+    let mut problems = in_use.flat_map(|it| super::data::problems(view, it));
     if let Some(failed) = problems.find(|it| it.kind == ProblemKind::FailoverPossible) {
         return Some(Obstacle::Problem(failed.summary));
     }
@@ -130,20 +133,29 @@ pub fn activity(view: ClusterView<'_>, quorum: Quorum) -> Option<String> {
 
 pub(super) fn problem(view: ClusterView<'_>, quorum: Quorum) -> Option<Problem> {
     let reboots = view.state.reboots();
-    let (kind, summary) = match &reboots.failure {
-        Some(_) if view.now.at.since(reboots.since) > FAILURE_SHOWN_FOR => return None,
-        Some(_) => (
-            ProblemKind::NodeWarning,
-            "the reboots were stopped".to_owned(),
-        ),
-        None => (ProblemKind::Progressing, activity(view, quorum)?),
-    };
+    let command = "skep events --filter type=node";
 
-    Some(Problem {
-        kind,
-        subject: String::new(),
-        summary,
-        reason: reboots.failure.clone(),
-        command: "skep events --filter type=node".to_owned(),
-    })
+    if let Some(failure) = &reboots.failure {
+        let problem = Problem::new(
+            ProblemKind::NodeWarning,
+            Subject::Cluster,
+            "the reboots were stopped",
+            command,
+        );
+        let is_news = view.now.at.since(reboots.since) <= FAILURE_SHOWN_FOR;
+        return is_news.then(|| problem.because(failure.clone()));
+    }
+
+    let operation = Operation {
+        subject: Subject::Cluster,
+        summary: activity(view, quorum)?,
+        activity: None,
+        command: command.to_owned(),
+        progress_at: match obstacle(view, quorum) {
+            // What it waits for is an operation too, which is reported if it stalls.
+            Some(Obstacle::Progress(_)) | None => view.now.at,
+            Some(Obstacle::Problem(_)) => reboots.since,
+        },
+    };
+    Some(operation.judge(view))
 }

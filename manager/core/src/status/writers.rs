@@ -5,8 +5,8 @@
 use super::ClusterView;
 use crate::state::homes;
 use crate::state::lookup::slot_name;
-use common::cluster::alert::{Problem, ProblemKind};
 use common::node::Node;
+use common::status::problem::{Problem, ProblemKind, Subject};
 use common::task::{Task, TaskState};
 use common::volume::writers::{Relation, RunningWriter, WritableMount};
 
@@ -62,18 +62,18 @@ fn problem(
             Some(Relation::Sharing) | None => continue,
         };
 
-        return Some(Problem {
-            kind: ProblemKind::SecondWriter,
-            subject: volume.name.to_string(),
-            summary: format!(
-                "{} and the container {container} on {} both write to {}",
-                slot_name(state, task),
-                node.name,
-                volume.name.describe()
-            ),
-            reason: Some(reason.to_owned()),
-            command: format!("ssh -t {} sudo docker stop {container}", node.name),
-        });
+        let subject = Subject::Volume(volume.name.clone());
+        let summary = format!(
+            "{} and the container {container} on {} both write to {}",
+            slot_name(state, task),
+            node.name,
+            volume.name.describe()
+        );
+        let command = format!("ssh -t {} sudo docker stop {container}", node.name);
+        return Some(
+            Problem::new(ProblemKind::SecondWriter, subject, summary, command)
+                .because(reason.to_owned()),
+        );
     }
     None
 }

@@ -6,18 +6,18 @@ use crate::planner::replications::failover;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::volume_groups;
-use crate::status::{ClusterView, kept_copies};
+use crate::status::{ClusterView, data, kept_copies};
 use common::container::MountSource;
 use common::formats::text::quoted;
 use common::node::Node;
 use common::node::resources::{Resources, display_cpus};
 use common::service::constraint::Constraint;
 use common::service::{Mode, RestartCondition, Service};
+use common::status::volume::NodePresence;
 use common::status::{Remedy, RemedyAction, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
 use common::volume::PathState;
-use common::volume::VolumeHolderPhase;
 use common::volume::VolumeName;
 use common::volume::replication::ReplicationStep;
 use common::{Name, NodeId, ServiceId};
@@ -48,47 +48,88 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
 }
 
 /// Returns the remedy for a volume whose home has lost it, or is lost itself.
-fn replace_data(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
-    use_copy(view, volume).unwrap_or_else(|| give_up(volume))
+pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
+    use_copy(view, volume).unwrap_or_else(|| give_up(view, volume))
 }
 
+/// Returns the way to the best copy of the volume, or `None` if there is no copy with data.
 fn use_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+    use_standby(view, volume)
+        .or_else(|| use_kept_copy(view, volume))
+        .or_else(|| use_snapshot(view, volume))
+}
+
+fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
     let state = view.state;
-    let is_empty = |it| {
+    let group = volume_groups::group_of(state, volume)?;
+    let watch = || remedy("see how far its copy is", data::inspect_command(volume));
+    if data::is_busy(view, &group) {
+        return Some(watch());
+    }
+
+    let mut standbys = Vec::from_iter(state.replications_of(volume));
+    standbys.retain(|it| {
+        it.step == ReplicationStep::Standby && !failover::has_followed_deletion(state, it, volume)
+    });
+
+    let usable = data::usable_standby(view, &group, volume);
+    if standbys.iter().any(|it| Some(it.target) == usable) {
+        return Some(data::fail_over(volume));
+    }
+
+    // A standby that cannot take over now may still have newer data than all other copies.
+    standbys.into_iter().find_map(|standby| {
+        if !state.is_up(standby.target) {
+            let node = state.node(standby.target)?.name.to_string();
+            let purpose = format!("see the state of {node}, which has the standby");
+            return Some(RemedyAction::ShowNode { node }.remedy(purpose));
+        }
         view.reported
-            .replication_report(it)
-            .is_some_and(|report| report.is_empty)
-    };
+            .replication_report(standby)
+            .is_none()
+            .then(watch)
+    })
+}
 
-    if state.replications_of(volume).any(|it| {
-        it.step == ReplicationStep::Standby
-            && !is_empty(it)
-            && !failover::has_followed_deletion(state, it, volume)
-    }) {
-        let purpose = "use the standby, which lacks the last changes";
-        let volume = volume.to_string();
-        return Some(RemedyAction::FailOver { volume }.remedy(purpose));
-    }
-
-    if kept_copies(view)
+fn use_kept_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+    let has_copy = kept_copies(view)
         .iter()
-        .any(|it| it.volumes.contains(volume) && state.node(it.node).is_some())
-    {
-        let command = format!("skep volume kept ls {}", quoted(volume));
-        return Some(remedy("choose a copy for `skep volume kept use`", command));
+        .any(|it| it.volumes.contains(volume) && it.presence != NodePresence::Removed);
+
+    let command = format!("skep volume kept ls {}", quoted(volume));
+    has_copy.then(|| remedy("choose a copy for `skep volume kept use`", command))
+}
+
+fn use_snapshot(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+    let state = view.state;
+    let mut snapshots = state.backups().snapshots_of(volume).enumerate();
+    let (position, snapshot) = snapshots.find(|(_, it)| !it.empty.contains(volume))?;
+
+    let mut flags = String::new();
+    if position > 0 {
+        flags += &format!("--snapshot {:.8} ", snapshot.id);
+    }
+    if !state.home(volume).is_some_and(|it| state.is_up(it)) {
+        flags += "--node NODE ";
     }
 
-    let snapshot = state.backups().snapshots_of(volume).next()?;
     let purpose = format!("restore the backup of {}", rfc3339(snapshot.time));
-    let is_home_up = state.home(volume).is_some_and(|it| state.is_up(it));
-    let node = if is_home_up { "" } else { "--node NODE " };
     Some(remedy(
         purpose,
-        format!("skep volume restore {node}{}", quoted(volume)),
+        format!("skep volume restore {flags}{}", quoted(volume)),
     ))
 }
 
-fn give_up(volume: &VolumeName) -> Remedy {
+fn give_up(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
+    // Even a kept copy whose files are gone is in the way, because its disk may return.
+    let recorded = view.state.volume(volume);
+    if let Some((_, kept)) =
+        recorded.and_then(|it| requests::volumes::copy_in_place(view.state, it))
+    {
+        let purpose = "give up the data, beginning with a kept copy whose files are missing";
+        return remedy(purpose, format!("skep volume kept rm {}", kept.id));
+    }
+
     let purpose = "give up the data, and start with an empty volume";
     remedy(
         purpose,
@@ -109,13 +150,10 @@ fn other_home(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<R
         return Some(replace_data(view, volume));
     }
 
-    let has_data =
-        |home| state.is_up(home) && state.phase_on(volume, home) == Some(VolumeHolderPhase::Kept);
-    let is_movable = state.home(volume).is_some_and(has_data)
-        && state
-            .volume(volume)
-            .is_some_and(|it| volume_groups::is_copyable(state, it));
-    if is_movable {
+    state.check_not_moving(volume).ok()?;
+
+    let group = volume_groups::group_of(state, volume);
+    if group.is_some_and(|it| data::can_move(view, &it, node.id)) {
         let action = RemedyAction::MoveVolume {
             volume: volume.to_string(),
             node: node.name.to_string(),
@@ -243,8 +281,9 @@ impl Remedies<'_> {
 
     pub(super) fn of_down_node(&self, node: &Node, volume: Option<&VolumeName>) -> Vec<Remedy> {
         let may_be_lost = node.status.since.age(self.view.now) >= GIVE_UP_AFTER;
-        let replace =
-            |volume| use_copy(self.view, volume).or_else(|| may_be_lost.then(|| give_up(volume)));
+        let replace = |volume| {
+            use_copy(self.view, volume).or_else(|| may_be_lost.then(|| give_up(self.view, volume)))
+        };
 
         std::iter::once(inspect(node))
             .chain(volume.and_then(replace))
@@ -374,7 +413,8 @@ impl Remedies<'_> {
         // Nothing helps on a node without the data.
         let other_home = candidates
             .iter()
-            .find_map(|(node, it)| other_home(self.view, node, it));
+            .filter_map(|(node, it)| other_home(self.view, node, it))
+            .min_by_key(|it| it.action.is_none());
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
         let is_home_excluded = candidates.is_empty();
         if is_home_excluded {

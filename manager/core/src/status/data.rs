@@ -1,0 +1,315 @@
+//! Whether the data of a group is at its home, and whether a failover has lost some of it.
+
+use super::diagnosis::replace_data;
+use super::operations::Operation;
+use super::{ClusterView, causes, kept_copies};
+use crate::planner::replications::failover::{self, Obstacle};
+use crate::planner::replications::{self, Decision, failed_disks};
+use crate::requests::replications::{cancel, check_movable, check_target};
+use crate::state::lookup::node_name;
+use crate::state::volume_groups::VolumeGroup;
+use common::formats::text::quoted;
+use common::formats::units::display_duration;
+use common::status::problem::{Problem, ProblemKind, Severity, Subject};
+use common::status::{Remedy, RemedyAction};
+use common::time::calendar::rfc3339;
+use common::volume::replication::Replication;
+use common::volume::{PathState, VolumeHolderPhase, VolumeName};
+use common::{NodeId, Timestamp};
+use std::time::Duration;
+
+/// A download reports no progress, so it gets the time that it needs on a slow line.
+const DOWNLOAD_BYTES_PER_SECOND_MIN: u64 = 500_000;
+
+pub(super) fn problems(view: ClusterView<'_>, group: &VolumeGroup) -> Vec<Problem> {
+    let of_home = if let Some(replication) = group.changing_home(view.state) {
+        Some(of_home_change(view, group, replication))
+    } else if let Some(since) = view.with_draft(|draft| failover::failed_since(draft, group)) {
+        of_failed_home(view, group, since)
+    } else {
+        of_missing_data(view, group)
+    };
+    of_home
+        .into_iter()
+        .chain(of_lost_writes(view, group))
+        .collect()
+}
+
+/// Returns the node of a standby with which a failover would bring the volume back now.
+pub(super) fn usable_standby(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    volume: &VolumeName,
+) -> Option<NodeId> {
+    if is_busy(view, group) {
+        return None;
+    }
+
+    let has_data = |copy: &Replication| {
+        let is_empty = view
+            .reported
+            .replication_report(copy)
+            .is_some_and(|it| it.is_empty);
+        copy.volumes.contains(volume)
+            && !is_empty
+            && !failover::has_followed_deletion(view.state, copy, volume)
+    };
+    view.with_draft(|draft| {
+        let candidates = failover::candidates(draft, group);
+        let newest = candidates.iter().find(|it| has_data(it.replication))?;
+        Some(newest.replication.target)
+    })
+}
+
+/// Whether the group is changing its home, or another one with which it still shares a copy.
+pub(super) fn is_busy(view: ClusterView<'_>, group: &VolumeGroup) -> bool {
+    let mut volumes = group.replications(view.state).flat_map(|it| &it.volumes);
+    volumes.any(|it| view.state.check_not_moving(it).is_err())
+}
+
+/// Whether a move of the group to the node would begin now.
+pub(super) fn can_move(view: ClusterView<'_>, group: &VolumeGroup, node: NodeId) -> bool {
+    let state = view.state;
+    let standby = group.standbys(state).find(|it| it.target == node);
+    let is_standby_busy =
+        standby.is_some_and(|it| it.rescue.is_some() || state.awaits_search(node));
+
+    !is_standby_busy
+        && missing_volume(view, group).is_none()
+        && check_movable(state, group).is_ok()
+        && view.with_draft(|draft| check_target(draft, group, node).is_ok())
+}
+
+pub(super) fn fail_over(volume: &VolumeName) -> Remedy {
+    let volume = volume.to_string();
+    RemedyAction::FailOver { volume }.remedy("use the standby, which lacks the last changes")
+}
+
+/// Returns a volume that the home has had and reports as missing, at best one that a standby has.
+pub(super) fn missing_volume<'a>(
+    view: ClusterView<'_>,
+    group: &'a VolumeGroup,
+) -> Option<&'a VolumeName> {
+    let missing = group.volumes.iter().filter(|volume| {
+        view.state.phase_on(volume, group.home) == Some(VolumeHolderPhase::Kept)
+            && view.reported.volume_state(group.home, volume) == Some(PathState::Missing)
+    });
+    missing.min_by_key(|it| usable_standby(view, group, it).is_none())
+}
+
+pub(super) fn group_problem(kind: ProblemKind, group: &VolumeGroup, summary: String) -> Problem {
+    Problem::new(kind, subject(group), summary, inspect_command(group.name()))
+}
+
+pub(super) fn operation(group: &VolumeGroup, summary: String, progress_at: Timestamp) -> Operation {
+    Operation {
+        subject: subject(group),
+        summary,
+        activity: None,
+        command: inspect_command(group.name()),
+        progress_at,
+    }
+}
+
+pub(super) fn inspect_command(volume: &VolumeName) -> String {
+    format!("skep volume inspect {}", quoted(volume))
+}
+
+/// Returns when the replication has last copied something, or begun a step.
+pub(super) fn progress_at(view: ClusterView<'_>, replication: &Replication) -> Timestamp {
+    let download_bytes = replication.restore.as_ref().map_or(0, |it| it.size_bytes);
+    let download = Duration::from_secs(download_bytes / DOWNLOAD_BYTES_PER_SECOND_MIN);
+
+    view.reported
+        .replication_progress_at(replication.id)
+        .max(replication.since.at + download)
+}
+
+/// Returns the state of a move, a failover or a restore.
+pub(super) fn of_home_change(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    replication: &Replication,
+) -> Problem {
+    let state = view.state;
+    let name = group.name();
+    let change = replication.describe_change(&node_name(state, replication.target));
+    let summary = format!("{name} is {change}");
+    let under_way =
+        || operation(group, summary.clone(), progress_at(view, replication)).judge(view);
+
+    let groups = std::slice::from_ref(group);
+    let mut problem =
+        match view.with_draft(|draft| replications::decide(draft, groups, replication)) {
+            Some(Decision::Failing(reason)) => Problem {
+                severity: Severity::Critical,
+                reason: Some(reason),
+                ..group_problem(
+                    ProblemKind::Stalled,
+                    group,
+                    format!("{summary}, but that fails"),
+                )
+            },
+            Some(Decision::Wait { reason, .. }) => under_way().because(reason),
+            Some(
+                Decision::Continue(_)
+                | Decision::Sync { .. }
+                | Decision::Complete(_)
+                | Decision::Abort(_),
+            )
+            | None => under_way(),
+        };
+
+    if !problem.needs_attention() {
+        problem.caused_by = causes::node_down(state, group.home);
+        return problem;
+    }
+
+    problem.caused_by = causes::node_down(state, replication.target);
+    if cancel(state, name.as_str()).is_ok() {
+        let purpose = format!("leave the data on {}", state.holder_name(name, group.home));
+        let volume = name.to_string();
+        problem
+            .remedies
+            .push(RemedyAction::CancelMove { volume }.remedy(purpose));
+    }
+    problem
+}
+
+fn subject(group: &VolumeGroup) -> Subject {
+    Subject::Volume(group.name().clone())
+}
+
+fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) -> Option<Problem> {
+    let state = view.state;
+    let name = group.name();
+    let home = state.holder_name(name, group.home);
+    let has_standbys = group.standbys(state).next().is_some();
+    let is_removed = state.node(group.home).is_none();
+    let caused_by = causes::node_down(state, group.home);
+
+    // Data that no service needs can wait for a home that is only down.
+    if group.services.is_empty() && (caused_by.is_some() || is_removed && !has_standbys) {
+        return None;
+    }
+
+    let failure = match view
+        .with_draft(|draft| failed_disks::of_group(draft, group).map(|it| it.to_string()))
+    {
+        Some(disk) => format!("{disk} on {home}"),
+        None if is_removed => format!("{name} is on {home}, which was removed"),
+        None => format!("{name} is on {home}, which is down"),
+    };
+
+    let mut volumes = std::iter::once(name).chain(&group.volumes);
+    if let Some((volume, standby)) =
+        volumes.find_map(|it| Some((it, usable_standby(view, group, it)?)))
+    {
+        let outlook = automatic_outlook(view, group, since)
+            .unwrap_or_else(|| format!("{} has a standby", node_name(state, standby)));
+        let summary = format!("{failure}; {outlook}");
+        return Some(Problem {
+            caused_by,
+            ..Problem::with_remedy(
+                ProblemKind::FailoverPossible,
+                subject(group),
+                summary,
+                fail_over(volume),
+            )
+        });
+    }
+
+    // Without a standby, the problem of the node says it all.
+    if caused_by.is_some() && !has_standbys {
+        return None;
+    }
+
+    let summary = format!("{failure}, and {}", Obstacle::NoStandby);
+    Some(if is_removed {
+        without_standby(view, group, name, summary)
+    } else {
+        Problem {
+            caused_by,
+            ..group_problem(ProblemKind::Standby, group, summary)
+        }
+    })
+}
+
+/// Says when the standby takes over, or why not. Returns `None` if only a user can start that.
+fn automatic_outlook(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    failed_since: Timestamp,
+) -> Option<String> {
+    let (policy, _) = group.standby_policy(view.state)?;
+    if !policy.is_automatic() || group.services.is_empty() {
+        return None;
+    }
+
+    view.with_draft(|draft| {
+        Some(
+            match failover::plan_automatic(draft, group, policy, failed_since) {
+                Ok((due_at, standby)) => {
+                    let standby = node_name(view.state, standby.target);
+                    let seconds = Duration::from_secs(due_at.since(view.now.at).as_secs());
+                    let time = display_duration(seconds);
+                    format!("the standby on {standby} takes over in {time}")
+                }
+                Err(obstacle) => format!("there is no automatic failover, because {obstacle}"),
+            },
+        )
+    })
+}
+
+fn of_missing_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem> {
+    let name = missing_volume(view, group)?;
+    let failure = format!("{name} is missing on {}", node_name(view.state, group.home));
+
+    let Some(standby) = usable_standby(view, group, name) else {
+        return Some(without_standby(view, group, name, failure));
+    };
+    let summary = format!(
+        "{failure}; {} has a standby",
+        node_name(view.state, standby)
+    );
+    Some(Problem::with_remedy(
+        ProblemKind::FailoverPossible,
+        subject(group),
+        summary,
+        fail_over(name),
+    ))
+}
+
+fn without_standby(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    volume: &VolumeName,
+    summary: String,
+) -> Problem {
+    Problem {
+        remedies: vec![replace_data(view, volume)],
+        ..group_problem(ProblemKind::DataMissing, group, summary)
+    }
+}
+
+fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem> {
+    let mut volumes = std::iter::once(group.name()).chain(&group.volumes);
+    let (name, lost) =
+        volumes.find_map(|it| Some((it, view.state.volume(it)?.lost_writes.as_ref()?)))?;
+
+    let mut summary = format!(
+        "{name} has failed over at {}, without anything that {} has written after {}",
+        rfc3339(lost.failed_over_at),
+        lost.former_home,
+        lost.after.map_or("the last sync".to_owned(), rfc3339),
+    );
+    if lost.earlier_failovers > 0 {
+        summary += &format!(" (the last of {} failovers)", lost.earlier_failovers + 1);
+    }
+
+    let volume = name.to_string();
+    Some(Problem {
+        remedies: vec![RemedyAction::AcceptLoss { volume }.remedy("accept the loss")],
+        ..kept_copies::problem(ProblemKind::WritesLost, name, summary)
+    })
+}

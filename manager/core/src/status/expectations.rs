@@ -1,0 +1,254 @@
+//! All that users have asked for, and the evidence that it holds.
+//!
+//! The cluster is healthy only if each [`Expectation`] has no problem, and fresh [`Evidence`]. The
+//! compiler asks for both: a new table of the state must be named in [`all`], and a new variant
+//! needs an arm in `problems` and in `evidence`.
+
+use super::{
+    ClusterView, Quorum, backups, data, deployment, domains, failover, floating_addresses,
+    kept_copies, problems, reboots, replications,
+};
+use crate::state::deployments::Deployment;
+use crate::state::volume_groups::VolumeGroup;
+use crate::state::{State, Tables};
+use common::formats::units::display_age;
+use common::network::floating::FloatingAddress;
+use common::node::Node;
+use common::service::Service;
+use common::status::problem::{Problem, ProblemKind, Subject};
+use common::{Name, Timestamp, WallTime};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Periodic evidence may be late by this much. Probes and reports come several times as often.
+const OVERDUE_AFTER: Duration = Duration::from_secs(120);
+
+/// Something that a user has asked for.
+#[derive(Clone, Copy)]
+pub(super) enum Expectation<'a> {
+    /// The managers can decide, and all nodes follow them.
+    Cluster,
+    Node(&'a Node),
+    Deployment(&'a Name, &'a Deployment),
+    Replicas(&'a Service),
+    Schedule(&'a Service),
+    /// The volumes are at their home, or on the way to a new one.
+    Data(&'a VolumeGroup),
+    Standbys(&'a VolumeGroup),
+    /// The data in use has all that was written.
+    NoLoss,
+    Backups,
+    Address(FloatingAddress),
+    /// The domains have certificates, and their logins work.
+    Domains,
+    /// The node serves the domains.
+    Proxy(&'a Node),
+    Reboots,
+}
+
+/// How the leader would notice that an expectation no longer holds.
+enum Evidence {
+    /// Nodes report each change, and one without heartbeats is down within seconds.
+    Heartbeats,
+    /// Each sync reports a point, whose age the standby's policy limits.
+    Syncs,
+    /// The leader stores each result, and an operation without one stalls.
+    StoredResult,
+    /// Something happens regularly, and nothing fails if it does not.
+    Periodic {
+        subject: Subject,
+        /// What is awaited, such as `the next backup`.
+        what: String,
+        awaited_for: Duration,
+        command: String,
+    },
+}
+
+pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expectation<'a>> {
+    let Tables {
+        // These have expectations.
+        cluster: _,
+        nodes: _,
+        services: _,
+        volumes: _,
+        replications: _,
+        backups: _,
+        recovery: _,
+        deployments,
+        domains: _,
+        floating_addresses,
+        dashboard: _,
+        reboots: _,
+        // These matter only through the nodes and the services that use them.
+        tasks: _,
+        configs: _,
+        networks: _,
+        addresses: _,
+        logins: _,
+        accepted_writers: _,
+        ca_rotation: _,
+        // These are settings and records.
+        version: _,
+        clock: _,
+        removed_nodes: _,
+        certificate_serials: _,
+        unlock_key: _,
+        events: _,
+        milestones: _,
+        stacks: _,
+        operators: _,
+        alerts: _,
+    } = &state.tables;
+
+    let mut all = vec![
+        Expectation::Cluster,
+        Expectation::NoLoss,
+        Expectation::Backups,
+        Expectation::Domains,
+        Expectation::Reboots,
+    ];
+    all.extend(groups.iter().map(Expectation::Data));
+    all.extend(groups.iter().map(Expectation::Standbys));
+    all.extend(
+        floating_addresses
+            .values()
+            .copied()
+            .map(Expectation::Address),
+    );
+
+    let has_domains = state.routes().next().is_some() || state.dashboard_domain().is_some();
+    for node in state.nodes() {
+        all.push(Expectation::Node(node));
+        if has_domains && state.is_up(node.id) {
+            all.push(Expectation::Proxy(node));
+        }
+    }
+
+    // The problem of a deployment says more than those of its jobs.
+    let mut jobs = BTreeSet::new();
+    for (stack, deployment) in deployments {
+        all.push(Expectation::Deployment(stack, deployment));
+        jobs.extend(deployment.jobs.iter().copied());
+    }
+
+    for service in state.active_services().filter(|it| !jobs.contains(&it.id)) {
+        all.push(Expectation::Replicas(service));
+        if service.spec.schedule.is_some() {
+            all.push(Expectation::Schedule(service));
+        }
+    }
+    all
+}
+
+impl Expectation<'_> {
+    /// Returns no problem only if the expectation holds, and the evidence for that is fresh.
+    pub(super) fn judge(self, view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
+        let mut found = self.problems(view, quorum);
+
+        // Only a leader gets evidence, and to have none is a problem already.
+        if found.is_empty() && quorum.has_leader {
+            found.extend(self.evidence(view).overdue());
+        }
+        found
+    }
+
+    fn problems(self, view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
+        match self {
+            Self::Cluster => {
+                let mut found = problems::of_cluster(view, quorum);
+                found.extend(failover::problem(view));
+                found
+            }
+            Self::Node(node) => problems::of_node(view, node),
+            Self::Deployment(stack, deployment) => {
+                Vec::from_iter(deployment::problem(view, stack, deployment))
+            }
+            Self::Replicas(service) => problems::of_service(view, service),
+            Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
+            Self::Data(group) => data::problems(view, group),
+            Self::Standbys(group) => Vec::from_iter(replications::problem(view, group)),
+            Self::NoLoss => kept_copies::problems(view),
+            Self::Backups => backups::problems(view),
+            Self::Address(floating) => Vec::from_iter(floating_addresses::problem(view, floating)),
+            Self::Domains => domains::problems(view),
+            Self::Proxy(node) => Vec::from_iter(domains::problem_of_proxy(view, node)),
+            Self::Reboots => Vec::from_iter(reboots::problem(view, quorum)),
+        }
+    }
+
+    fn evidence(self, view: ClusterView<'_>) -> Evidence {
+        let ClusterView {
+            state,
+            reported,
+            now,
+            ..
+        } = view;
+        let age = |at: Timestamp| now.at.since(at.max(reported.leader_since));
+        let delay = |due: Option<WallTime>| {
+            let millis = due.map_or(0, |it| now.wall.0.saturating_sub(it.0));
+            Duration::from_millis(millis).min(age(reported.leader_since))
+        };
+
+        match self {
+            Self::Cluster | Self::Node(_) | Self::Replicas(_) | Self::Data(_) => {
+                Evidence::Heartbeats
+            }
+            Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
+            Self::Deployment(..) | Self::Domains | Self::Reboots => Evidence::StoredResult,
+            Self::Schedule(service) => Evidence::Periodic {
+                subject: Subject::Service(service.spec.name.clone()),
+                what: format!("the next run of job {}", service.spec.name),
+                awaited_for: delay(service.schedule.next_run),
+                command: "skep cron ls".to_owned(),
+            },
+            Self::Backups => Evidence::Periodic {
+                subject: Subject::Backup("schedule".to_owned()),
+                what: "the next backup".to_owned(),
+                awaited_for: delay(state.backups().scheduled_at(now.wall)),
+                command: "skep backup ls".to_owned(),
+            },
+            Self::Address(floating) => Evidence::Periodic {
+                subject: Subject::Address(floating.address),
+                what: format!("a check of address {}", floating.address),
+                awaited_for: age(reported.address_probe.at),
+                command: "skep address ls".to_owned(),
+            },
+            Self::Proxy(node) => {
+                let reported_at = reported
+                    .node_loads_at
+                    .get(&node.id)
+                    .copied()
+                    .unwrap_or_default();
+                Evidence::Periodic {
+                    subject: Subject::Node(node.name.clone()),
+                    what: format!("a report on the proxy of node {}", node.name),
+                    awaited_for: age(reported_at.max(node.status.since.at)),
+                    command: "skep doctor".to_owned(),
+                }
+            }
+        }
+    }
+}
+
+impl Evidence {
+    fn overdue(self) -> Option<Problem> {
+        match self {
+            Self::Periodic {
+                subject,
+                what,
+                awaited_for,
+                command,
+            } if awaited_for > OVERDUE_AFTER => {
+                let time = display_age(awaited_for).to_lowercase();
+                let summary = format!("{what} has been due for {time}");
+                Some(Problem::new(
+                    ProblemKind::Overdue,
+                    subject,
+                    summary,
+                    command,
+                ))
+            }
+            Self::Periodic { .. } | Self::Heartbeats | Self::Syncs | Self::StoredResult => None,
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! The volumes as users see them, each with the action that is possible now.
+
+use super::{ClusterView, data, kept_copies, replications};
+use crate::planner::replications::failover;
+use crate::requests::{self, RequestError};
+use crate::state::State;
+use crate::state::volume_groups::{self, VolumeGroup};
+use common::NodeId;
+use common::node::{Availability, NodeState};
+use common::status::volume::{
+    HolderRole, HolderState, HolderView, KeptCopyView, NodePresence, VolumeAction, VolumeView,
+};
+use common::volume::replication::PointTime;
+use common::volume::{PathState, Volume, VolumeHolderPhase, VolumeName};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The list of nodes for a move is cut here, because each costs a check for each volume.
+const TARGETS_MAX: usize = 20;
+
+/// Returns the given volumes, or all if none is given.
+pub fn volume_views(
+    view: ClusterView<'_>,
+    given: &[String],
+) -> Result<Vec<VolumeView>, RequestError> {
+    let kept_copies = kept_copies(view);
+    let groups = volume_groups::groups(view.state);
+    let group_of: BTreeMap<&VolumeName, &VolumeGroup> = groups
+        .iter()
+        .flat_map(|group| group.volumes.iter().map(move |it| (it, group)))
+        .collect();
+    let describe = |volume: &Volume| {
+        of_volume(
+            view,
+            volume,
+            group_of.get(&volume.name).copied(),
+            &kept_copies,
+        )
+    };
+
+    if given.is_empty() {
+        return Ok(view.state.volumes().map(|it| describe(it)).collect());
+    }
+
+    let mut views = Vec::new();
+    for name in given {
+        let volume = requests::volumes::find(view.state, name)?;
+        views.push(describe(volume));
+    }
+    Ok(views)
+}
+
+pub(super) fn presence(state: &State, node: NodeId) -> NodePresence {
+    match state.node(node) {
+        None => NodePresence::Removed,
+        Some(_) if state.is_up(node) => NodePresence::Up,
+        Some(_) => NodePresence::Down,
+    }
+}
+
+fn of_volume(
+    view: ClusterView<'_>,
+    volume: &Volume,
+    group: Option<&VolumeGroup>,
+    kept_copies: &[KeptCopyView],
+) -> VolumeView {
+    let name = &volume.name;
+    let services = view.state.services_with_volume(name);
+    let protection = group
+        .map(|it| replications::protection(view, it, name))
+        .unwrap_or_default();
+    let kept_copies = kept_copies.iter().filter(|it| it.volumes.contains(name));
+
+    let mut holders = Vec::from_iter(volume.holders.keys().map(|it| holder(view, volume, *it)));
+    holders.sort_by_key(|it| (!it.is_home(), it.node_name.clone()));
+
+    let last_snapshot = view.state.backups().snapshots_of(name).next();
+    let last_backup = last_snapshot.map(|snapshot| PointTime {
+        wall: snapshot.time,
+        age: Some(Duration::from_millis(
+            view.now.wall.0.saturating_sub(snapshot.time.0),
+        )),
+    });
+
+    VolumeView {
+        name: name.to_string(),
+        driver: volume.options.driver.clone(),
+        options: volume.options.driver_options.clone(),
+        labels: volume.options.labels.clone(),
+        created: volume.created,
+        holders,
+        services: services.map(|it| it.spec.name.to_string()).collect(),
+        home_reason: volume
+            .home
+            .map(|it| it.reason.to_string())
+            .unwrap_or_default(),
+        standby_policy: protection.policy,
+        group: protection.group.iter().map(ToString::to_string).collect(),
+        copies: protection.copies,
+        move_failure: volume.move_failure.clone().unwrap_or_default(),
+        last_backup,
+        size_bytes: protection.size_bytes,
+        kept_copies: kept_copies.cloned().collect(),
+        action: group.and_then(|it| action(view, it, name)),
+    }
+}
+
+fn holder(view: ClusterView<'_>, volume: &Volume, node: NodeId) -> HolderView {
+    let holder = &volume.holders[&node];
+    let is_missing = view.reported.volume_state(node, &volume.name) == Some(PathState::Missing);
+    let state = match holder.phase {
+        VolumeHolderPhase::Leaving => HolderState::Leaving,
+        VolumeHolderPhase::Kept if is_missing => HolderState::Lost,
+        VolumeHolderPhase::Kept | VolumeHolderPhase::Expected => HolderState::Present,
+    };
+
+    let role = if volume.home_node() == Some(node) {
+        HolderRole::Home
+    } else if view.state.kept_in_place(volume, node).is_some() {
+        HolderRole::KeptCopy
+    } else {
+        HolderRole::Other
+    };
+
+    HolderView {
+        node,
+        node_name: view.state.holder_name(&volume.name, node),
+        presence: presence(view.state, node),
+        since: holder.since,
+        role,
+        state,
+    }
+}
+
+fn action(view: ClusterView<'_>, group: &VolumeGroup, volume: &VolumeName) -> Option<VolumeAction> {
+    let state = view.state;
+    if group.changing_home(state).is_some() {
+        let is_moving = state.replications_of(volume).any(|it| it.step.is_move());
+        return is_moving.then_some(VolumeAction::CancelMove);
+    }
+
+    let is_missing = data::missing_volume(view, group).is_some();
+    let has_failed = view.with_draft(|draft| failover::failed_since(draft, group).is_some());
+    if (is_missing || has_failed) && data::usable_standby(view, group, volume).is_some() {
+        return Some(VolumeAction::FailOver);
+    }
+
+    let others = state.nodes().filter(|node| {
+        node.id != group.home
+            && node.status.state == NodeState::Ready
+            && node.spec.availability == Availability::Active
+    });
+    let targets = others.filter(|it| data::can_move(view, group, it.id));
+    let mut nodes = Vec::from_iter(targets.take(TARGETS_MAX).map(|it| it.name.to_string()));
+
+    nodes.sort();
+    (!nodes.is_empty()).then_some(VolumeAction::Move { nodes })
+}
