@@ -2,18 +2,28 @@
 
 use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
+use crate::cluster::leader::LeaderHandle;
 use common::network::floating::FloatingAddress;
 use common::network::ports;
+use futures_util::future::join_all;
+use manager_core::leader::Input;
 use manager_core::requests::{RequestError, floating_addresses};
+use manager_core::state::State;
 use manager_core::state::change::Change;
+use manager_core::status;
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// This is enough for a second attempt of ARP.
 const ANSWER_LIMIT: Duration = Duration::from_millis(1_500);
+const PROBE_EVERY: Duration = Duration::from_secs(30);
+/// A probe also fails while an address changes its holder, which must not become an alert.
+const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(3);
 const ARP_TABLE: &str = "/proc/net/arp";
 /// The flags of an entry with a MAC address.
 const COMPLETE: &str = "0x2";
@@ -48,8 +58,44 @@ pub(crate) async fn remove(cluster: &ClusterHandle, address: Ipv4Addr) -> Operat
         .await?)
 }
 
+/// Reports the results of probes to the leader loop. Sleeps while there is no address.
+pub(crate) async fn run(cluster: ClusterHandle, leader: LeaderHandle) {
+    let mut states = cluster.states();
+    let has_addresses = |state: &Arc<State>| state.floating_addresses().next().is_some();
+
+    while states.wait_for(has_addresses).await.is_ok() {
+        let undelivered = probe(&cluster.state()).await;
+        let pause = if undelivered.is_empty() {
+            PROBE_EVERY
+        } else {
+            PROBE_AGAIN_AFTER
+        };
+
+        if leader
+            .send(Input::AddressesProbed { undelivered })
+            .await
+            .is_err()
+        {
+            return;
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Returns the addresses that do not answer, although nothing else is wrong with them.
+pub(crate) async fn probe(state: &State) -> BTreeSet<Ipv4Addr> {
+    let mut probes = Vec::new();
+    for view in status::addresses(state, &BTreeSet::new()) {
+        let address = view.floating.address;
+        if view.problem.is_none() {
+            probes.push(async move { (!answers(address).await).then_some(address) });
+        }
+    }
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
 /// Whether a kernel accepts or refuses a connection to the address.
-pub(crate) async fn answers(address: Ipv4Addr) -> bool {
+async fn answers(address: Ipv4Addr) -> bool {
     match timeout(ANSWER_LIMIT, TcpStream::connect((address, ports::TRANSFER))).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,

@@ -6,8 +6,8 @@ use common::formats::metrics::{Metrics, labels};
 use common::service::Service;
 use common::service::schedule::RunState;
 use common::status::ServiceStatus;
+use common::status::volume::CopyState;
 use common::volume::VolumeName;
-use common::volume::replication::ReplicationStep;
 use common::{Stamp, WallTime};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::state::State;
@@ -146,7 +146,7 @@ fn add_volumes(
         }
 
         let copies = protection.copies.iter();
-        for standby in copies.filter(|it| it.step == ReplicationStep::Standby) {
+        for standby in copies.filter(|it| it.state == CopyState::Standby) {
             let age = standby.point.and_then(|it| it.age);
             let seconds = age.map_or(f64::INFINITY, |it| it.as_secs_f64());
             ages.push((on_node(standby.node), seconds));

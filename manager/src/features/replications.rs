@@ -71,6 +71,11 @@ pub(crate) async fn cancel(cluster: &ClusterHandle, volume: &str) -> OperationRe
     retry_on_conflict(attempt).await
 }
 
+pub(crate) async fn accept_lost_writes(cluster: &ClusterHandle, volume: &str) -> OperationResult {
+    let changes = replications::accept_lost_writes(&cluster.state(), volume)?;
+    Ok(cluster.commit(changes).await?)
+}
+
 /// Without a volume, this sets the cluster's default.
 pub(crate) async fn set_policy(
     cluster: &ClusterHandle,

@@ -111,6 +111,8 @@ table::calls! {
             = volumes::empty_node, Users, Leader, Privileged;
         cancel_volume_move(CancelVolumeMoveRequest) -> Empty
             = volumes::cancel_move, Users, Leader, Privileged;
+        accept_lost_writes(AcceptLostWritesRequest) -> Empty
+            = volumes::accept_lost_writes, Users, Leader, Privileged;
         set_standby_policy(SetStandbyPolicyRequest) -> Empty
             = volumes::set_standby_policy, Users, Leader, Privileged;
         remove_volumes(RemoveVolumesRequest) -> Empty
@@ -167,7 +169,7 @@ table::calls! {
             = usage::history, Users, Leader, OnlyReads;
         list_events(ListEventsRequest) -> ListEventsResponse
             = events::list, Users, LeaderOrStale, OnlyReads;
-        list_problems(Empty) -> ListProblemsResponse
+        list_problems(Empty) -> ClusterStatus
             = alerts::list_problems, Users, LeaderOrStale, OnlyReads;
         add_receiver(AddReceiverRequest) -> Empty
             = alerts::add, Users, Leader, Privileged;

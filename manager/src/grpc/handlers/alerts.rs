@@ -5,40 +5,15 @@ use crate::features::alerts::receivers::{self, ReceiverStatus};
 use crate::grpc::context::Context;
 use crate::grpc::errors::Reply;
 use common::cluster::alert::ReceiverKind;
-use common::node::NodeState;
-use common::status::Progress;
-use manager_core::status::{self, Goal};
-use proto::v1::{self, list_problems_response::Count};
+use manager_core::status;
+use proto::v1;
 
-pub(crate) async fn list_problems(call: &Context, _: v1::Empty) -> Reply<v1::ListProblemsResponse> {
+pub(crate) async fn list_problems(call: &Context, _: v1::Empty) -> Reply<v1::ClusterStatus> {
     let quorum = call.cluster().quorum();
-
-    let response = call.cluster().read(move |view| {
-        let problems = status::problems(view, quorum);
-        let unprotected = status::unprotected_volumes(view);
-        let managers = (0..quorum.voters).map(|it| it < quorum.reachable);
-        let nodes = view.state.nodes().map(|it| &it.status.state);
-        let services = view.state.active_services();
-        let services = services.map(|it| status::service(view, it, Goal::Spec));
-
-        v1::ListProblemsResponse {
-            problems: problems.into_iter().map(v1::Problem::from).collect(),
-            managers: Some(count(managers)),
-            nodes: Some(count(nodes.map(|it| *it == NodeState::Ready))),
-            services: Some(count(services.map(|it| it.progress == Progress::Converged))),
-            unprotected_volumes: unprotected.iter().map(ToString::to_string).collect(),
-        }
-    });
-    Ok(response.await?)
-}
-
-fn count(are_healthy: impl Iterator<Item = bool>) -> Count {
-    let mut count = Count::default();
-    for is_healthy in are_healthy {
-        count.healthy += u32::from(is_healthy);
-        count.total += 1;
-    }
-    count
+    let status = call
+        .cluster()
+        .read(move |view| status::cluster(view, quorum));
+    Ok(v1::ClusterStatus::from(&status.await?))
 }
 
 pub(crate) async fn add(call: &Context, request: v1::AddReceiverRequest) -> Reply<v1::Empty> {

@@ -98,7 +98,7 @@ pub(crate) async fn status(call: &Context, _: v1::Empty) -> Reply<v1::BackupStat
     })
 }
 
-pub(super) fn snapshot_view(state: &State, snapshot: &Snapshot) -> v1::SnapshotView {
+fn snapshot_view(state: &State, snapshot: &Snapshot) -> v1::SnapshotView {
     v1::SnapshotView {
         id: snapshot.id.to_string(),
         time_millis: snapshot.time.0,
