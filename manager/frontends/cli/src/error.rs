@@ -24,6 +24,9 @@ pub(crate) enum CliError {
     /// A process in a task has failed, and has printed why.
     #[error("the command exited with {0}")]
     Process(u8),
+    /// `skep status --check` has printed a problem.
+    #[error("the cluster needs attention")]
+    NeedsAttention,
     #[error(transparent)]
     Doctor(#[from] runtime::doctor::DoctorError),
     #[error(transparent)]
@@ -85,6 +88,7 @@ impl CliError {
             CliError::Client(_)
             | CliError::Doctor(_)
             | CliError::Failed(_)
+            | CliError::NeedsAttention
             | CliError::Daemon(_) => FAILURE,
         };
         ExitCode::from(code)

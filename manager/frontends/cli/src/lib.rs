@@ -39,7 +39,10 @@ pub async fn run(
     let Err(error) = commands::run(arguments, daemon, purge, examine).await else {
         return ExitCode::SUCCESS;
     };
-    if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {
+    if !matches!(
+        error,
+        CliError::OutputClosed | CliError::Process(_) | CliError::NeedsAttention
+    ) {
         out::error(&error.to_string());
     }
     error.exit_code()

@@ -8,6 +8,7 @@ use common::cluster::event::ClusterEvent;
 use common::doctor::{Depth, MachineReport};
 use common::node::load::{HistoryPeriod, Load};
 use common::status::Diagnosis;
+use common::status::problem::ClusterStatus;
 use proto::v1::{self, read_load_history_request::Of};
 use tokio::time::Instant;
 
@@ -39,9 +40,9 @@ pub enum LoadOf<'a> {
 
 impl Client {
     /// Returns what needs attention, and how many nodes and services are healthy.
-    pub async fn problems(&self) -> Result<v1::ListProblemsResponse, Error> {
+    pub async fn problems(&self) -> Result<ClusterStatus, Error> {
         let response = self.control().await?.list_problems(v1::Empty {}).await?;
-        Ok(self.read(response))
+        Ok(self.read(response).try_into()?)
     }
 
     /// Lets every node check its machine and its links to the others. Only managers can do that.

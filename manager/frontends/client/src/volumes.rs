@@ -2,7 +2,9 @@
 
 use crate::connection::{Client, Risks};
 use crate::error::Error;
+use crate::views::convert_all;
 use common::Name;
+use common::status::volume::VolumeView;
 use common::volume::standby::StandbyPolicyUpdate;
 use proto::v1;
 use std::collections::BTreeMap;
@@ -28,27 +30,28 @@ pub struct VolumeRemoval {
 
 impl Client {
     /// Lists named volumes, and also bind mounts and devices. No names mean all of them.
-    pub async fn volumes(&self, names: &[String]) -> Result<Vec<v1::VolumeView>, Error> {
+    pub async fn volumes(&self, names: &[String]) -> Result<Vec<VolumeView>, Error> {
         let request = v1::ListVolumesRequest {
             volumes: names.to_vec(),
         };
         let response = self.control().await?.list_volumes(request).await?;
 
-        Ok(self.read(response).volumes)
+        Ok(convert_all(self.read(response).volumes)?)
     }
 
     /// Like [`Client::volumes`], but returns `None` instead of a state that may be outdated.
     pub async fn current_volumes(
         &self,
         names: &[String],
-    ) -> Result<Option<Vec<v1::VolumeView>>, Error> {
+    ) -> Result<Option<Vec<VolumeView>>, Error> {
         let request = v1::ListVolumesRequest {
             volumes: names.to_vec(),
         };
         let response = self.control().await?.list_volumes(request).await?;
 
         let is_stale = response.metadata().contains_key(proto::metadata::STALE);
-        Ok((!is_stale).then(|| response.into_inner().volumes))
+        let volumes = convert_all(response.into_inner().volumes)?;
+        Ok((!is_stale).then_some(volumes))
     }
 
     /// Starts to move the volume, with all that share a task with it.
@@ -122,6 +125,17 @@ impl Client {
             volume: volume.to_owned(),
         };
         let response = self.control().await?.cancel_volume_move(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    /// Ends the report of the writes that a failover of the volume has lost.
+    pub async fn accept_lost_writes(&self, volume: &str) -> Result<(), Error> {
+        let request = v1::AcceptLostWritesRequest {
+            volume: volume.to_owned(),
+        };
+        let response = self.control().await?.accept_lost_writes(request).await?;
 
         self.read(response);
         Ok(())

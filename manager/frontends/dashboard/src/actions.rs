@@ -56,6 +56,7 @@ actions! {
     MoveVolume = "move",
     CancelMove = "cancel-move",
     FailOver = "failover",
+    AcceptLoss = "accept-loss",
     BackUp = "backup",
     PruneImages = "prune",
     AddReceiver = "add-receiver",
@@ -142,6 +143,7 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
         }
         Action::CancelMove => client.cancel_volume_move(subject).await?,
         Action::FailOver => client.fail_over_volume(subject, None, risks).await?,
+        Action::AcceptLoss => client.accept_lost_writes(subject).await?,
         Action::BackUp => drop(client.start_backup().await?),
         Action::PruneImages => return prune_images(client).await,
 

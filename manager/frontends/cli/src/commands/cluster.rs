@@ -11,6 +11,7 @@ use crate::terminal::{out, progress};
 use clap::Subcommand;
 use client::{Address, Autolock, Client, Force, Invitation, Membership, Recovery, RecoverySource};
 use common::node::Role;
+use common::status::problem::Problem;
 
 /// Changes this machine's membership. `skep swarm …` accepts the same commands.
 #[derive(Debug, Subcommand)]
@@ -177,12 +178,23 @@ async fn leave(client: &Client, force: Force) -> Result<(), CliError> {
     Ok(())
 }
 
-pub(super) async fn status(client: &Client, format: Format) -> Result<(), CliError> {
+/// What `skep status` has found.
+pub(super) enum Health {
+    Good,
+    NeedsAttention,
+}
+
+pub(super) async fn status(client: &Client, format: Format) -> Result<Health, CliError> {
     let of_this_node = async || client.daemon_status().await.ok()?.offline;
 
+    let mut health = Health::NeedsAttention;
     let page = match client.problems().await {
         Ok(status) => {
-            let has_quorum = status.managers.is_some_and(|it| 2 * it.healthy > it.total);
+            if !status.problems.iter().any(Problem::needs_attention) {
+                health = Health::Good;
+            }
+
+            let has_quorum = 2 * status.managers.healthy > status.managers.total;
             let offline = if has_quorum {
                 None
             } else {
@@ -197,7 +209,12 @@ pub(super) async fn status(client: &Client, format: Format) -> Result<(), CliErr
         }
         Err(error) => return Err(error.into()),
     };
-    out::write(page)
+
+    // The exit code of a check must not depend on how much of the page was read.
+    match out::write(page) {
+        Ok(()) | Err(CliError::OutputClosed) => Ok(health),
+        Err(error) => Err(error),
+    }
 }
 
 /// Prints the client's version, and the daemon's if it is running: after an upgrade they may

@@ -129,12 +129,16 @@ enum Command {
         after_help = "\
 Examples:
   skep status
-  skep status --format json"
+  skep status --format json
+  skep status --check >/dev/null || echo 'the cluster needs attention'"
     )]
     Status {
         /// Output format: table or json
         #[arg(long, default_value = "table")]
         format: Format,
+        /// Exit with 1 if something needs attention; work in progress does not count
+        #[arg(long)]
+        check: bool,
     },
     /// List what has happened in the cluster, and who did it
     #[command(after_help = "\
@@ -328,7 +332,11 @@ async fn call(
         Command::Build(given) => Box::pin(build::run(client, *given)).await,
         Command::Access(given) => access::run(client, given).await,
         Command::Network(given) => network::run(client, given).await,
-        Command::Status { format } => Box::pin(cluster::status(client, format)).await,
+        Command::Status { format, check } => match Box::pin(cluster::status(client, format)).await?
+        {
+            cluster::Health::NeedsAttention if check => Err(CliError::NeedsAttention),
+            cluster::Health::NeedsAttention | cluster::Health::Good => Ok(()),
+        },
         Command::Events(given) => events::run(client, given).await,
         Command::Why(given) => why::run(client, given).await,
         Command::Stats(given) => stats::run(client, given).await,

@@ -12,7 +12,8 @@ use crate::terminal::out;
 use clap::Args;
 use client::{Client, Membership, POLL_INTERVAL, Recovery, RecoverySource, Risks};
 use common::node::{Availability, Role};
-use proto::v1::{VolumeView, node_status::State};
+use common::status::volume::VolumeView;
+use proto::v1::node_status::State;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -115,10 +116,7 @@ async fn find_stranded(client: &Client) -> Result<Vec<VolumeView>, CliError> {
 
         let mut stranded: Vec<VolumeView> = Vec::new();
         for volume in volumes {
-            let is_lost = volume
-                .holders
-                .iter()
-                .any(|it| it.is_home && (it.node_down || it.node_removed));
+            let is_lost = volume.is_home_down();
             let is_listed = stranded.iter().any(|it| it.group.contains(&volume.name));
             if is_lost && !is_listed && !volume.services.is_empty() {
                 stranded.push(volume);

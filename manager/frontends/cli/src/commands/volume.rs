@@ -17,11 +17,10 @@ use clap::{Args, Subcommand};
 use client::{Client, NewVolume, POLL_INTERVAL, Risks, VolumeRemoval};
 use common::Name;
 use common::WallTime;
+use common::status::volume::{HolderState, HolderView, VolumeView};
 use common::time::calendar::rfc3339;
 use common::volume::standby::FailoverMode;
 use common::volume::{VolumeKind, VolumeName};
-use proto::v1::volume_holder::State;
-use proto::v1::{VolumeHolder, VolumeView};
 use runtime::command_line::ExportOptions;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -144,6 +143,10 @@ pub(super) struct Update {
     /// Node on which the tasks that mount the volume run from now on; this copies no data
     #[arg(long, value_name = "NODE", conflicts_with_all = ["StandbyFlags", "default"])]
     home: Option<String>,
+    /// Accept that an automatic failover has lost the last writes, so that `skep status` no longer
+    /// reports it; this changes no data
+    #[arg(long, conflicts_with_all = ["StandbyFlags", "default", "home"])]
+    accept_loss: bool,
     #[command(flatten)]
     standby: StandbyFlags,
     /// Change the cluster's default, which applies to all data without settings of its own
@@ -254,6 +257,13 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
         return out::line(volume);
     }
 
+    if given.accept_loss
+        && let Some(volume) = volume
+    {
+        client.accept_lost_writes(volume).await?;
+        return out::line(volume);
+    }
+
     let update = given.standby.update();
     if update.is_none() && !given.standby.is_reset {
         return Err(CliError::usage(
@@ -325,14 +335,14 @@ async fn wait_for_removal(client: &Client, names: &[String]) -> Result<(), CliEr
     let deadline = Instant::now() + REMOVAL_LIMIT;
     loop {
         let volumes = client.volumes(&[]).await?;
-        let left: Vec<(&VolumeView, &VolumeHolder)> = volumes
+        let left: Vec<(&VolumeView, &HolderView)> = volumes
             .iter()
             .filter(|volume| names.contains(&volume.name))
             .flat_map(|volume| volume.holders.iter().map(move |holder| (volume, holder)))
-            .filter(|(_, holder)| holder.state() == State::Leaving)
+            .filter(|(_, holder)| holder.state == HolderState::Leaving)
             .collect();
 
-        let is_deleting = left.iter().any(|(_, holder)| !holder.node_down);
+        let is_deleting = left.iter().any(|(_, holder)| holder.presence.is_up());
         if !is_deleting || Instant::now() >= deadline {
             for (volume, holder) in left {
                 out::note(&volumes::pending_removal(volume, holder));

@@ -2,16 +2,16 @@
 
 use super::{table, wrapped};
 use crate::args::format::Format;
-use common::cluster::alert::ProblemKind;
 use common::formats::units::display_duration;
-use proto::v1::{
-    ListProblemsResponse, OfflineStatus, OfflineTask, Problem, list_problems_response::Count,
-};
+use common::status::Remedy;
+use common::status::problem::{ClusterStatus, Entry, HealthCount, Problem, ProblemId, entries};
+use common::volume::VolumeName;
+use proto::v1::{OfflineStatus, OfflineTask};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 pub(crate) fn page(
-    status: &ListProblemsResponse,
+    status: &ClusterStatus,
     offline: Option<&OfflineStatus>,
     format: Format,
     columns: Option<usize>,
@@ -20,7 +20,7 @@ pub(crate) fn page(
         (Format::Table, None) => as_text(status, columns),
         (Format::Table, Some(offline)) => {
             // The counts of nodes and services are those from when there last was a leader.
-            let problems: Vec<&Problem> = status.problems.iter().collect();
+            let problems = entries(&status.problems);
             section("Needs attention:", &problems, columns)
                 + "\n"
                 + &offline_as_text(offline, columns)
@@ -72,9 +72,10 @@ fn offline_as_json(offline: &OfflineStatus) -> Value {
     })
 }
 
-fn as_text(status: &ListProblemsResponse, columns: Option<usize>) -> String {
-    let is_progress = |it: &&Problem| it.kind == ProblemKind::Progressing.as_str();
-    let (progress, problems): (Vec<_>, Vec<_>) = status.problems.iter().partition(is_progress);
+fn as_text(status: &ClusterStatus, columns: Option<usize>) -> String {
+    let (problems, progress): (Vec<_>, Vec<_>) = entries(&status.problems)
+        .into_iter()
+        .partition(Entry::needs_attention);
 
     let mut text = section("Needs attention:", &problems, columns);
     text += &section("In progress:", &progress, columns);
@@ -88,26 +89,44 @@ fn as_text(status: &ListProblemsResponse, columns: Option<usize>) -> String {
     text += &count_line("Services:", status.services, "in their desired state");
 
     // With one node, there is no place for a standby.
-    if status.nodes.is_some_and(|it| it.total > 1) {
+    if status.nodes.total > 1 {
         text += &unprotected_line(&status.unprotected_volumes, columns);
     }
     text
 }
 
-fn section(heading: &str, problems: &[&Problem], columns: Option<usize>) -> String {
-    if problems.is_empty() {
+fn section(heading: &str, entries: &[Entry<'_>], columns: Option<usize>) -> String {
+    if entries.is_empty() {
         return String::new();
     }
 
     let mut text = format!("{heading}\n");
-    for problem in problems {
-        text += &wrapped("- ", &problem.text, columns);
-        text += &format!("    {}\n", problem.command);
+    for entry in entries {
+        text += &item("", entry.cause, columns);
+        text.extend(entry.effects.iter().map(|it| item("  ", it, columns)));
     }
     text
 }
 
-fn unprotected_line(volumes: &[String], columns: Option<usize>) -> String {
+/// A command stays on one line, so that it can be copied.
+fn item(indent: &str, problem: &Problem, columns: Option<usize>) -> String {
+    let mut text = wrapped(&format!("{indent}- "), &problem.text(), columns);
+
+    if problem
+        .remedies
+        .iter()
+        .all(|it| it.command != problem.command)
+    {
+        text += &format!("{indent}    {}\n", problem.command);
+    }
+    for remedy in &problem.remedies {
+        text += &format!("{indent}  To {}:\n", remedy.purpose);
+        text += &format!("{indent}    {}\n", remedy.command);
+    }
+    text
+}
+
+fn unprotected_line(volumes: &[VolumeName], columns: Option<usize>) -> String {
     let what = match volumes {
         [] => return String::new(),
         [only] => format!("{only} exists"),
@@ -117,24 +136,26 @@ fn unprotected_line(volumes: &[String], columns: Option<usize>) -> String {
     wrapped("Data:     ", &text, columns)
 }
 
-fn count_line(name: &str, count: Option<Count>, state: &str) -> String {
-    let count = count.unwrap_or_default();
+fn count_line(name: &str, count: HealthCount, state: &str) -> String {
     format!("{name:10}{} of {} {state}\n", count.healthy, count.total)
 }
 
-fn as_json(status: &ListProblemsResponse, offline: Option<&OfflineStatus>) -> String {
+fn as_json(status: &ClusterStatus, offline: Option<&OfflineStatus>) -> String {
+    let id =
+        |it: &ProblemId| json!({ "Kind": it.kind.as_str(), "Subject": it.subject.to_string() });
+    let remedy = |it: &Remedy| json!({ "Purpose": it.purpose, "Command": it.command });
     let problem = |problem: &Problem| {
         json!({
-            "Kind": problem.kind,
-            "Subject": problem.subject,
-            "Text": problem.text,
+            "Kind": problem.kind.as_str(),
+            "Subject": problem.subject.to_string(),
+            "Severity": problem.severity.as_str(),
+            "Text": problem.text(),
+            "CausedBy": problem.caused_by.as_ref().map(id),
             "Command": problem.command,
+            "Remedies": problem.remedies.iter().map(remedy).collect::<Vec<_>>(),
         })
     };
-    let count = |count: Option<Count>| {
-        let count = count.unwrap_or_default();
-        json!({ "Healthy": count.healthy, "Total": count.total })
-    };
+    let count = |count: HealthCount| json!({ "Healthy": count.healthy, "Total": count.total });
 
     let mut json = json!({
         "Problems": status.problems.iter().map(problem).collect::<Vec<_>>(),

@@ -6,13 +6,14 @@ use super::progress::Line;
 use crate::args::filter::{VolumeFilter, passes};
 use client::docker_json::{self, VOLUME_SCOPE, volume_driver};
 use client::volume_summary as summary;
+use common::NodeId;
 use common::formats::units::{display_age, display_bytes};
 use common::status::VolumeLocation;
+use common::status::volume::{
+    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, VolumeView,
+};
 use common::time::calendar::rfc3339;
-use common::{NodeId, WallTime};
-use proto::v1::volume_copy::State as CopyState;
-use proto::v1::volume_holder::State;
-use proto::v1::{KeptCopy, VolumeCopy, VolumeHolder, VolumeView};
+use common::volume::VolumeName;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
         VolumeFilter::Node(node) => volume
             .holders
             .iter()
-            .any(|it| it.node_name == *node || NodeId(it.node).to_string().starts_with(node)),
+            .any(|it| it.node_name == *node || it.node.to_string().starts_with(node)),
         VolumeFilter::Service(service) => volume.services.contains(service),
     })
 }
@@ -63,24 +64,20 @@ fn size(volume: &VolumeView) -> String {
 }
 
 pub(crate) fn home(volume: &VolumeView) -> Option<NodeId> {
-    volume
-        .holders
-        .iter()
-        .find(|it| it.is_home)
-        .map(|it| NodeId(it.node))
+    volume.home().map(|it| it.node)
 }
 
 /// Returns `None` unless the volume is changing its home.
 pub(crate) fn move_line(volume: &VolumeView) -> Option<Line> {
-    let is_moving = |it: &&VolumeCopy| {
+    let is_moving = |it: &&CopyView| {
         matches!(
-            it.state(),
+            it.state,
             CopyState::Moving | CopyState::FailingOver | CopyState::Restoring
         )
     };
     let copy = volume.copies.iter().find(is_moving)?;
 
-    let preposition = if copy.state() == CopyState::Restoring {
+    let preposition = if copy.state == CopyState::Restoring {
         "on"
     } else {
         "to"
@@ -97,8 +94,8 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
     let mut kept = volume
         .holders
         .iter()
-        .filter(|it| it.is_kept_copy && it.state() != State::Lost);
-    if let Some(holder) = kept.find(|it| Some(NodeId(it.node)) == former) {
+        .filter(|it| it.role == HolderRole::KeptCopy && it.state != HolderState::Lost);
+    if let Some(holder) = kept.find(|it| Some(it.node) == former) {
         text += &format!(
             " {} keeps a copy: see `skep volume kept ls`.",
             holder.node_name
@@ -107,24 +104,26 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
     text
 }
 
-pub(crate) fn kept_copies(copies: &[KeptCopy]) -> List {
-    let node = |copy: &KeptCopy| {
-        let remark = if copy.node_down { " (down)" } else { "" };
+pub(crate) fn kept_copies(copies: &[KeptCopyView]) -> List {
+    let node = |copy: &KeptCopyView| {
+        let remark = if copy.presence.is_up() { "" } else { " (down)" };
         format!("{}{remark}", copy.node_name)
     };
-    let expiry = |copy: &KeptCopy| match copy.expires_in_millis.map(Duration::from_millis) {
+    let expiry = |copy: &KeptCopyView| match copy.expires_in {
         None => "never".to_owned(),
         Some(Duration::ZERO) => "when the home has its data".to_owned(),
         Some(left) => format!("in {}", display_age(left).to_lowercase()),
     };
 
-    let columns: &[Column<'_, KeptCopy>] = &[
-        ("ID", "ID", &|it| it.id.as_str().into()),
-        ("VOLUMES", "Volumes", &|it| it.volumes.join(", ").into()),
-        ("NODE", "Node", &|it| node(it).into()),
-        ("AS OF", "Time", &|it| {
-            rfc3339(WallTime(it.time_millis)).into()
+    let columns: &[Column<'_, KeptCopyView>] = &[
+        ("ID", "ID", &|it| it.id.to_string().into()),
+        ("VOLUMES", "Volumes", &|it| {
+            Vec::from_iter(it.volumes.iter().map(VolumeName::as_str))
+                .join(", ")
+                .into()
         }),
+        ("NODE", "Node", &|it| node(it).into()),
+        ("AS OF", "Time", &|it| rfc3339(it.time).into()),
         ("SIZE", "Size", &|it| {
             it.size_bytes
                 .map_or("N/A".to_owned(), |size| display_bytes(size).to_string())
@@ -160,10 +159,10 @@ pub(super) fn locations_as_json(locations: &[VolumeLocation]) -> Value {
     locations.iter().map(location).collect()
 }
 
-pub(crate) fn pending_removal(volume: &VolumeView, holder: &VolumeHolder) -> String {
+pub(crate) fn pending_removal(volume: &VolumeView, holder: &HolderView) -> String {
     let name = &volume.name;
     let node = &holder.node_name;
-    if holder.node_down {
+    if !holder.presence.is_up() {
         format!("{node} is down: it will delete {name} when it is up again")
     } else {
         format!(
@@ -180,23 +179,23 @@ pub(crate) fn inspect(volumes: &[VolumeView]) -> Inspected {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::status::volume::NodePresence::{Down, Removed, Up};
+    use common::{Stamp, Timestamp, WallTime};
     use expect_test::expect;
-    use proto::v1;
     use std::collections::BTreeMap;
 
     fn sample() -> Vec<VolumeView> {
-        let since = Some(v1::Stamp {
-            at_millis: 0,
-            wall_millis: 1_000,
-        });
-        let holder = |node, name: &str, state: State, is_home, node_down| VolumeHolder {
-            node,
+        let since = Stamp {
+            at: Timestamp(0),
+            wall: WallTime(1_000),
+        };
+        let holder = |node, name: &str, state, role, presence| HolderView {
+            node: NodeId(node),
             node_name: name.to_owned(),
             since,
-            state: state.into(),
-            is_home,
-            node_down,
-            ..VolumeHolder::default()
+            state,
+            role,
+            presence,
         };
         let volume = |name: &str, holders| VolumeView {
             name: name.to_owned(),
@@ -212,23 +211,26 @@ mod tests {
         vec![
             volume(
                 "shop_data",
-                vec![holder(1, "rasp11", State::Kept, true, true)],
+                vec![holder(
+                    1,
+                    "rasp11",
+                    HolderState::Present,
+                    HolderRole::Home,
+                    Down,
+                )],
             ),
             volume(
                 "shop_cache",
                 vec![
-                    holder(2, "rasp12", State::Lost, true, false),
-                    holder(3, "rasp13", State::Leaving, false, false),
+                    holder(2, "rasp12", HolderState::Lost, HolderRole::Home, Up),
+                    holder(3, "rasp13", HolderState::Leaving, HolderRole::Other, Up),
                 ],
             ),
             volume(
                 "/srv/shop",
                 vec![
-                    VolumeHolder {
-                        node_removed: true,
-                        ..holder(4, "rasp14", State::Kept, true, true)
-                    },
-                    holder(1, "rasp11", State::Kept, false, false),
+                    holder(4, "rasp14", HolderState::Present, HolderRole::Home, Removed),
+                    holder(1, "rasp11", HolderState::Present, HolderRole::Other, Up),
                 ],
             ),
         ]

@@ -1,14 +1,12 @@
 //! A volume as `docker volume inspect` prints it, with the nodes that have its data.
 
 use super::value::{Object, object};
-use common::WallTime;
+use common::status::volume::{
+    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, NodePresence,
+    VolumeView,
+};
 use common::time::calendar::rfc3339;
 use common::volume::{VolumeKind, VolumeName};
-use common::{NodeId, Stamp};
-use proto::v1::volume_copy::State as CopyState;
-use proto::v1::volume_holder::State;
-use proto::v1::{self, VolumeHolder, VolumeView};
-use std::time::Duration;
 
 /// Docker's scope for volumes that exist on a single node.
 pub const VOLUME_SCOPE: &str = "local";
@@ -17,11 +15,10 @@ pub fn volume(volume: &VolumeView) -> Object {
     let holders: Vec<Object> = volume.holders.iter().map(holder).collect();
     let copies: Vec<Object> = volume.copies.iter().map(copy).collect();
     let kept_copies: Vec<Object> = volume.kept_copies.iter().map(kept_copy).collect();
-    let last_backup = volume.last_backup.as_ref();
-    let last_backup = last_backup.map(|it| rfc3339(WallTime(it.time_millis)));
+    let last_backup = volume.last_backup.map(|it| rfc3339(it.wall));
 
     object(&[
-        ("CreatedAt", &time(volume.created)),
+        ("CreatedAt", &rfc3339(volume.created.wall)),
         ("Driver", &volume_driver(volume)),
         ("Labels", &Some(volume.labels.clone())),
         ("Name", &volume.name),
@@ -40,61 +37,54 @@ pub fn volume(volume: &VolumeView) -> Object {
     ])
 }
 
-fn copy(copy: &v1::VolumeCopy) -> Object {
-    let state = match copy.state() {
-        CopyState::Standby | CopyState::Unspecified => "standby",
+fn copy(copy: &CopyView) -> Object {
+    let state = match copy.state {
+        CopyState::Standby => "standby",
         CopyState::Moving => "moving",
         CopyState::FailingOver => "failing over",
         CopyState::Restoring => "restoring",
     };
-    let complete_until = copy.point.map(|it| rfc3339(WallTime(it.wall_millis)));
-    let age = copy
-        .point
-        .and_then(|it| it.age_millis)
-        .map(Duration::from_millis);
+    let complete_until = copy.point.map(|it| rfc3339(it.wall));
+    let age = copy.point.and_then(|it| it.age);
 
     object(&[
-        ("NodeID", &NodeId(copy.node).to_string()),
+        ("NodeID", &copy.node.to_string()),
         ("Node", &copy.node_name),
         ("NodeDown", &Some(copy.node_down)),
         ("State", &state),
         ("CompleteUntil", &complete_until),
         ("Age", &age),
         ("Size", &copy.size_bytes),
-        ("LastPause", &Duration::from_millis(copy.pause_millis)),
+        ("LastPause", &copy.pause),
         ("Activity", &copy.activity),
     ])
 }
 
-fn kept_copy(copy: &v1::KeptCopy) -> Object {
+fn kept_copy(copy: &KeptCopyView) -> Object {
     object(&[
-        ("ID", &copy.id),
+        ("ID", &copy.id.to_string()),
         ("Node", &copy.node_name),
-        ("NodeDown", &Some(copy.node_down)),
-        ("Time", &rfc3339(WallTime(copy.time_millis))),
+        ("NodeDown", &Some(!copy.presence.is_up())),
+        ("Time", &rfc3339(copy.time)),
         ("Size", &copy.size_bytes),
-        ("Reason", &copy.reason),
+        ("Reason", &copy.reason.as_str()),
+        ("ExpiresIn", &copy.expires_in),
+    ])
+}
+
+fn holder(holder: &HolderView) -> Object {
+    object(&[
+        ("NodeID", &holder.node.to_string()),
+        ("Node", &holder.node_name),
+        ("CreatedAt", &rfc3339(holder.since.wall)),
+        ("State", &holder_state(holder)),
+        ("Home", &Some(holder.is_home())),
+        ("NodeDown", &Some(!holder.presence.is_up())),
         (
-            "ExpiresIn",
-            &copy.expires_in_millis.map(Duration::from_millis),
+            "NodeRemoved",
+            &Some(holder.presence == NodePresence::Removed),
         ),
     ])
-}
-
-fn holder(holder: &VolumeHolder) -> Object {
-    object(&[
-        ("NodeID", &NodeId(holder.node).to_string()),
-        ("Node", &holder.node_name),
-        ("CreatedAt", &time(holder.since)),
-        ("State", &holder_state(holder)),
-        ("Home", &Some(holder.is_home)),
-        ("NodeDown", &Some(holder.node_down)),
-        ("NodeRemoved", &Some(holder.node_removed)),
-    ])
-}
-
-fn time(stamp: Option<v1::Stamp>) -> String {
-    rfc3339(stamp.map(Stamp::from).unwrap_or_default().wall)
 }
 
 pub fn volume_driver(volume: &VolumeView) -> &str {
@@ -105,11 +95,11 @@ pub fn volume_driver(volume: &VolumeView) -> &str {
     }
 }
 
-pub fn holder_state(holder: &VolumeHolder) -> &'static str {
-    match holder.state() {
-        State::Kept if holder.is_kept_copy => "kept copy",
-        State::Kept | State::Unspecified => "present",
-        State::Leaving => "removing",
-        State::Lost => "lost",
+pub fn holder_state(holder: &HolderView) -> &'static str {
+    match holder.state {
+        HolderState::Present if holder.role == HolderRole::KeptCopy => "kept copy",
+        HolderState::Present => "present",
+        HolderState::Leaving => "removing",
+        HolderState::Lost => "lost",
     }
 }

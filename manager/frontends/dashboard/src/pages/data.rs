@@ -5,19 +5,16 @@ use super::forms::Button;
 use super::widgets::{self, ROWS_MAX, Tone, badge, counted, prose};
 use crate::actions::Action;
 use crate::session::Session;
-use client::views::NodeView;
 use client::{ErrorKind, volume_summary as summary};
-use common::node::Availability;
+use common::status::volume::{CopyHealth, CopyView, VolumeAction, VolumeView};
 use maud::{Markup, html};
-use proto::v1::node_status::State as NodeState;
-use proto::v1::volume_copy::State as CopyState;
-use proto::v1::{BackupStatus, VolumeCopy, VolumeView};
+use proto::v1::BackupStatus;
 
 const HEADS: [&str; 6] = ["Volume", "Home", "Standby", "~Backup", "~Size>", ""];
 
 pub(super) async fn sections(session: &Session) -> Sections {
     let client = &session.client;
-    let (volumes, nodes) = tokio::try_join!(client.volumes(&[]), client.nodes(&[]))?;
+    let volumes = client.volumes(&[]).await?;
 
     let backups = match client.backup_status().await {
         Ok(status) => Some(status),
@@ -25,7 +22,7 @@ pub(super) async fn sections(session: &Session) -> Sections {
         Err(error) if error.kind() == ErrorKind::Conflict => None,
         Err(error) => return Err(error.into()),
     };
-    let table = table(session, &volumes, &nodes.value);
+    let table = table(session, &volumes);
 
     Ok(vec![
         html! {
@@ -45,29 +42,28 @@ pub(super) async fn sections(session: &Session) -> Sections {
     ])
 }
 
-/// This is the section on other pages, which offers no move.
+/// This is the section on other pages.
 pub(super) fn of_services(session: &Session, volumes: &[VolumeView]) -> Markup {
     html! {
         section #data {
-            @if let Some(table) = table(session, volumes, &[]) {
+            @if let Some(table) = table(session, volumes) {
                 h2 { a href="data" { "Data" } } (table)
             }
         }
     }
 }
 
-fn table(session: &Session, volumes: &[VolumeView], nodes: &[NodeView]) -> Option<Markup> {
-    let has_home = |it: &&VolumeView| it.holders.iter().any(|holder| holder.is_home);
-    let volumes: Vec<&VolumeView> = volumes.iter().filter(has_home).collect();
+fn table(session: &Session, volumes: &[VolumeView]) -> Option<Markup> {
+    let volumes: Vec<&VolumeView> = volumes.iter().filter(|it| it.home().is_some()).collect();
     if volumes.is_empty() {
         return None;
     }
 
-    let rows = html! { @for it in volumes.iter().take(ROWS_MAX) { (row(session, it, nodes)) } };
+    let rows = html! { @for it in volumes.iter().take(ROWS_MAX) { (row(session, it)) } };
     Some(html! { (widgets::table(&HEADS, &rows)) (widgets::more(volumes.len(), ROWS_MAX)) })
 }
 
-fn row(session: &Session, volume: &VolumeView, nodes: &[NodeView]) -> Markup {
+fn row(session: &Session, volume: &VolumeView) -> Markup {
     let last_backup = summary::last_backup(volume).to_lowercase();
     let activities = volume.copies.iter().map(|it| &it.activity);
     let remarks = activities
@@ -80,7 +76,7 @@ fn row(session: &Session, volume: &VolumeView, nodes: &[NodeView]) -> Markup {
                 p.name { (volume.name) }
                 p.muted.text { (widgets::links("services", &volume.services)) }
             }
-            td.bad[is_home_down(volume)] { (summary::home(volume)) }
+            td.bad[volume.is_home_down()] { (summary::home(volume)) }
             td {
                 @if volume.copies.is_empty() { span.muted { "no standby" } }
                 @else {
@@ -89,66 +85,40 @@ fn row(session: &Session, volume: &VolumeView, nodes: &[NodeView]) -> Markup {
             }
             td.wide.muted { @if last_backup.is_empty() { "no backup" } @else { (last_backup) } }
             td.wide.end.muted { (summary::size(volume).unwrap_or_default()) }
-            td { div.actions { @if let Some(it) = button(volume, nodes) { (it.render(session)) } } }
+            td { div.actions { @if let Some(it) = button(volume) { (it.render(session)) } } }
         }
         @for remark in remarks { (widgets::remark(&HEADS, remark)) }
     }
 }
 
-fn is_home_down(volume: &VolumeView) -> bool {
-    volume
-        .holders
-        .iter()
-        .any(|it| it.is_home && (it.node_down || it.node_removed))
+fn button(volume: &VolumeView) -> Option<Button> {
+    let name = &volume.name;
+
+    Some(match volume.action.as_ref()? {
+        VolumeAction::CancelMove => Button::new(Action::CancelMove, name, "Cancel the move"),
+        VolumeAction::FailOver => Button::new(Action::FailOver, name, "Use the standby"),
+        VolumeAction::Move { nodes } => move_button(name, nodes),
+    })
 }
 
-fn button(volume: &VolumeView, nodes: &[NodeView]) -> Option<Button> {
-    let name = &volume.name;
-    let has_copy = |state| volume.copies.iter().any(|it| it.state() == state);
-
-    if has_copy(CopyState::Moving) {
-        return Some(Button::new(Action::CancelMove, name, "Cancel the move"));
-    }
-    if has_copy(CopyState::FailingOver) || has_copy(CopyState::Restoring) {
-        return None;
-    }
-    if is_home_down(volume) {
-        let button = Button::new(Action::FailOver, name, "Use the standby");
-        return (!volume.copies.is_empty()).then_some(button);
-    }
-
-    let is_target = |node: &&NodeView| {
-        node.state == NodeState::Ready
-            && node.spec.availability == Availability::Active
-            && !super::problems::has_home(volume, &node.name)
-    };
-    let targets: Vec<&NodeView> = nodes.iter().filter(is_target).take(ROWS_MAX).collect();
+fn move_button(name: &str, nodes: &[String]) -> Button {
     let choice = html! {
         select name="value" aria-label="New home" {
-            @for it in &targets { option value=(it.name) { "to " (it.name) } }
+            @for it in nodes { option value=(it) { "to " (it) } }
         }
     };
 
     let question = format!("Move {name}? Its tasks stop for a moment, and start at the new home.");
-    (!targets.is_empty()).then(|| {
-        Button::new(Action::MoveVolume, name, "Move")
-            .inputs(choice)
-            .question(question)
-    })
+    Button::new(Action::MoveVolume, name, "Move")
+        .inputs(choice)
+        .question(question)
 }
 
-fn tone(copies: &[VolumeCopy]) -> Tone {
-    let is_working = |it: &VolumeCopy| {
-        it.state() == CopyState::Standby && it.point.is_some() && it.activity.is_empty()
-    };
-    let mut usable = copies.iter().filter(|it| !it.node_down && !it.is_failing);
-
-    if usable.clone().any(is_working) {
-        Tone::Good
-    } else if usable.next().is_some() {
-        Tone::Busy
-    } else {
-        Tone::Bad
+fn tone(copies: &[CopyView]) -> Tone {
+    match copies.iter().map(|it| it.health).min() {
+        Some(CopyHealth::Ready) => Tone::Good,
+        Some(CopyHealth::InProgress) => Tone::Busy,
+        Some(CopyHealth::Failing) | None => Tone::Bad,
     }
 }
 

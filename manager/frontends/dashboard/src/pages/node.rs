@@ -1,9 +1,8 @@
 //! The page of a node.
 
 use super::forms::Button;
-use super::problems::{self, Facts};
 use super::widgets::{Tone, badge, counted, meter, size_of};
-use super::{Page, Sections, chart, data, tasks};
+use super::{Page, Sections, chart, data, problems, tasks};
 use crate::actions::Action;
 use crate::error::PageError;
 use crate::session::Session;
@@ -12,6 +11,7 @@ use client::views::NodeView;
 use common::Name;
 use common::node::Availability;
 use common::status::TaskView;
+use common::status::problem::{Subject, entries};
 use common::task::Slot;
 use maud::{Markup, html};
 use proto::v1::node_status::State;
@@ -28,17 +28,13 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
         client.volumes(&[])
     )?;
     let node = nodes.value.first().ok_or(PageError::NoSuchPage)?;
-    volumes.retain(|it| problems::has_home(it, name.as_str()));
+    volumes.retain(|it| it.home().is_some_and(|home| home.node == node.id));
 
-    let facts = Facts {
-        nodes: &nodes.value,
-        ..Facts::default()
-    };
     let own = status
         .problems
         .iter()
-        .filter(|it| !it.is_of_service && !it.is_of_volume && it.subject == name.as_str());
-    let cards = problems::cards(own, facts);
+        .filter(|it| it.subject == Subject::Node(name.clone()));
+    let cards = entries(own);
 
     let subject = chart::Subject {
         of: LoadOf::Node(name.as_str()),
@@ -48,7 +44,7 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
     };
     Ok(vec![
         head(node),
-        problems::section(page, &cards, facts).await?,
+        problems::section(page, &cards).await?,
         chart::section(page, &subject).await,
         tasks::section(session, &tasks.value, nodes.now),
         data::of_services(session, &volumes),

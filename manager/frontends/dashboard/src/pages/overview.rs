@@ -1,46 +1,39 @@
 //! The first page: what needs attention, the nodes, and the services.
 
-use super::problems::{self, Card, Facts};
 use super::widgets::{self, ROWS_MAX, Tone, badge};
-use super::{Page, Sections, node, services, tasks};
+use super::{Page, Sections, node, problems, services, tasks};
 use client::views::NodeView;
 use common::status::TaskView;
+use common::status::problem::{ClusterStatus, Entry, entries};
 use maud::{Markup, html};
-use proto::v1;
 
 /// The boxes of all nodes together show at most this many tasks.
 const TASKS_MAX: usize = 400;
 
 pub(super) async fn sections(page: &mut Page<'_>) -> Sections {
     let client = &page.session.client;
-    let (status, nodes, services, tasks, volumes) = tokio::try_join!(
+    let (status, nodes, services, tasks) = tokio::try_join!(
         client.problems(),
         client.nodes(&[]),
         client.services(),
-        client.tasks(&[]),
-        client.volumes(&[])
+        client.tasks(&[])
     )?;
 
     let mut tasks = tasks.value;
     tasks.retain(tasks::is_current);
     tasks.sort_by(|a, b| (&a.service_name, a.slot).cmp(&(&b.service_name, b.slot)));
 
-    let facts = Facts {
-        nodes: &nodes.value,
-        tasks: &tasks,
-        volumes: &volumes,
-    };
-    let cards = problems::cards(status.problems.iter(), facts);
+    let cards = entries(&status.problems);
 
     Ok(vec![
         head(&status, &cards),
-        problems::section(page, &cards, facts).await?,
+        problems::section(page, &cards).await?,
         node_boxes(&nodes.value, &tasks),
         services::by_stack(page, &services.value, services.now).await,
     ])
 }
 
-fn head(status: &v1::ListProblemsResponse, cards: &[Card<'_>]) -> Markup {
+fn head(status: &ClusterStatus, cards: &[Entry<'_>]) -> Markup {
     let counts = [
         ("nodes", status.nodes),
         ("managers", status.managers),
@@ -51,15 +44,15 @@ fn head(status: &v1::ListProblemsResponse, cards: &[Card<'_>]) -> Markup {
     html! {
         section #head {
             h1 {
-                @match cards.iter().filter(|it| !it.is_progress()).count() {
-                    0 => "Nothing needs attention",
+                @match cards.iter().filter(|it| it.needs_attention()).count() {
+                    0 if cards.is_empty() => "Nothing needs attention",
+                    0 => "Work is in progress",
                     1 => "One thing needs attention",
                     count => { (count) " things need attention" }
                 }
             }
             p.facts {
                 @for (name, count) in counts {
-                    @let count = count.unwrap_or_default();
                     span { b { (count.healthy) " of " (count.total) } " " (name) }
                 }
                 @if unprotected > 0 {

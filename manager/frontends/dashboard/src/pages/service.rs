@@ -1,9 +1,9 @@
 //! The page of a service.
 
 use super::forms::Button;
-use super::problems::{self, Facts};
 use super::{
-    Page, Sections, chart, data, domains, logs, schedules, services, settings, tasks, versions,
+    Page, Sections, chart, data, domains, logs, problems, schedules, services, settings, tasks,
+    versions,
 };
 use crate::actions::Action;
 use crate::session::Session;
@@ -11,6 +11,7 @@ use client::LoadOf;
 use client::views::ServiceView;
 use common::node::resources::Resources;
 use common::service::{Mode, Service};
+use common::status::problem::entries;
 use common::{Name, Stamp};
 use maud::{Markup, html};
 
@@ -31,13 +32,13 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
     let own = status
         .problems
         .iter()
-        .filter(|it| it.is_of_service && it.subject == name.as_str());
-    let cards = problems::cards(own, Facts::default());
+        .filter(|it| it.subject.service() == Some(name));
+    let cards = entries(own);
     let [log_filter, log] = logs::live(name, &tasks.value);
 
     Ok(vec![
         head(session, view, found.now),
-        problems::section(page, &cards, Facts::default()).await?,
+        problems::section(page, &cards).await?,
         chart::section(page, &chart_subject(view, found.now)).await,
         tasks::section(session, &tasks.value, found.now),
         schedules::runs(service, found.now),

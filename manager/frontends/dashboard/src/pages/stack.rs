@@ -1,13 +1,13 @@
 //! The page of a stack.
 
 use super::forms::Button;
-use super::problems::{self, Facts};
 use super::widgets::counted;
-use super::{Page, Sections, data, services, tasks, versions};
+use super::{Page, Sections, data, problems, services, tasks, versions};
 use crate::actions::Action;
 use crate::session::Session;
 use client::views::ServiceView;
 use common::Name;
+use common::status::problem::entries;
 use maud::{Markup, html};
 
 pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
@@ -29,15 +29,16 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
     volumes.retain(|volume| volume.services.iter().any(|it| names.contains(it)));
     let now = services.now;
 
+    let is_member = |name: &Name| members.iter().any(|it| it.service.spec.name == *name);
     let own = status
         .problems
         .iter()
-        .filter(|it| it.is_of_service && names.contains(&it.subject));
-    let cards = problems::cards(own, Facts::default());
+        .filter(|it| it.subject.service().is_some_and(is_member));
+    let cards = entries(own);
 
     Ok(vec![
         head(session, name, &services.value),
-        problems::section(page, &cards, Facts::default()).await?,
+        problems::section(page, &cards).await?,
         services::of_stack(page, &services.value, now).await,
         tasks::section(session, &tasks.value, now),
         data::of_services(session, &volumes),

@@ -10,10 +10,9 @@ use crate::terminal::out;
 use clap::Args;
 use client::Client;
 use client::access::{Download, FileSystem, Upload};
-use common::NodeId;
 use common::formats::units::display_bytes;
+use common::status::volume::HolderState;
 use indicatif::{ProgressBar, ProgressStyle};
-use proto::v1::volume_holder::State;
 use std::io::{self, PipeWriter, Write as _};
 use std::path::Path;
 use tokio::task::spawn_blocking;
@@ -146,11 +145,11 @@ async fn find_volume(
     };
 
     let mut holders = volume.holders;
-    holders.retain(|it| it.state() == State::Kept);
+    holders.retain(|it| it.state == HolderState::Present);
     let chosen = match node {
         Some(node) => holders.iter().find(|it| it.node_name == node),
         None if holders.len() == 1 => holders.first(),
-        None => holders.iter().find(|it| it.is_home),
+        None => holders.iter().find(|it| it.is_home()),
     };
 
     let Some(holder) = chosen else {
@@ -162,7 +161,7 @@ async fn find_volume(
     };
     Ok(FileSystem::Volume {
         name: name.to_owned(),
-        node: NodeId(holder.node),
+        node: holder.node,
     })
 }
 

@@ -10,7 +10,7 @@ use crate::render::volumes;
 use crate::terminal::out;
 use clap::Subcommand;
 use client::Client;
-use proto::v1::KeptCopy;
+use common::status::volume::KeptCopyView;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::commands) enum KeptCommand {
@@ -55,7 +55,7 @@ pub(super) async fn run(client: &Client, command: KeptCommand) -> Result<(), Cli
         } => {
             let copies = list(client, volume.as_deref()).await?;
             if quiet {
-                return out::lines(copies.iter().map(|it| &it.id));
+                return out::lines(copies.iter().map(|it| it.id.to_string()));
             }
             out::write(volumes::kept_copies(&copies).render(&format)?)
         }
@@ -69,8 +69,11 @@ pub(super) async fn run(client: &Client, command: KeptCommand) -> Result<(), Cli
                 .send(async |risks| client.use_kept_copy(&id, risks).await)
                 .await?;
 
-            match copies.iter().find(|it| it.id.starts_with(&id)) {
-                Some(copy) => follow_restore(client, &copy.volumes, &waiting).await,
+            match copies.iter().find(|it| it.id.to_string().starts_with(&id)) {
+                Some(copy) => {
+                    let names = Vec::from_iter(copy.volumes.iter().map(ToString::to_string));
+                    follow_restore(client, &names, &waiting).await
+                }
                 None => out::line(&id),
             }
         }
@@ -87,7 +90,7 @@ pub(super) async fn run(client: &Client, command: KeptCommand) -> Result<(), Cli
 }
 
 /// Returns the oldest copy first.
-async fn list(client: &Client, volume: Option<&str>) -> Result<Vec<KeptCopy>, CliError> {
+async fn list(client: &Client, volume: Option<&str>) -> Result<Vec<KeptCopyView>, CliError> {
     let mut names = Vec::new();
     if let Some(volume) = volume {
         names.push(short_names::expand_volume(client, volume).await?);
@@ -95,8 +98,8 @@ async fn list(client: &Client, volume: Option<&str>) -> Result<Vec<KeptCopy>, Cl
 
     // Each volume of a copy lists it.
     let volumes = client.volumes(&names).await?;
-    let mut copies: Vec<KeptCopy> = volumes.into_iter().flat_map(|it| it.kept_copies).collect();
-    copies.sort_by_key(|it| (it.time_millis, it.id.clone()));
+    let mut copies: Vec<KeptCopyView> = volumes.into_iter().flat_map(|it| it.kept_copies).collect();
+    copies.sort_by_key(|it| (it.time, it.id));
     copies.dedup();
     Ok(copies)
 }

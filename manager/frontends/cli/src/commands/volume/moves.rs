@@ -12,8 +12,8 @@ use crate::terminal::progress::Screen;
 use clap::Args;
 use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, VolumeRestore, Watched};
 use common::backup::SnapshotId;
+use common::status::volume::VolumeView;
 use common::{Name, WallTime};
-use proto::v1::VolumeView;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
