@@ -233,6 +233,7 @@ impl Bench<'_> {
         if self.setup.managers > 0 {
             self.lab
                 .wait_for("the cluster is healthy", RECOVERY_LIMIT, || {
+                    skep(&self.lab, "volume update --accept-loss shop_rows");
                     let is_healthy = skep(&self.lab, "status")
                         .stdout
                         .contains("Nothing needs attention");

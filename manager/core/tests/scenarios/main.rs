@@ -14,6 +14,7 @@ mod domains;
 mod failed_updates;
 mod failover;
 mod feature_levels;
+mod health;
 mod homes;
 mod hostile_nodes;
 mod image_requests;

@@ -7,7 +7,7 @@ fn replications_after(service: &str, commands: &str) -> String {
 }
 
 /// Plays the commands in a cluster whose volume `data` is on `a`. Returns the last output.
-fn output_after(service: &str, commands: &str) -> String {
+pub(crate) fn output_after(service: &str, commands: &str) -> String {
     let output = play(&format!(
         "node a
          service db replicas=1 volume=data {service}
@@ -20,11 +20,12 @@ fn output_after(service: &str, commands: &str) -> String {
     last.trim_end().to_owned()
 }
 
-const MOVED: &str = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan
+pub(crate) const MOVED: &str = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan
     b installed\nvolumes b data\nsettle";
-const WITH_STANDBY: &str = "standby data manual\nplan\nb synced\nplan";
-const WITH_FEW_MANAGERS: &str = "standby data auto\nplan\nb synced\nplan";
-const THREE_MANAGERS: &str = "node x role=manager\nnode y role=manager\nnode z role=manager\nplan";
+pub(crate) const WITH_STANDBY: &str = "standby data manual\nplan\nb synced\nplan";
+pub(crate) const WITH_FEW_MANAGERS: &str = "standby data auto\nplan\nb synced\nplan";
+pub(crate) const THREE_MANAGERS: &str =
+    "node x role=manager\nnode y role=manager\nnode z role=manager\nplan";
 
 /// Plays the commands with a standby on `b` that can take over by itself.
 fn with_automatic_failover(commands: &str) -> String {

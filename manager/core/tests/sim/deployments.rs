@@ -115,7 +115,10 @@ fn a_failed_rollout_keeps_its_job_but_not_the_leader_busy() {
     assert!(!deployments::any_in_progress(case.view().unwrap()));
 
     let problems = status::problems(case.view().unwrap(), Quorum::default());
-    let of_stack = problems.iter().find(|it| it.subject == JOB).unwrap();
+    let of_stack = problems
+        .iter()
+        .find(|it| it.subject.to_string() == JOB)
+        .unwrap();
     assert_eq!(
         of_stack.summary,
         "the rollout of stack shop has failed after its migration"

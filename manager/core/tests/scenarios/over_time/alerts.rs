@@ -1,9 +1,10 @@
 //! Each cause has one alert and one end, although leaders change.
 
 use crate::world::{World, web};
-use common::cluster::alert::{Notification, Problem, ProblemKind, Receiver, ReceiverKind};
+use common::cluster::alert::{Notification, Receiver, ReceiverKind};
 use common::doctor::{Check, Fix, Outcome, Topic};
 use common::node::load::NodeLoad;
+use common::status::problem::{Problem, ProblemKind, Subject};
 use common::{IdGen, NodeId, Stamp};
 use expect_test::expect;
 use manager_core::features::alert_monitor::AlertMonitor;
@@ -149,37 +150,13 @@ fn the_end_of_an_alert_says_what_is_over() {
 }
 
 #[test]
-fn kinds_of_problems_are_classified_by_their_origin() {
-    let names = |is_selected: fn(ProblemKind) -> bool| {
-        let selected = ProblemKind::VALUES.iter().filter(|it| is_selected(it.1));
-        let mut names: Vec<&str> = selected.map(|it| it.0).collect();
-        names.sort_unstable();
-        names.join(" ")
-    };
-
-    assert_eq!(
-        names(ProblemKind::is_measured),
-        "certificate disk-full firewall too-hot under-voltage"
-    );
-    assert_eq!(
-        names(ProblemKind::is_of_service),
-        "crash-loop job-failed no-room progressing replicas-missing unbalanced update-failed"
-    );
-}
-
-#[test]
 fn an_alert_has_the_whole_summary_and_never_the_reason() {
     let cluster = World::with_service(web(1), Stamp::default());
     let view = cluster.view();
 
     for kind in [ProblemKind::CrashLoop, ProblemKind::UnderVoltage] {
-        let problem = Problem {
-            kind,
-            subject: "web".to_owned(),
-            summary: "web: broken".to_owned(),
-            reason: Some("password=hush".to_owned()),
-            command: "skep why web".to_owned(),
-        };
+        let problem = Problem::new(kind, Subject::Cluster, "web: broken", "skep why web")
+            .because("password=hush".to_owned());
         assert_eq!(problem.text(), "web: broken: password=hush");
 
         let changes = AlertMonitor::default().check(view, &[problem]);

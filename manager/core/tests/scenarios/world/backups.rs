@@ -14,6 +14,7 @@ use super::World;
 use common::backup::{BackupRepository, BackupSettings, BackupWork, Snapshot};
 use common::secret::Secret;
 use common::service::autoscaling::Autoscale;
+use common::volume::PathState;
 use manager_core::features::backups::{Assignment, Step, next_step};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::backups::{self, VolumeRestore};
@@ -119,13 +120,18 @@ impl World {
             return result;
         }
 
+        let mut empty = assignment.volumes.clone();
+        empty.retain(|it| {
+            self.reported.volume_state(assignment.node, it) == Some(PathState::Missing)
+        });
+
         let id = format!("{:08}", self.state.version().0);
         result.snapshot = Some(Snapshot {
             id: id.parse().expect("it has eight digits"),
             time: self.stamp().wall,
             volumes: assignment.volumes.clone(),
             node: assignment.node,
-            empty: Default::default(),
+            empty,
             has_failed_hook: false,
             size_bytes: 1,
         });

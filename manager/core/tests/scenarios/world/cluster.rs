@@ -10,7 +10,7 @@ use manager_core::leader::Input;
 use manager_core::requests;
 use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::state::outcome::Applied;
-use manager_core::status::{self, ClusterView, Quorum};
+use manager_core::status::{self, ClusterView};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -170,12 +170,7 @@ impl World {
 
     /// The lines of `skep status` of this kind.
     pub(crate) fn problems(&self, kind: &str) -> Vec<String> {
-        let quorum = Quorum {
-            reachable: 1,
-            voters: 1,
-            has_leader: true,
-        };
-        let problems = status::problems(self.view(), quorum).into_iter();
+        let problems = self.all_problems().into_iter();
         problems
             .filter(|it| it.kind.as_str() == kind)
             .map(|it| it.text())

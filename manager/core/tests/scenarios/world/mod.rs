@@ -36,6 +36,7 @@ mod backups;
 mod cluster;
 mod data;
 mod describe;
+mod health;
 mod leader;
 mod long_runs;
 mod replications;
@@ -157,7 +158,11 @@ impl World {
 
     fn step(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
-        if self.data_step(&words) || self.replication_step(&words) || self.backup_step(&words) {
+        if self.data_step(&words)
+            || self.health_step(&words)
+            || self.replication_step(&words)
+            || self.backup_step(&words)
+        {
             return;
         }
         match words.as_slice() {

@@ -1,7 +1,7 @@
 //! Checks that the alerts match the state.
 
 use super::{Rule, Violation};
-use common::cluster::alert::ProblemKind;
+use common::status::problem::ProblemKind;
 use manager_core::state::State;
 
 /// Exactly the nodes that are down have an alert.

@@ -56,6 +56,8 @@ pub(crate) enum Rule {
     StartsWithItsData,
     OneWriter,
     KeepsWrites,
+    StatusIsTrue,
+    RemediesWork,
     // After the faults and the time for recovery.
     HasLeader,
     Replicas,
@@ -92,6 +94,8 @@ impl Rule {
             Rule::RunsOnce => "each scheduled time runs once, alone, and to its end",
             Rule::Rebalanced => "stateless services are spread evenly",
             Rule::ScaledByLoad => "the number of replicas matches the load",
+            Rule::StatusIsTrue => "the status names what is wrong, and nothing else",
+            Rule::RemediesWork => "each remedy is accepted, helps, and names what it loses",
             Rule::AlertsMatch => "exactly the nodes that are down have an alert",
             Rule::UpdateParallelism => "an update respects its parallelism",
             Rule::ReplacementReady => "no task is stopped before its replacement is ready",

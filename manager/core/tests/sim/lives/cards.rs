@@ -54,7 +54,7 @@ pub(super) struct Card {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Copy {
     pub(super) volumes: BTreeMap<VolumeName, Data>,
-    point_at: Option<u64>,
+    pub(super) point_at: Option<u64>,
     generation: Generation,
     pub(super) is_promoted: bool,
     installation: Installation,

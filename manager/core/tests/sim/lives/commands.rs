@@ -56,6 +56,9 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
 ];
 
+/// The refusal of a command that the lives do not have.
+pub(super) const NOT_PLAYED: &str = "it changes nothing";
+
 type Changes = Result<Vec<Change>, RequestError>;
 
 /// Another test makes sure that the reference has all commands of the program.
@@ -160,11 +163,14 @@ pub(super) fn request(
         }
         ["volume", "failover", volume] => Ok(replications::fail_over(draft, volume, None)?.changes),
         ["volume", "update", "--home", node, volume] => volumes::set_home(state, volume, node),
+        ["volume", "update", "--accept-loss", volume] => {
+            replications::accept_lost_writes(state, volume)
+        }
         ["volume", "kept", "use", id] => Ok(kept_copies::put_to_use(draft, id)?.changes),
         ["volume", "kept", "rm", id] => Ok(kept_copies::remove(draft, id)?.changes),
         ["volume", "restore", volume] => restore(volume, None),
         ["volume", "restore", "--node", node, volume] => restore(volume, Some(node)),
-        _ => Err(RequestError::Invalid("it changes nothing".to_owned())),
+        _ => Err(RequestError::Invalid(NOT_PLAYED.to_owned())),
     }
 }
 

@@ -4,7 +4,7 @@ use super::Life;
 use super::cards::Data;
 use crate::checks::Rule;
 use common::NodeId;
-use common::cluster::alert::ProblemKind;
+use common::status::problem::ProblemKind;
 use common::volume::replication::ReplicationStep;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use manager_core::state::State;

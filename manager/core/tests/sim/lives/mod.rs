@@ -7,6 +7,7 @@
 mod cards;
 mod commands;
 mod file;
+mod health;
 mod ledger;
 mod owner;
 mod steps;
@@ -41,6 +42,7 @@ struct Life {
     /// The state in the last backup.
     saved_state: Option<State>,
     ledger: Ledger,
+    health: health::Observations,
 }
 
 #[test]
@@ -167,11 +169,13 @@ impl Life {
             snapshots: Vec::new(),
             saved_state: None,
             ledger: Ledger::default(),
+            health: health::Observations::default(),
             world,
         };
 
         for step in steps {
             life.take(*step);
+            life.check_remedies_are_accepted();
             life.check_writes();
             if !life.world.violations.is_empty() {
                 return life;
@@ -181,6 +185,7 @@ impl Life {
         life.recover();
         life.run_for(15);
         life.check_leases_are_needed();
+        life.check_remedies_help();
         life.check_writes();
         life
     }
@@ -194,6 +199,7 @@ impl Life {
             self.world.run_for(TICK_MS);
             self.write();
             self.carry_out_orders();
+            self.check_status();
 
             let mut ids = self.ids();
             let due = self.view().map(|it| deployments::next_steps(it, &mut ids));

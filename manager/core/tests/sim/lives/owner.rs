@@ -10,9 +10,9 @@ use crate::machine::{Machine, Membership};
 use crate::{agent, faults};
 use common::backup::{BackupRepository, BackupSettings, Snapshot};
 use common::cluster::FEATURE_LEVEL;
-use common::cluster::alert::Problem;
 use common::node::{DownReason, Node, Role};
 use common::service::Service;
+use common::status::problem::{Problem, ProblemKind};
 use common::volume::replication::ReplicationStep;
 use common::volume::standby::FailoverMode;
 use common::volume::writers::{RunningWriter, WritableMount};
@@ -209,7 +209,9 @@ impl Life {
         let policy = group.and_then(|it| it.standby_policy(state));
 
         policy.is_some_and(|(it, _)| it.is_automatic())
-            && self.problems().is_some_and(|it| it.is_empty())
+            && self
+                .problems()
+                .is_some_and(|all| all.iter().all(|it| it.kind == ProblemKind::WritesLost))
     }
 
     /// Returns `None` while there is no leader.
@@ -371,7 +373,7 @@ impl Life {
     }
 
     /// Types a command, without the word `skep`.
-    fn run(&mut self, command: &str) {
+    pub(super) fn run(&mut self, command: &str) {
         let words: Vec<&str> = command.split(' ').collect();
         if let ["volume", "kept", "ls", volume] = words[..] {
             let position = self.world.rng.below(16) as usize;

@@ -1,0 +1,152 @@
+//! States of a cluster, each with what the status, the dashboard and the alerts say about it.
+
+use crate::replications::{MOVED, THREE_MANAGERS, WITH_FEW_MANAGERS, WITH_STANDBY, output_after};
+use expect_test::expect_file;
+
+/// In each state, the service `db` has begun with the volume `data` on `a`, beside the node `b`.
+const STATES: &[(&str, &str)] = &[
+    ("all is well", "STANDBY"),
+    ("a move copies", "mv data b; plan"),
+    (
+        "a move has stopped its task",
+        "mv data b; b synced; plan; db.1 shutdown; plan; monitor 3m",
+    ),
+    ("a move gets no further", "mv data b; plan; advance 11m"),
+    ("a move has ended", "MOVED"),
+    ("the home is down", "STANDBY; down a; plan; monitor 3m"),
+    (
+        "the home is down, and the standby incomplete",
+        "standby data manual; plan; down a; plan",
+    ),
+    (
+        "the home and the standby are down",
+        "STANDBY; down a; down b; plan",
+    ),
+    (
+        "the standby returns after the alert",
+        "STANDBY; down a; down b; plan; monitor 20s; up b",
+    ),
+    (
+        "a failover waits",
+        "STANDBY; down a; plan; failover data; plan",
+    ),
+    (
+        "a failover fails",
+        "STANDBY; down a; remove-node a; plan; monitor 40s; failover data; plan; b cut-off",
+    ),
+    ("a standby has taken over by itself", "FAILED_OVER"),
+    (
+        "a user has accepted the loss",
+        "FAILED_OVER; monitor 2s; accept-loss data; monitor 70s",
+    ),
+    (
+        "a user has asked for the failover",
+        "STANDBY; down a; plan; failover data; INSTALLED",
+    ),
+    (
+        "a standby has replaced a new card after a move",
+        "MOVED; standby data manual; plan; a synced; plan; b old-image; volumes b; plan; \
+         failover data; settle; a installed; plan; a installed; volumes a data; settle; b synced",
+    ),
+    (
+        "the first copy gets no further",
+        "standby data manual; plan; advance 11m",
+    ),
+    (
+        "the second standby is incomplete",
+        "STANDBY; node c; standby data two; plan",
+    ),
+    (
+        "the replacement of a standby is incomplete",
+        "STANDBY; node c; down b; advance 11m; plan",
+    ),
+    (
+        "data without a service is lost",
+        "remove db; settle; volumes a; plan",
+    ),
+    (
+        "a standby without a service has lost its home",
+        "STANDBY; remove db; settle; down a; remove-node a; plan",
+    ),
+    (
+        "a job finds no node",
+        "job sweep completions=1 at-a-time=1 reserve=9g; plan; advance 11m",
+    ),
+    ("an address works", "address a"),
+    ("an address is not delivered", "address a; undelivered"),
+    ("an address is not probed", "address a; monitor 3m"),
+    (
+        "a proxy keeps crashing",
+        "domain db; settle; advance 1m; settle; a proxy-fails",
+    ),
+];
+
+/// Abbreviations in the commands. One may use those after it.
+const PARTS: &[(&str, &str)] = &[
+    (
+        "FAILED_OVER",
+        "AUTOMATIC; MANAGERS; a confirms; plan; down a; plan; advance 3m; INSTALLED",
+    ),
+    (
+        "INSTALLED",
+        "plan; b installed; plan; b installed; volumes b data; up a; advance 5s; settle; a synced",
+    ),
+    ("LOST", "volumes a; db.1 failed; plan; advance 1m"),
+    ("BACK_UP", "backup start; backup"),
+    ("AUTOMATIC", WITH_FEW_MANAGERS),
+    ("MANAGERS", THREE_MANAGERS),
+    ("STANDBY", WITH_STANDBY),
+    ("MOVED", MOVED),
+    ("; ", "\n"),
+];
+
+fn after(commands: &str) -> String {
+    let mut commands = format!("advance 90s; {commands}");
+    for (name, part) in PARTS {
+        commands = commands.replace(name, part);
+    }
+    output_after("", &commands)
+}
+
+#[test]
+fn the_status_the_cards_and_the_alerts_agree() {
+    let row = |(state, commands): &(&str, &str)| {
+        let health = after(&format!("{commands}; monitor 40s; health"));
+        format!("# {state}\n{health}\n")
+    };
+
+    let rows: Vec<String> = STATES.iter().map(row).collect();
+    expect_file!["health.txt"].assert_eq(&rows.join("\n"));
+}
+
+#[test]
+fn why_gives_only_advice_that_can_help() {
+    for (state, question, advised, not_advised) in [
+        ("STANDBY; down a", "remedies", "volume failover", "--forget"),
+        (
+            "STANDBY; down a; down b; advance 2h",
+            "remedies",
+            "inspect --pretty b",
+            "skep volume",
+        ),
+        ("LOST", "refusals", "is its disk mounted?", "skep why"),
+        (
+            "LOST; backup setup; BACK_UP",
+            "remedies",
+            "--forget",
+            "restore",
+        ),
+        (
+            "backup setup; BACK_UP; LOST; advance 48h; BACK_UP",
+            "remedies",
+            "restore --snapshot",
+            "--forget",
+        ),
+    ] {
+        let advice = after(&format!("{state}; plan; {question} db"));
+        assert!(
+            advice.contains(advised) && !advice.contains(not_advised),
+            "{state}: {advice}"
+        );
+    }
+}

@@ -1,0 +1,147 @@
+//! The commands of scenarios that concern the health of the cluster.
+//!
+//! ```text
+//! monitor 40s        lets the time pass, while the leader fires and resolves alerts
+//! health             prints the entries of the status, their cards, and all alerts so far
+//! refusals db        prints what `skep why` says about each node
+//! domain db          gives the service a domain
+//! accept-loss data
+//! address a          adds a floating address that the node holds
+//! undelivered        the probe of that address fails
+//! a proxy-fails      the node reports seven failures of its proxy
+//! ```
+
+use super::World;
+use common::cluster::alert::{Receiver, ReceiverKind};
+use common::formats::units::parse_duration;
+use common::network::floating::FloatingAddress;
+use common::node::load::NodeLoad;
+use common::status::problem::{Problem, entries};
+use manager_core::features::alert_monitor::AlertMonitor;
+use manager_core::requests::replications;
+use manager_core::state::alerts::AlertChange;
+use manager_core::state::change::Change;
+use manager_core::status::{self, Quorum};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 50);
+const CHECK_PERIOD: Duration = Duration::from_secs(2);
+
+impl World {
+    /// Returns whether it is one of these commands.
+    pub(super) fn health_step(&mut self, words: &[&str]) -> bool {
+        match words {
+            ["monitor", time] => self.monitor(parse_duration(time).expect("a duration")),
+            ["health"] => self.show_health(),
+            ["refusals", service] => self.show_refusals(service),
+            ["accept-loss", volume] => {
+                self.commit(
+                    replications::accept_lost_writes(&self.state, volume).expect("it exists"),
+                );
+            }
+            ["address", node] => self.add_held_address(node),
+            ["domain", service] => {
+                let route = "web.example".parse().expect("it is a route");
+                self.commit(self.edit(service, |it| it.domains = vec![route]));
+            }
+            ["undelivered"] => self.reported.address_probe.undelivered = [ADDRESS].into(),
+            [node, "proxy-fails"] => {
+                let load = NodeLoad {
+                    proxy_failures: 7,
+                    certificate_seconds_left: i64::MAX,
+                    ..NodeLoad::default()
+                };
+                self.reported.set_node_load(self.node(node).id, load);
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    pub(super) fn all_problems(&self) -> Vec<Problem> {
+        let quorum = Quorum {
+            reachable: 1,
+            voters: 1,
+            has_leader: true,
+        };
+        status::problems(self.view(), quorum)
+    }
+
+    fn monitor(&mut self, time: Duration) {
+        if !self.state.alerts().has_recipients() {
+            let receiver = Receiver {
+                kind: ReceiverKind::Ntfy,
+                url: <_>::default(),
+                host: String::new(),
+            };
+            self.commit(vec![Change::Alert(AlertChange::SetReceiver {
+                name: "phone".parse().expect("a name"),
+                receiver: Some(receiver),
+            })]);
+        }
+
+        let mut monitor = AlertMonitor::default();
+        for _ in 0..time.as_secs() / CHECK_PERIOD.as_secs() {
+            self.advance(CHECK_PERIOD);
+            for change in monitor.check(self.view(), &self.all_problems()) {
+                self.commit(vec![Change::Alert(change)]);
+            }
+        }
+    }
+
+    fn show_health(&mut self) {
+        let mut lines = Vec::new();
+        for entry in entries(&self.all_problems()) {
+            lines.push(format!("status | {}", entry.cause.summary));
+            lines.extend(
+                entry
+                    .effects
+                    .iter()
+                    .map(|it| format!("       | - {}", it.summary)),
+            );
+
+            let remedies = Vec::from_iter(entry.remedies().map(|it| &it.command));
+            lines.push(format!("card   | {} {remedies:?}", entry.severity()));
+        }
+
+        for volume in status::volume_views(self.view(), &[]).expect("it names no volume") {
+            let copies = Vec::from_iter(volume.copies.iter().map(|it| it.health));
+            lines.push(format!(
+                "volume | copies {copies:?}, action {:?}",
+                volume.action
+            ));
+        }
+
+        let alerts = self.state.alerts().outbox.iter();
+        lines.extend(alerts.map(|it| format!("alert  | {}", it.title())));
+        self.show(&lines);
+    }
+
+    fn show_refusals(&mut self, service: &str) {
+        let mut lines = Vec::new();
+        for finding in status::diagnose(self.view(), self.service(service), None).findings {
+            lines.extend(finding.nodes.into_values());
+        }
+        self.show(&lines);
+    }
+
+    fn add_held_address(&mut self, node: &str) {
+        let floating = FloatingAddress {
+            address: ADDRESS,
+            uses_node_mac: false,
+        };
+        let node = self.node(node);
+        let mut description = node.description.clone();
+        description.floating_addresses.insert(ADDRESS);
+
+        let describe = Change::DescribeNode {
+            node: node.id,
+            description: Box::new(description),
+            kind: node.kind,
+            address: node.address,
+        };
+        self.commit(vec![Change::AddFloatingAddress(floating), describe]);
+        self.reported.address_probe.at = self.now;
+    }
+}
