@@ -23,13 +23,15 @@ use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Default)]
 pub struct ReportedState {
-    images: BTreeMap<NodeId, Vec<NodeImage>>,
+    /// The images are the largest part, so a clone for a forecast shares them.
+    images: BTreeMap<NodeId, Arc<[NodeImage]>>,
     /// The nodes that have an image, by its name or version, with its position in their `images`.
-    holders: BTreeMap<String, BTreeMap<NodeId, usize>>,
+    holders: Arc<BTreeMap<String, BTreeMap<NodeId, usize>>>,
     volumes: BTreeMap<NodeId, BTreeSet<String>>,
     /// The volumes that pending tasks need, and since when.
     inspected: BTreeMap<VolumeName, Timestamp>,
@@ -108,22 +110,24 @@ impl ReportedState {
         self.forget_images(node);
         for (position, image) in images.iter().enumerate() {
             for name in names(image) {
-                let holders = self.holders.entry(name.clone()).or_default();
+                let holders = Arc::make_mut(&mut self.holders)
+                    .entry(name.clone())
+                    .or_default();
                 holders.insert(node, position);
             }
         }
-        self.images.insert(node, images);
+        self.images.insert(node, images.into());
     }
 
     fn forget_images(&mut self, node: NodeId) {
         let images = self.images.remove(&node).unwrap_or_default();
         for name in images.iter().flat_map(names) {
-            let Some(holders) = self.holders.get_mut(name) else {
+            let Some(holders) = Arc::make_mut(&mut self.holders).get_mut(name) else {
                 continue;
             };
             holders.remove(&node);
             if holders.is_empty() {
-                self.holders.remove(name);
+                Arc::make_mut(&mut self.holders).remove(name);
             }
         }
     }
@@ -199,7 +203,7 @@ impl ReportedState {
     }
 
     pub fn images(&self, node: NodeId) -> impl Iterator<Item = &NodeImage> {
-        self.images.get(&node).into_iter().flatten()
+        self.images.get(&node).into_iter().flat_map(|it| it.iter())
     }
 
     /// Stores the names of all named volumes on the node.
