@@ -16,6 +16,7 @@ pub mod container;
 pub mod doctor;
 pub mod domains;
 pub mod file_tree;
+pub mod forecast;
 pub mod formats;
 pub mod id;
 pub mod image;

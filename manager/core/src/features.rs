@@ -8,6 +8,7 @@ pub mod backups;
 pub mod builders;
 pub mod deployments;
 pub mod domains;
+pub mod forecast;
 pub mod image_search;
 pub mod image_updates;
 pub mod log_reader;

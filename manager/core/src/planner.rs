@@ -15,7 +15,7 @@ pub mod draft;
 pub(crate) mod eviction;
 mod image_history;
 pub(crate) mod local_inputs;
-mod memory;
+pub(crate) mod memory;
 pub mod orchestrator;
 pub(crate) mod outage;
 pub mod pending_reason;
@@ -308,6 +308,21 @@ impl Planner {
 
     pub fn mark_dirty(&mut self, service: ServiceId) {
         self.dirty.insert(service);
+    }
+
+    /// Estimates how many tasks, nodes, services and volumes the next plan reads.
+    pub(crate) fn estimate_work(&self, state: &State, now: Timestamp) -> usize {
+        let due = self.timers.iter().filter(|(_, at)| **at <= now);
+        let mut services = self.dirty.clone();
+        services.extend(due.map(|(id, _)| *id));
+        services.extend(state.unplaced().map(|it| it.service));
+        let tasks: usize = services.iter().map(|it| state.task_count_of(*it)).sum();
+
+        // All nodes are candidates for each service and each standby.
+        let searches = 1 + services.len() + state.replications().count();
+        let volumes = state.volumes().count() * (1 + self.volumes_due.len());
+
+        tasks + searches * state.node_count() + volumes + state.services().count()
     }
 
     /// Plans all services that are marked for a check. `wake_at` is the time of the next plan if no

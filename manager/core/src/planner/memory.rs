@@ -14,6 +14,11 @@ const USED_PERCENT_MAX: u64 = 90;
 const MEASURED_AFTER: Duration = Duration::from_secs(30);
 
 pub(super) fn has_room(draft: &Draft<'_>, node: &Node, spec: &TaskSpec) -> bool {
+    has_room_for(draft, node, estimate(spec))
+}
+
+/// Whether the node has the memory for its tasks, and for so many bytes more.
+pub(crate) fn has_room_for(draft: &Draft<'_>, node: &Node, bytes: u64) -> bool {
     let report = draft.reported.node_load(node.id);
     let load = report.filter(|it| it.memory_total_bytes > 0);
     let total = match load {
@@ -35,7 +40,7 @@ pub(super) fn has_room(draft: &Draft<'_>, node: &Node, spec: &TaskSpec) -> bool 
         .map(|it| estimate(it))
         .fold(measured, u64::saturating_add);
 
-    used.saturating_add(estimate(spec)) <= total / 100 * USED_PERCENT_MAX
+    used.saturating_add(bytes) <= total / 100 * USED_PERCENT_MAX
 }
 
 fn estimate(spec: &TaskSpec) -> u64 {

@@ -8,12 +8,14 @@ use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::task::{Observation, TaskState};
 use common::{IdGen, NodeId, ServiceId, Stamp, Timestamp, Version};
+use manager_core::features::forecast::{self, ClusterCopy, Managers};
 use manager_core::leader::{AgentCommand, Digests, Hello, Input, Leader, Output, SessionId};
 use manager_core::planner::draft::Draft;
 use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::state::outcome::{Applied, Event};
+use manager_core::status::ClusterView;
 use std::sync::Arc;
 
 fn at(millis: u64) -> Stamp {
@@ -317,4 +319,39 @@ fn further_nodes_get_addresses_from_a_second_subnet() {
         addresses.map(|it| it.to_string()),
         ["10.255.255.254", "10.255.224.1"]
     );
+}
+
+#[test]
+fn a_forecast_is_short_and_counts_the_nodes_that_it_has_not_examined() {
+    let mut state = with_nodes(1_000);
+    apply(&mut state, (1..=1_000).map(|it| service(it, 1)).collect());
+
+    let reported = Default::default();
+    let mut ids = IdGen::from_seed(1);
+    let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
+    planner.on_event(&state, Event::Resync);
+    while state.task_count() < 1_000 {
+        let plan = planner.plan(Draft::new(&state, &reported, at(1), &mut ids));
+        assert_ne!(apply(&mut state, plan.changes).events, []);
+    }
+
+    let view = ClusterView {
+        state: &state,
+        reported: &reported,
+        waiting: &Default::default(),
+        now: at(2),
+    };
+    let managers = Managers {
+        voters: [NodeId(1)].into(),
+        responding: [NodeId(1)].into(),
+    };
+    let cluster = ClusterCopy::new(view, managers);
+
+    let all = forecast::of_cluster(&cluster);
+    assert_eq!(all.nodes.len(), 8);
+    assert_eq!(all.nodes[0].node.as_str(), "n1");
+    assert_eq!(all.omitted + all.unexamined, 992);
+    assert!(all.unexamined > 900, "{}", all.unexamined);
+
+    assert_eq!(forecast::of_node(&cluster, NodeId(1_000)).nodes.len(), 1);
 }

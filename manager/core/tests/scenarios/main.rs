@@ -14,6 +14,7 @@ mod domains;
 mod failed_updates;
 mod failover;
 mod feature_levels;
+mod forecast;
 mod health;
 mod homes;
 mod hostile_nodes;

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// With fewer, the loss of one manager would end all leases, and nothing could fail over.
-const MANAGERS_MIN: usize = 3;
+pub(crate) const MANAGERS_MIN: usize = 3;
 
 pub(crate) fn has_enough_managers(state: &State) -> bool {
     state

@@ -10,6 +10,7 @@ use common::service::update::{FailureAction, UpdateOrder, UpdateState};
 use common::service::{Dependency, DependencyCondition, ServiceSpec};
 use common::task::Task;
 use common::{NodeId, Stamp};
+use manager_core::features::forecast;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -215,4 +216,13 @@ fn an_update_with_nothing_but_errors_fails_without_earlier_requests() {
         .clone()
         .expect("it was updated");
     assert_eq!(update.state, UpdateState::Paused);
+}
+
+#[test]
+fn a_sleeping_service_has_a_forecast() {
+    let mut cluster = sleeping_site();
+    assert_eq!(cluster.replicas_after(301, 0), 0);
+
+    let forecast = forecast::of_cluster(&cluster.cluster_copy());
+    assert_eq!(forecast.nodes.iter().flat_map(|it| &it.effects).count(), 1);
 }

@@ -36,6 +36,7 @@ mod backups;
 mod cluster;
 mod data;
 mod describe;
+mod forecast;
 mod health;
 mod leader;
 mod long_runs;
@@ -186,6 +187,7 @@ impl World {
                 Ok(rollback) => self.commit(vec![rollback.change]),
                 Err(refused) => self.show(&[refused.to_string()]),
             },
+            ["forecast", words @ ..] => self.forecast_step(words),
             ["settle"] => self.settle(),
             ["scale", name, number] => self.scale(name, number.parse().expect("a number")),
             ["remove", name] => {

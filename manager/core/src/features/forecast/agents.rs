@@ -1,0 +1,254 @@
+//! The agents of a trial. They do at once what the planner asks of them, and report that.
+//!
+//! Only work that begins in the trial succeeds. A task that was already starting may be stuck, and
+//! a standby whose last sync has failed may be on a broken disk.
+
+use super::trial::Trial;
+use crate::planner::memory;
+use crate::state::change::Change;
+use crate::state::homes::{self, Tie};
+use common::NodeId;
+use common::container::{ContainerSpec, ImageShare};
+use common::forecast::Caveat;
+use common::node::Node;
+use common::task::{DesiredState, Failure, Observation, Task, TaskState};
+use common::volume::home_report::HomeReport;
+use common::volume::replication::{
+    Installation, PointTime, Replication, ReplicationReport, ReplicationStep,
+};
+use common::volume::{PathState, VolumeKind, VolumeName};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+impl Trial<'_> {
+    /// Returns whether a node has reported something new.
+    pub(super) fn run_agents(&mut self) -> bool {
+        let state = self.cluster.state.clone();
+        let mut has_news = false;
+
+        for id in std::mem::take(&mut self.changed_tasks) {
+            if let Some(task) = state.task(id)
+                && let Some(node) = task.placement.node().and_then(|it| state.node(it))
+                && state.is_up(node.id)
+            {
+                has_news |= self.run_task(task, node);
+            }
+        }
+
+        for replication in state.replications().filter(|it| state.is_up(it.target)) {
+            has_news |= self.replicate(replication);
+        }
+
+        for node in state.nodes().filter(|it| !it.status.state.is_down()) {
+            has_news |= self.confirm_leases(node.id);
+            has_news |= self.report_paths(node.id);
+        }
+        has_news
+    }
+
+    fn run_task(&mut self, task: &Task, node: &Node) -> bool {
+        let Some(service) = self.cluster.state.service(task.service).cloned() else {
+            return false;
+        };
+        let goal = match task.desired {
+            DesiredState::Ready => TaskState::Ready,
+            DesiredState::Running if service.spec.mode.is_job() => TaskState::Complete,
+            DesiredState::Running => TaskState::Running,
+            DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,
+        };
+        if task.check_transition(goal).is_err() {
+            return false;
+        }
+
+        let container = &service.task_spec(task.template).container;
+        let mut observed = Observation::of(goal);
+        if task.desired == DesiredState::Running {
+            match self.get_image(container, node) {
+                Ok(caveats) => self.start(task, node, caveats),
+                Err(failure) => observed = Observation::failed(TaskState::Rejected, failure),
+            }
+        }
+
+        if observed.state.is_persisted() {
+            return self.apply(vec![Change::ObserveTask {
+                task: task.id,
+                node: node.id,
+                observed,
+            }]);
+        }
+
+        self.cluster
+            .reported
+            .observe(task.id, observed, self.cluster.now);
+        self.planner.mark_dirty(task.service);
+        true
+    }
+
+    /// Returns the caveats with which the node gets the image.
+    fn get_image(&self, container: &ContainerSpec, node: &Node) -> Result<Vec<Caveat>, Failure> {
+        let reported = &self.cluster.reported;
+        let image = &container.image;
+        if reported.has_image(node.id, image) == Some(true) && !container.always_pulls() {
+            return Ok(Vec::new());
+        }
+
+        let copyable = reported.copyable_platform(&self.cluster.state, container, node.id);
+        if copyable.is_some() {
+            return Ok(vec![Caveat::ImageTransfer]);
+        }
+
+        // An image that no node has is from a deployment, which pulls or builds it.
+        let holders = reported.nodes_with(image);
+        if holders.is_empty() {
+            return Ok(vec![Caveat::ImageTransfer]);
+        }
+
+        let source = container.missing_image_source();
+        let may_pull = source.is_some_and(|it| it != ImageShare::Only);
+        let mut in_registry = holders
+            .iter()
+            .flat_map(|it| reported.images(*it))
+            .filter(|it| it.is(image) && it.can_be_pulled_as(image))
+            .peekable();
+        if !may_pull || in_registry.peek().is_none() {
+            return Err(Failure::NoSuchImage {
+                image: image.as_given().to_owned(),
+                detail: String::new(),
+            });
+        }
+
+        let platform = container
+            .platform
+            .as_ref()
+            .unwrap_or(&node.description.platform);
+        let mut caveats = vec![Caveat::ImageTransfer];
+        if !in_registry.any(|it| platform.runs(&it.platform)) {
+            caveats.push(Caveat::ImageForPlatform(platform.to_string()));
+        }
+        Ok(caveats)
+    }
+
+    fn start(&mut self, task: &Task, node: &Node, mut caveats: Vec<Caveat>) {
+        let view = self.cluster.view();
+        let mut volumes = Vec::new();
+        for volume in homes::volumes_of_task(view.state, task) {
+            let is_of_each_node = matches!(volume.tie, Tie::PreferContent | Tie::EachNode);
+            let must_exist = !volume.source.is_writable || volume.name.kind() == VolumeKind::Device;
+            let found = view.reported.volume_state(node.id, &volume.name);
+            if is_of_each_node && must_exist && found != Some(PathState::Content) {
+                caveats.push(Caveat::NeedsPath(volume.name.clone()));
+            }
+            volumes.push(volume.name);
+        }
+
+        // In a failover the scheduler checks only reservations, which most tasks do not have.
+        let is_measured = view.reported.node_load(node.id).is_some();
+        if is_measured && !view.with_draft(|it| memory::has_room_for(it, node, 0)) {
+            caveats.push(Caveat::LowMemory(node.name.clone()));
+        }
+
+        self.create_volumes(node.id, volumes.iter());
+        self.started.insert(task.id, caveats);
+    }
+
+    fn create_volumes<'v>(&mut self, node: NodeId, volumes: impl Iterator<Item = &'v VolumeName>) {
+        let reported = &mut self.cluster.reported;
+
+        for volume in volumes.filter(|it| it.kind() == VolumeKind::Named) {
+            let mut names = reported.volumes_of(node).cloned().unwrap_or_default();
+            names.insert(volume.to_string());
+            reported.set_volumes(node, names);
+            self.planner.on_volumes_reported(node);
+        }
+    }
+
+    /// Syncs a standby, or installs its volumes.
+    fn replicate(&mut self, replication: &Replication) -> bool {
+        let real = self.before.state.replication(replication.id);
+        let real_report = real.and_then(|it| self.before.reported.replication_report(it));
+        if real_report.is_some_and(|it| it.failure.is_some()) {
+            return false;
+        }
+
+        let now = self.cluster.now;
+        let is_source_up = self.cluster.state.is_up(replication.source);
+        let mut report = ReplicationReport {
+            version: replication.version,
+            ..ReplicationReport::default()
+        };
+
+        if replication.step == ReplicationStep::Standby && is_source_up {
+            report.has_caught_up = true;
+            report.point = Some(PointTime {
+                wall: now.wall,
+                age: Some(Duration::ZERO),
+            });
+        } else if matches!(replication.step, ReplicationStep::Promoting(_)) {
+            self.create_volumes(replication.target, replication.volumes.iter());
+            report.result = Some(Installation {
+                installed: replication.volumes.clone(),
+                ..Installation::default()
+            });
+        } else {
+            return false;
+        }
+
+        let reported = &mut self.cluster.reported;
+        let is_news = reported.replication_report(replication).is_none();
+        let reports = [(replication.id, report)].into();
+        reported.set_replications(&self.cluster.state, replication.target, reports, now);
+
+        if is_news {
+            self.planner.on_replications_reported();
+        }
+        is_news
+    }
+
+    fn confirm_leases(&mut self, node: NodeId) -> bool {
+        let cluster = &mut self.cluster;
+        let Some(leases) = cluster.state.data_leases(node) else {
+            return false;
+        };
+        if cluster.reported.lease_version(node) == Some(leases.version) {
+            return false;
+        }
+
+        let report = HomeReport {
+            lease_version: leases.version,
+            ..HomeReport::default()
+        };
+        cluster
+            .reported
+            .set_home(&cluster.state, node, report, cluster.now.at);
+        self.planner.on_replications_reported();
+        true
+    }
+
+    /// Without a real report, a path exists on its home and nowhere else.
+    fn report_paths(&mut self, node: NodeId) -> bool {
+        let cluster = &mut self.cluster;
+        let mut paths = BTreeMap::new();
+        let mut is_news = false;
+
+        for path in cluster.reported.inspected_paths() {
+            let known = cluster.reported.volume_state(node, &VolumeName::new(&path));
+            is_news |= known.is_none();
+
+            let found = known.unwrap_or_else(|| {
+                let mut volumes = cluster.state.volumes();
+                if volumes.any(|it| it.home_node() == Some(node) && it.name.source() == path) {
+                    PathState::Content
+                } else {
+                    PathState::Missing
+                }
+            });
+            paths.insert(path, found);
+        }
+
+        if is_news {
+            cluster.reported.set_paths(node, paths);
+            self.planner.on_volumes_reported(node);
+        }
+        is_news
+    }
+}

@@ -1,0 +1,226 @@
+//! The causes, remedies and warnings of the forecast. The simulation checks that it comes true.
+
+use crate::world::check;
+use expect_test::{Expect, expect};
+
+const THREE_MANAGERS: &str = "
+    node a role=manager memory=2g
+    node b role=manager
+    node c role=manager
+    images a web:1 own:1
+    images b web:1
+    images c web:1
+";
+
+#[track_caller]
+fn with_three_managers(scenario: &str, expected: Expect) {
+    check(&format!("{THREE_MANAGERS}{scenario}"), expected);
+}
+
+#[test]
+fn stateless_services_continue_or_return() {
+    with_three_managers(
+        "service web replicas=3
+         service one replicas=1
+         service once replicas=1 at-most-one
+         settle
+         forecast",
+        expect![[r#"
+            a: everything is back within 40 seconds
+            b: everything is back within 55 seconds
+            c: everything keeps running
+        "#]],
+    );
+}
+
+#[test]
+fn each_service_that_stays_down_has_its_cause() {
+    with_three_managers(
+        "files a /dev/ttyUSB0
+         service db replicas=1 volume=data
+         settle
+         service web replicas=3 needs=db
+         service zigbee replicas=1 device=/dev/ttyUSB0
+         service big replicas=1 reserve=1500m
+         service fixed replicas=1 constraint=node.hostname==a
+         settle
+         forecast a",
+        expect![[r#"
+            big stays down: no suitable node: 1 down, 2 lacking memory (need 1.46GiB, best has 1GiB)
+            db stays down: volume data is only there
+            fixed stays down: no other node is suitable for it
+            zigbee stays down: device /dev/ttyUSB0 is only there
+            web stays down: it needs db
+            skep service inspect --pretty big
+            skep add USER@HOST
+            skep volume update --failover auto data
+            skep service inspect --pretty fixed
+        "#]],
+    );
+}
+
+#[test]
+fn only_an_automatic_failover_brings_data_back() {
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         standby data manual
+         plan
+         b synced
+         plan
+         forecast a",
+        expect![[r#"
+            db stays down: volume data fails over only by command
+            skep volume update --failover auto data
+        "#]],
+    );
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         standby data auto
+         plan
+         b synced
+         plan
+         a confirms
+         plan
+         service web replicas=1 needs=db
+         settle
+         forecast a",
+        expect![[r#"
+            db is back within 3 minutes, and loses up to 65 seconds of changes
+            web is back within 3 minutes, and loses up to 65 seconds of changes
+        "#]],
+    );
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         standby data auto
+         plan
+         b synced
+         plan
+         a confirms
+         plan
+         b cut-off
+         forecast a",
+        expect![[r#"
+            db stays down: volume data cannot fail over, because its last sync has failed
+            skep volume inspect data
+        "#]],
+    );
+}
+
+#[test]
+fn a_task_needs_the_files_that_it_reads_but_not_its_anonymous_volumes() {
+    let web = "files a /srv/site\n service web replicas=1 volume=/srv/site:ro,anonymous\n settle";
+    with_three_managers(
+        &format!("{web}\n forecast a"),
+        expect![[r#"
+            web stays down: bind mount /srv/site is only there
+        "#]],
+    );
+    with_three_managers(
+        &format!("{web}\n files b /srv/site\n plan\n forecast a"),
+        expect![[r#"
+            web is back within 40 seconds, without the data on that node
+        "#]],
+    );
+}
+
+#[test]
+fn without_a_quorum_nothing_moves_and_leases_end() {
+    check(
+        "node a role=manager
+         node b role=manager
+         service web replicas=2
+         service once replicas=1 at-most-one
+         settle
+         forecast",
+        expect![[r#"
+            a: once stays down: there is no leader to move it
+            a: nothing can be deployed or moved until you run `skep takeover`
+            b: once stays down: it must not run twice, and so stops without a leader
+            b: nothing can be deployed or moved until you run `skep takeover`
+        "#]],
+    );
+    check(
+        "node a role=manager
+         node b
+         node c
+         service web replicas=1
+         settle
+         forecast a",
+        expect![[r#"
+            web stays down: there is no leader to move it
+            skep node promote b c
+        "#]],
+    );
+}
+
+#[test]
+fn a_change_warns_only_if_more_stays_down() {
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         standby data auto
+         plan
+         b synced
+         plan
+         a confirms
+         plan
+         forecast drain b",
+        expect![[""]],
+    );
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         standby data auto
+         plan
+         b synced
+         plan
+         a confirms
+         plan
+         drain c
+         forecast drain b",
+        expect![[r#"
+            after this change, db stays down if a fails: volume data cannot fail over, because b is draining
+        "#]],
+    );
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         forecast update db force=1",
+        expect![[""]],
+    );
+    with_three_managers(
+        "service web replicas=2
+         settle
+         forecast update web constraint=node.hostname==c",
+        expect![[r#"
+            after this change, web stays down if c fails: no other node is suitable for it
+        "#]],
+    );
+    with_three_managers(
+        "forecast create db replicas=1 volume=/srv/db",
+        expect![[r#"
+            after this change, db stays down if its node fails: bind mount /srv/db is only there
+        "#]],
+    );
+}
+
+#[test]
+fn an_image_must_be_on_another_node() {
+    let built = "service built replicas=1 image=own:1\n settle";
+    with_three_managers(
+        &format!("{built}\n forecast a"),
+        expect![[r#"
+            built stays down: no other suitable node can get its image
+            skep image ls
+        "#]],
+    );
+    with_three_managers(
+        &format!("{built}\n images c own:1\n drain c\n forecast a"),
+        expect![[r#"
+            built is back within 40 seconds, plus the time to get an image
+        "#]],
+    );
+}
