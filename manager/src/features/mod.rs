@@ -21,6 +21,7 @@ pub(crate) mod dry_run;
 pub mod error;
 pub(crate) mod events;
 pub(crate) mod floating_addresses;
+pub(crate) mod forecast;
 pub(crate) mod images;
 pub mod joining;
 pub mod keys;

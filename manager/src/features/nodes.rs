@@ -2,6 +2,7 @@
 
 use super::dry_run;
 use super::error::OperationResult;
+use super::forecast::Baseline;
 use super::keys::new_peer_key;
 use super::retry::retry_on_conflict;
 use super::risks::{self, Confirmation};
@@ -33,7 +34,12 @@ pub(crate) async fn update(
     }
 
     let attempt = || async {
-        let (changes, warnings) = check_update(cluster, given, update.clone())?;
+        let mut baseline = None;
+        if update.availability == Some(Availability::Drain) {
+            baseline = Some(Baseline::take(cluster).await);
+        }
+
+        let (changes, mut warnings) = check_update(cluster, given, update.clone())?;
         let state = cluster.state();
         risks::check(&state, &changes, confirmation)?;
 
@@ -43,7 +49,11 @@ pub(crate) async fn update(
             moving_services = requests::risks::movable_services(&drained, id);
         }
 
-        cluster.commit(changes).await?;
+        cluster.commit(changes.clone()).await?;
+        if let Some(baseline) = baseline {
+            warnings.extend(baseline.warnings(changes).await);
+        }
+
         Ok(Updated {
             id,
             warnings,
@@ -70,12 +80,14 @@ pub(super) fn check_update(
     Ok(requests::update_node(&state, given, update, responds)?)
 }
 
+/// Removes a node, and returns warnings.
 pub(crate) async fn remove(
     cluster: &ClusterHandle,
     given: &str,
     force: bool,
     confirmation: Confirmation,
-) -> OperationResult {
+) -> OperationResult<Vec<String>> {
+    let baseline = Baseline::take(cluster).await;
     let state = cluster.state();
     let mut changes = requests::remove_node(&state, given, force)?;
     risks::check(&state, &changes, confirmation)?;
@@ -84,5 +96,7 @@ pub(crate) async fn remove(
     changes.push(Change::SetPeerKey {
         key: new_peer_key(),
     });
-    Ok(cluster.commit(changes).await?)
+    cluster.commit(changes.clone()).await?;
+
+    Ok(baseline.warnings(changes).await)
 }

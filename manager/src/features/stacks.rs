@@ -5,6 +5,7 @@
 
 use super::dry_run;
 use super::error::OperationResult;
+use super::forecast::Baseline;
 use super::images::versions::Resolver;
 use super::keys::new_ids;
 use super::retry::retry_on_conflict;
@@ -130,6 +131,10 @@ pub(crate) async fn plan(
 
     let mut plan = describe(cluster, &state, &preview).await?;
     plan.warnings.splice(..0, warnings);
+
+    let baseline = Baseline::take(cluster).await;
+    plan.warnings
+        .extend(baseline.warnings(preview.changes).await);
     Ok(Planned { plan, risks })
 }
 

@@ -11,6 +11,7 @@ mod container;
 mod doctor;
 mod domains;
 mod field;
+mod forecast;
 mod image_updates;
 mod load;
 mod map;

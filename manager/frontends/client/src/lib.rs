@@ -48,6 +48,7 @@ pub mod docker_json;
 mod domains;
 mod error;
 mod event;
+mod forecast;
 mod images;
 pub mod logins;
 mod logs;

@@ -96,7 +96,7 @@ impl Client {
         };
         let response = self.control().await?.remove_node(request).await?;
 
-        self.read(response);
+        self.report_warnings(self.read(response).warnings);
         Ok(())
     }
 }

@@ -40,6 +40,8 @@ table::calls! {
             = services::list_tasks, Users, LeaderOrStale, OnlyReads;
         diagnose(DiagnoseRequest) -> DiagnoseResponse
             = services::diagnose, Users, LeaderOrStale, OnlyReads;
+        get_forecast(GetForecastRequest) -> Forecast
+            = forecast::get, Users, Leader, OnlyReads;
         watch(WatchRequest) -> Replies<WatchResponse> as WatchStream
             = status_stream::watch, Users, LeaderStream, OnlyReads;
         service_logs(ServiceLogsRequest) -> Replies<LogChunk> as ServiceLogsStream
@@ -150,7 +152,7 @@ table::calls! {
 
         update_node(UpdateNodeRequest) -> UpdateNodeResponse
             = nodes::update, Users, Leader, Privileged;
-        remove_node(RemoveNodeRequest) -> Empty
+        remove_node(RemoveNodeRequest) -> RemoveNodeResponse
             = nodes::remove, Users, Leader, Privileged;
         reboot_nodes(RebootNodesRequest) -> Empty
             = nodes::reboot, Users, Leader, Privileged;

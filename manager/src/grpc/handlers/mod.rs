@@ -14,6 +14,7 @@ pub(super) mod dispatcher;
 pub(super) mod doctor;
 pub(super) mod domains;
 pub(super) mod events;
+pub(super) mod forecast;
 pub(super) mod image_updates;
 pub(super) mod images;
 pub(super) mod joining;

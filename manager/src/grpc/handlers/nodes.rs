@@ -45,12 +45,15 @@ fn read_update(request: v1::UpdateNodeRequest) -> Reply<NodeUpdate> {
     Ok(update)
 }
 
-pub(crate) async fn remove(call: &Context, request: v1::RemoveNodeRequest) -> Reply<v1::Empty> {
+pub(crate) async fn remove(
+    call: &Context,
+    request: v1::RemoveNodeRequest,
+) -> Reply<v1::RemoveNodeResponse> {
     let given = call.resolve_node(&request.node);
     let confirmation = confirmation(request.is_confirmed);
 
-    nodes::remove(call.cluster(), &given, request.force, confirmation).await?;
-    Ok(v1::Empty {})
+    let warnings = nodes::remove(call.cluster(), &given, request.force, confirmation).await?;
+    Ok(v1::RemoveNodeResponse { warnings })
 }
 
 pub(crate) async fn reboot(call: &Context, request: v1::RebootNodesRequest) -> Reply<v1::Empty> {

@@ -1,0 +1,58 @@
+//! The forecast.
+
+use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
+use crate::v1::Empty;
+use crate::v1::node_forecast::{self, NoFailover, caveat, down_cause, effect};
+use common::forecast::{
+    Affected, Caveat, DownCause, Effect, Forecast, NodeForecast, Outcome, QuorumOutcome,
+};
+
+same_messages! {
+    "forecast": Forecast;
+    "forecast.node": NodeForecast;
+}
+
+messages! {
+    "effect": node_forecast::Effect = Effect { subject domain outcome caveats }
+}
+
+enums! {
+    "forecast.quorum": node_forecast::Quorum = QuorumOutcome { Kept LostUntilTakeover Lost }
+}
+
+oneof_messages! {
+    "effect.cause": node_forecast::DownCause = DownCause;
+    "effect.caveat": node_forecast::Caveat = Caveat;
+}
+
+oneofs! {
+    effect::Subject = Affected {
+        [Service(name)] = [Service(name)] name;
+        [Address(address)] = [Address(address)] address;
+    }
+    effect::Outcome = Outcome {
+        [Continues(Empty {})] = [Continues];
+        [BackWithinMillis(time)] = [BackWithin(time)] time;
+        [StaysDown(cause)] = [StaysDown(cause)] cause;
+    }
+    down_cause::Of = DownCause {
+        [NoLeader(Empty {})] = [NoLeader];
+        [LeaseEnds(Empty {})] = [LeaseEnds];
+        [OnlyThere(volume)] = [OnlyThere(volume)] volume;
+        [ManualFailover(volume)] = [ManualFailover(volume)] volume;
+        [NoFailover(NoFailover { volume, obstacle })] = [NoFailover { volume, obstacle }]
+            volume obstacle;
+        [NoImage(Empty {})] = [NoImage];
+        [NoOtherNode(Empty {})] = [NoOtherNode];
+        [Pending(reason)] = [Pending(reason)] reason;
+        [Needs(service)] = [Needs(service)] service;
+    }
+    caveat::Of = Caveat {
+        [LosesChangesMillis(time)] = [LosesChanges(time)] time;
+        [LeavesData(Empty {})] = [LeavesData];
+        [ImageTransfer(Empty {})] = [ImageTransfer];
+        [ImageForPlatform(platform)] = [ImageForPlatform(platform)] platform;
+        [NeedsPath(path)] = [NeedsPath(path)] path;
+        [LowMemory(node)] = [LowMemory(node)] node;
+    }
+}
