@@ -3,7 +3,9 @@
 
 use std::thread::sleep;
 use std::time::Duration;
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, reachable_managers, ready, skep, tasks};
+use tests::cluster::{
+    WAIT_LIMIT, boot, containers, form, reachable_managers, ready, rows, skep, tasks,
+};
 use tests::hosts::{Host, Lab, Signal};
 use tests::ledger::{Ledger, Settings};
 
@@ -24,9 +26,10 @@ fn deploy<'a>(lab: &'a Lab, standby: &str) -> Ledger<'a> {
 
 fn wait_for_status(lab: &Lab, host: &Host, text: &str) {
     lab.wait_for(text, 2 * WAIT_LIMIT, || {
-        host.skep(&["status", "--format", "json"])
-            .stdout
-            .contains(text)
+        // The forecast names the same commands before they are needed.
+        let mut status = rows(host, &["status"]).pop().unwrap_or_default();
+        status["Forecast"].take();
+        status.to_string().contains(text)
     });
 }
 

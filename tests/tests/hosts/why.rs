@@ -226,6 +226,18 @@ fn why_finds_causes_in_nodes_and_volumes() {
         host.shell("skep why").ok(),
         "All services are in their desired state."
     );
+
+    let forecast = host.shell("skep why rasp2").ok();
+    for text in [
+        "away stays down: volume away is only there",
+        "skep volume update --failover auto away",
+    ] {
+        assert!(forecast.contains(text), "{forecast}");
+    }
+    lab.wait_for("the status has the forecast", WAIT_LIMIT, || {
+        host.shell("skep status").stdout.contains("away stays down")
+    });
+
     lab.power_off(2);
     lab.wait_for("the node is down", WAIT_LIMIT, || {
         status(host, "rasp2") == "Down"

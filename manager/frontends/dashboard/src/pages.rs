@@ -7,6 +7,7 @@ mod data;
 mod domains;
 mod editor;
 mod events;
+mod forecast;
 mod forms;
 mod images;
 mod logs;

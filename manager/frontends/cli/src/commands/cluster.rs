@@ -1,7 +1,7 @@
 //! `skep init`, `join`, `leave`, `join-token`, `status` and `version`.
 
 use super::membership::MembershipFlags;
-use super::{autolock, doctor, recovery};
+use super::{autolock, doctor, forecast, recovery};
 use crate::args::address::parse_manager;
 use crate::args::choices::{ROLES, choice};
 use crate::args::format::Format;
@@ -200,7 +200,18 @@ pub(super) async fn status(client: &Client, format: Format) -> Result<Health, Cl
             } else {
                 of_this_node().await
             };
-            status::page(&status, offline.as_ref(), format, out::columns())
+            let forecast = if has_quorum {
+                forecast::for_status(client).await
+            } else {
+                None
+            };
+            status::page(
+                &status,
+                offline.as_ref(),
+                forecast.as_ref(),
+                format,
+                out::columns(),
+            )
         }
         // A worker sends users to a manager, which does not help if none is there.
         Err(refusal @ client::Error::Refused(_)) => {

@@ -18,6 +18,7 @@ mod dial_stdio;
 mod doctor;
 mod domains;
 mod events;
+mod forecast;
 mod help;
 mod image;
 mod install;
@@ -146,12 +147,13 @@ Examples:
   skep events --since 1h
   skep events -f --filter type=node --filter type=task")]
     Events(events::Events),
-    /// Explain why a service or task is not running, and how to fix it
+    /// Explain why a service is not running, or what happens if a node fails
     #[command(after_help = "\
 Examples:
   skep why                # all services that have a problem
   skep why web
-  skep why web.2")]
+  skep why web.2
+  skep why rasp2          # the forecast for a node, and how to improve it")]
     Why(why::Why),
     /// Show the CPU, memory, network and disk usage of tasks
     Stats(stats::Stats),

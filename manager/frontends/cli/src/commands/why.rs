@@ -1,12 +1,12 @@
 //! `skep why`: the managers' diagnosis, with the last lines of failed tasks.
 
-use super::short_names;
+use super::{forecast, short_names};
 use crate::args::format::Format;
 use crate::error::CliError;
 use crate::render::why;
 use crate::terminal::out;
 use clap::Args;
-use client::Client;
+use client::{Client, ErrorKind};
 use common::Name;
 
 #[derive(Debug, Args)]
@@ -14,14 +14,24 @@ pub(super) struct Why {
     /// Output format: table or json
     #[arg(long, default_value = "table")]
     format: Format,
-    /// Name of a service, SERVICE.NUMBER (such as web.2), or a task ID [default: all services]
-    #[arg(value_name = "SERVICE|TASK")]
+    /// A service, SERVICE.NUMBER (such as web.2), a task ID or a node [default: all services]
+    #[arg(value_name = "SERVICE|TASK|NODE")]
     target: Option<String>,
 }
 
 pub(super) async fn run(client: &Client, given: Why) -> Result<(), CliError> {
     let targets = short_names::expand_all(client, given.target.as_slice()).await?;
-    let answer = client.diagnose(targets.first().map(String::as_str)).await?;
+    let answer = client.diagnose(targets.first().map(String::as_str)).await;
+
+    if let Err(error) = &answer
+        && error.kind() == ErrorKind::NotFound
+        && let Some(target) = &given.target
+        && let Some(page) = forecast::node_page(client, target, given.format).await?
+    {
+        return out::write(page);
+    }
+
+    let answer = answer?;
     let now = answer.now;
 
     let mut services = answer.value;

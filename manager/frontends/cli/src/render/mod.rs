@@ -8,6 +8,7 @@ pub(super) mod configs;
 pub(super) mod contexts;
 pub(super) mod domains;
 pub(super) mod events;
+pub(super) mod forecast;
 pub(super) mod history;
 pub(super) mod image_updates;
 pub(super) mod images;

@@ -1,9 +1,10 @@
 //! Output of `skep status`.
 
+use super::why::remedy_as_json;
 use super::{table, wrapped};
 use crate::args::format::Format;
+use common::forecast::Forecast;
 use common::formats::units::display_duration;
-use common::status::Remedy;
 use common::status::problem::{ClusterStatus, Entry, HealthCount, Problem, ProblemId, entries};
 use common::volume::VolumeName;
 use proto::v1::{OfflineStatus, OfflineTask};
@@ -13,11 +14,15 @@ use std::time::Duration;
 pub(crate) fn page(
     status: &ClusterStatus,
     offline: Option<&OfflineStatus>,
+    forecast: Option<&Forecast>,
     format: Format,
     columns: Option<usize>,
 ) -> String {
     match (format, offline) {
-        (Format::Table, None) => as_text(status, columns),
+        (Format::Table, None) => {
+            let table = forecast.map(|it| super::forecast::table(it, columns));
+            as_text(status, columns) + &table.unwrap_or_default()
+        }
         (Format::Table, Some(offline)) => {
             // The counts of nodes and services are those from when there last was a leader.
             let problems = entries(&status.problems);
@@ -25,7 +30,7 @@ pub(crate) fn page(
                 + "\n"
                 + &offline_as_text(offline, columns)
         }
-        (Format::Json, _) => as_json(status, offline),
+        (Format::Json, _) => as_json(status, offline, forecast),
     }
 }
 
@@ -140,10 +145,13 @@ fn count_line(name: &str, count: HealthCount, state: &str) -> String {
     format!("{name:10}{} of {} {state}\n", count.healthy, count.total)
 }
 
-fn as_json(status: &ClusterStatus, offline: Option<&OfflineStatus>) -> String {
+fn as_json(
+    status: &ClusterStatus,
+    offline: Option<&OfflineStatus>,
+    forecast: Option<&Forecast>,
+) -> String {
     let id =
         |it: &ProblemId| json!({ "Kind": it.kind.as_str(), "Subject": it.subject.to_string() });
-    let remedy = |it: &Remedy| json!({ "Purpose": it.purpose, "Command": it.command });
     let problem = |problem: &Problem| {
         json!({
             "Kind": problem.kind.as_str(),
@@ -152,7 +160,7 @@ fn as_json(status: &ClusterStatus, offline: Option<&OfflineStatus>) -> String {
             "Text": problem.text(),
             "CausedBy": problem.caused_by.as_ref().map(id),
             "Command": problem.command,
-            "Remedies": problem.remedies.iter().map(remedy).collect::<Vec<_>>(),
+            "Remedies": problem.remedies.iter().map(remedy_as_json).collect::<Vec<_>>(),
         })
     };
     let count = |count: HealthCount| json!({ "Healthy": count.healthy, "Total": count.total });
@@ -164,6 +172,7 @@ fn as_json(status: &ClusterStatus, offline: Option<&OfflineStatus>) -> String {
         "Services": count(status.services),
         "UnprotectedVolumes": status.unprotected_volumes,
     });
+    json["Forecast"] = forecast.map(super::forecast::as_json).into();
     if let Some(offline) = offline {
         json["Offline"] = offline_as_json(offline);
     }

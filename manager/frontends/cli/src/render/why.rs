@@ -105,9 +105,20 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         text.extend(lines.map(|it| format!("    | {}\n", one_line(it))));
     }
 
-    // A command stays on one line, so that it can be copied.
-    let remedy = |it: &Remedy| format!("  To {}:\n    {}\n", it.purpose, one_line(&it.command));
-    text + &remedies.iter().map(remedy).collect::<String>()
+    text + &remedies.iter().map(remedy_as_text).collect::<String>()
+}
+
+/// Returns the purpose and the command. That stays on one line, so that it can be copied.
+pub(super) fn remedy_as_text(remedy: &Remedy) -> String {
+    format!(
+        "  To {}:\n    {}\n",
+        remedy.purpose,
+        one_line(&remedy.command)
+    )
+}
+
+pub(super) fn remedy_as_json(remedy: &Remedy) -> Value {
+    json!({ "Purpose": remedy.purpose, "Command": remedy.command })
 }
 
 /// A long error may contain a port or a time, which differs with each attempt.
@@ -139,13 +150,12 @@ fn diagnosis_as_json(diagnosis: &Diagnosis, logs: &LastLines) -> Value {
 
 fn finding_as_json(finding: &Finding, logs: &LastLines) -> Value {
     let failures = finding.failures.iter().map(|it| failure_as_json(it, logs));
-    let remedy = |it: &Remedy| json!({ "Purpose": it.purpose, "Command": it.command });
     json!({
         "Tasks": finding.tasks,
         "Cause": finding.cause,
         "Nodes": finding.nodes,
         "Failures": failures.collect::<Vec<_>>(),
-        "Remedies": finding.remedies.iter().map(remedy).collect::<Vec<_>>(),
+        "Remedies": finding.remedies.iter().map(remedy_as_json).collect::<Vec<_>>(),
     })
 }
 

@@ -1,7 +1,9 @@
-//! Answers for which the leader must ask the nodes. An open page reuses them for a while.
+//! Answers for which the leader must ask the nodes, or compute much. An open page reuses them for a
+//! while.
 
 use client::LastLines;
 use common::TaskId;
+use common::forecast::Forecast;
 use common::node::load::Load;
 use proto::v1;
 use std::time::Duration;
@@ -16,6 +18,7 @@ const FIRST_PAINT_LIMIT: Duration = Duration::from_millis(30);
 
 #[derive(Default)]
 pub(crate) struct Cache {
+    pub(super) forecast: Cached<Forecast>,
     pub(super) loads: Cached<Vec<Load>>,
     pub(super) usage: Cached<Vec<v1::NodeUsage>>,
     pub(super) addresses: Cached<Vec<v1::AddressView>>,
@@ -32,6 +35,7 @@ pub(super) struct Cached<T> {
 impl Cache {
     pub(super) fn for_first_paint() -> Cache {
         Cache {
+            forecast: Cached::with_limit(FIRST_PAINT_LIMIT),
             loads: Cached::with_limit(FIRST_PAINT_LIMIT),
             usage: Cached::with_limit(Duration::ZERO),
             addresses: Cached::with_limit(FIRST_PAINT_LIMIT),

@@ -29,6 +29,7 @@ pub(super) async fn sections(page: &mut Page<'_>) -> Sections {
         head(&status, &cards),
         problems::section(page, &cards).await?,
         node_boxes(&nodes.value, &tasks),
+        super::forecast::section(page).await,
         services::by_stack(page, &services.value, services.now).await,
     ])
 }
