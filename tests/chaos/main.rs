@@ -5,6 +5,7 @@ mod checks;
 mod data;
 mod docker_api;
 mod faults;
+mod forecasts;
 mod front_door;
 mod ledgers;
 mod lives;
@@ -69,6 +70,10 @@ struct Options {
     /// Instead of random faults, play the lives of the simulation, from that of the seed on
     #[arg(long, conflicts_with_all = ["fault", "timeline", "upgrade_from"])]
     lives: bool,
+    /// Instead of random faults, cut the power of one node so many times, and check each forecast
+    #[arg(long, value_name = "FAILURES", num_args = 0..=1, default_missing_value = "30")]
+    #[arg(conflicts_with_all = ["fault", "timeline", "upgrade_from", "lives", "minutes"])]
+    forecasts: Option<usize>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -81,6 +86,9 @@ fn main() -> anyhow::Result<ExitCode> {
         .seed
         .unwrap_or_else(|| runtime::clock::seed() % 1_000_000);
     let duration = Duration::from_secs(60 * options.minutes);
+    if let Some(failures) = options.forecasts {
+        return Ok(forecasts::run(seed, failures));
+    }
     if options.lives {
         return Ok(lives::run(seed, duration));
     }

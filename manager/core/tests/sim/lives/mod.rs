@@ -7,6 +7,7 @@
 mod cards;
 mod commands;
 mod file;
+mod forecasts;
 mod health;
 mod ledger;
 mod owner;
