@@ -31,6 +31,8 @@ pub struct Project {
     pub name: String,
     /// The only context in which the stack may be deployed, from `x-context`.
     pub context: Option<String>,
+    /// The `x-standby` at the top, for all written data without one of its own.
+    pub standby: Option<StandbyPolicy>,
     pub services: Named<Service>,
     /// The networks that services use. They include `default` if a service names no network.
     pub networks: Named<Network>,

@@ -31,6 +31,7 @@ pub(crate) fn project(tree: &YamlNode, name: &str, sources: &Sources, report: &R
     let mut project = Project {
         name: name.to_owned(),
         context: top.non_empty_text("x-context"),
+        standby: mounts::standby(top),
         services: top.each("services", service::service),
         networks: top.each("networks", |key, it| Some(top::network(name, key, it))),
         volumes: top.each("volumes", |key, it| Some(top::volume(name, key, it))),

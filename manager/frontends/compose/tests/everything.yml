@@ -393,3 +393,10 @@ secrets:
   outside:
     external:
       name: o
+x-standby:
+  copies: 3
+  every: 11s
+  max_pause: 300ms
+  failover: auto
+  failover_after: 3m
+  max_loss: 7m

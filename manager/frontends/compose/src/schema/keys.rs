@@ -25,6 +25,7 @@ const TEMPLATE_DRIVER: Key = Refused("fill in the template before deploying");
 
 pub(crate) static TOP: Object = object("a compose file").with(&[
     ("version name x-context", Value),
+    ("x-standby", Mapping(&STANDBY)),
     ("include", List(&INCLUDE)),
     ("services", Named(&SERVICE)),
     ("networks", Named(&NETWORK)),

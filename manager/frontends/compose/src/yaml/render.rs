@@ -3,9 +3,10 @@
 use crate::yaml::node::{Entry, Style, Text, Value, YamlNode, is_empty_or_false};
 
 /// The top-level keys in output order.
-const TOP: [&str; 7] = [
+const TOP: [&str; 8] = [
     "name",
     "x-context",
+    "x-standby",
     "services",
     "networks",
     "volumes",

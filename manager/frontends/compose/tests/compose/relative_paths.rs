@@ -289,6 +289,34 @@ fn the_settings_of_a_path_follow_it_to_the_node() {
 }
 
 #[test]
+fn the_standby_of_the_file_covers_written_data_without_settings_of_its_own() {
+    let text = "
+x-standby: {copies: 2}
+services:
+  a: {image: a, volumes: ['./missing:/a', 'rows:/b', '/srv/media:/c:ro', '/etc/localtime:/d']}
+  b: {image: a, volumes: ['own:/a', '/srv/beside:/b']}
+  c: {image: a, volumes: ['cache:/a']}
+volumes: {rows: {}, own: {x-standby: true}, cache: {x-standby: false}}
+";
+    let specs = convert(&loaded(text, |_| {}), ON_LAPTOP, &[]).expect("it is valid");
+
+    let policies = specs
+        .services
+        .iter()
+        .flat_map(|it| &it.task.standby_policies);
+    let copies: Vec<_> = policies
+        .map(|(source, it)| (source.as_str(), it.copies))
+        .collect();
+    let expected = [
+        ("/srv/skep/demo/missing", 2),
+        ("demo_rows", 2),
+        ("demo_own", 1),
+        ("demo_cache", 0),
+    ];
+    assert_eq!(copies, expected);
+}
+
+#[test]
 fn a_file_server_above_the_project_does_not_turn_its_files_into_data() {
     let mut others = deploy(ON_NODE, &["/srv:/srv"], &[]).services;
     others[0].name = "samba".parse().unwrap();

@@ -5,10 +5,10 @@ use crate::model::{Owner, Volume};
 use crate::problem::quote;
 use crate::spec::stack::{fault, stack_labels};
 use common::backup::BackupPolicy;
-use common::container::{Mount, MountSource, VolumeMount, is_volume_name};
+use common::container::{Access, Mount, MountSource, VolumeMount, is_volume_name};
 use common::service::placeholder::has_placeholders;
-use common::volume::VolumePolicy;
 use common::volume::standby::StandbyPolicy;
+use common::volume::{VolumePolicy, is_system_path};
 use std::collections::BTreeMap;
 
 impl ServiceConverter<'_> {
@@ -65,7 +65,37 @@ impl ServiceConverter<'_> {
         let mounted = self.mounted_volumes();
         let mut policies = self.service.task.standby_policies.clone();
         policies.extend(mounted.filter_map(|it| Some((it.owner.name().to_owned(), it.standby?))));
+
+        // The volumes of a service are copied together, so the settings of one hold for all.
+        let has_own_settings = policies.values().any(|it| it.copies > 0);
+        if !has_own_settings && let Some(of_file) = self.loaded.project.standby {
+            for source in self
+                .service
+                .mounts
+                .iter()
+                .filter_map(|it| self.written_source(it))
+            {
+                policies.entry(source.to_owned()).or_insert(of_file);
+            }
+        }
         policies
+    }
+
+    /// Returns the name or the path of the mount's data, if the service may write to it.
+    fn written_source<'a>(&'a self, mount: &'a Mount) -> Option<&'a str> {
+        if mount.access != Access::ReadWrite {
+            return None;
+        }
+
+        match &mount.source {
+            MountSource::Volume(volume) => Some(
+                self.loaded.project.volumes[volume.name.as_ref()?]
+                    .owner
+                    .name(),
+            ),
+            MountSource::Bind(bind) if !is_system_path(&bind.path) => Some(&bind.path),
+            MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
+        }
     }
 
     /// Adds the volumes with `x-backup: false` to the service's own policy.
