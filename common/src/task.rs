@@ -201,8 +201,6 @@ pub enum Failure {
         detail: String,
         tries: u32,
     },
-    #[error("no disk is mounted at {mount_point} on this node")]
-    DiskNotMounted { mount_point: String },
 }
 
 impl Failure {
@@ -214,7 +212,6 @@ impl Failure {
             | Failure::ImageCopyFailed { image, detail, .. } => vec![image, detail],
             Failure::Unhealthy { detail } | Failure::EngineRefused { detail } => vec![detail],
             Failure::BindSourceMissing { path } => vec![path],
-            Failure::DiskNotMounted { mount_point } => vec![mount_point],
             Failure::Exited { .. }
             | Failure::MachineRestarted
             | Failure::ContainerGone

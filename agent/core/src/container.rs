@@ -165,7 +165,11 @@ pub enum OperationFailure {
     ImageCopyFailed { detail: String },
     #[error("bind source path does not exist: {path}")]
     BindSourceMissing { path: String },
-    #[error("no disk is mounted at {mount_point}")]
+    /// The engine was not called, and the operation is repeated.
+    #[error(
+        "no disk is mounted at {mount_point}: mount it, or if it is gone for good, remove it from \
+         /etc/fstab and create a folder there"
+    )]
     DiskNotMounted { mount_point: String },
     /// The lease expired between the request and the start.
     #[error("the node has no lease to start the task")]

@@ -376,9 +376,6 @@ fn failures() -> Vec<Failure> {
             tries: 3,
         },
         Failure::BindSourceMissing { path: text() },
-        Failure::DiskNotMounted {
-            mount_point: text(),
-        },
         Failure::EngineRefused { detail: text() },
         Failure::NodeLost,
         Failure::CutOff,

@@ -43,7 +43,6 @@ oneofs! {
         [RegistryUnreachable(RegistryUnreachable { image, detail, tries })]
             = [RegistryUnreachable { image, detail, tries }] image detail tries;
         [BindSourceMissing(path)] = [BindSourceMissing { path }] path;
-        [DiskNotMounted(mount_point)] = [DiskNotMounted { mount_point }] mount_point;
         [EngineRefused(detail)] = [EngineRefused { detail }] detail;
         [NodeLost(Empty {})] = [NodeLost];
         [Unhealthy(detail)] = [Unhealthy { detail }] detail;

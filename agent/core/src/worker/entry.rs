@@ -37,8 +37,8 @@ pub(super) struct Entry {
     pub(super) has_changed: bool,
     /// The engine has refused an operation, which is repeated after the next listing.
     pub(super) awaits_listing: bool,
-    /// Why the last start was put off.
-    other_writer: Option<String>,
+    /// Why the last creation or start was put off.
+    put_off: Option<String>,
     image: ImageStatus,
     /// This operation is in progress.
     pub(super) busy: Option<OperationKind>,
@@ -149,12 +149,16 @@ impl Entry {
         // The managers have no use for reports about tasks that they have not assigned.
         self.assignment.as_ref()?;
 
-        if let Some(reason) = &self.other_writer
-            && matches!(self.container, ContainerStatus::Created(_))
+        if let Some(reason) = &self.put_off
             && observation.state <= TaskState::Starting
         {
-            observation.state = TaskState::Starting;
-            observation.message.clone_from(reason);
+            if matches!(self.container, ContainerStatus::Created(_)) {
+                observation.state = TaskState::Starting;
+                observation.message.clone_from(reason);
+            } else if self.container == ContainerStatus::None {
+                observation.state = TaskState::Preparing;
+                observation.message.clone_from(reason);
+            }
         }
 
         if let Some(before) = &self.observed
@@ -373,6 +377,7 @@ impl Entry {
 
         self.busy = None;
         self.has_changed = true;
+        self.put_off = None;
 
         // After a restart that has certainly failed, the task has ended as it had before.
         if !outcome.is_unanswered_launch()
@@ -562,8 +567,8 @@ impl Entry {
             // The engine was not called. A task without a lease starts with the next one.
             OperationFailure::NoLease | OperationFailure::Withdrawn => return None,
             OperationFailure::NetworksPending { detail } => return self.report_message(detail),
-            OperationFailure::OtherWriter { detail } => {
-                self.other_writer = Some(detail);
+            OperationFailure::OtherWriter { .. } | OperationFailure::DiskNotMounted { .. } => {
+                self.put_off = Some(failure.to_string());
                 self.awaits_listing = true;
                 return Some(Action::ListLater);
             }
@@ -594,7 +599,6 @@ impl Entry {
             | OperationFailure::RegistryUnreachable { .. }
             | OperationFailure::ImageCopyFailed { .. }
             | OperationFailure::BindSourceMissing { .. }
-            | OperationFailure::DiskNotMounted { .. }
             | OperationFailure::NameTaken
             | OperationFailure::Refused { .. } => {}
         }
@@ -707,7 +711,6 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
             tries: 0,
         },
         OperationFailure::BindSourceMissing { path } => Failure::BindSourceMissing { path },
-        OperationFailure::DiskNotMounted { mount_point } => Failure::DiskNotMounted { mount_point },
         OperationFailure::Refused { .. }
         | OperationFailure::EngineUnreachable { .. }
         | OperationFailure::NameTaken
@@ -716,6 +719,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
         | OperationFailure::Withdrawn
         | OperationFailure::NetworksPending { .. }
         | OperationFailure::OtherWriter { .. }
+        | OperationFailure::DiskNotMounted { .. }
         | OperationFailure::NoSuchContainer => Failure::EngineRefused {
             detail: failure.to_string(),
         },

@@ -78,7 +78,6 @@ fn is_caused_by_task(service: &Service, task: &Task) -> bool {
             Failure::Exited { .. }
             | Failure::Unhealthy { .. }
             | Failure::BindSourceMissing { .. }
-            | Failure::DiskNotMounted { .. }
             | Failure::EngineRefused { .. },
         ) => true,
         // With the restart condition `any`, a task must not exit, not even successfully.

@@ -161,10 +161,7 @@ fn failure_weight(task: &Task) -> u32 {
         // The task always fails on this node until a user creates the directory. One such
         // failure must be enough to prefer another node. With a smaller weight, the task could
         // alternate between two nodes forever, as old failures expire.
-        (
-            TaskState::Rejected,
-            Some(Failure::BindSourceMissing { .. } | Failure::DiskNotMounted { .. }),
-        ) => FAILURES_TOLERATED,
+        (TaskState::Rejected, Some(Failure::BindSourceMissing { .. })) => FAILURES_TOLERATED,
         (TaskState::Failed | TaskState::Rejected, _) => 1,
         (_, _) => 0,
     }

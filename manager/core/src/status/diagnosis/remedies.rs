@@ -333,14 +333,6 @@ impl Remedies<'_> {
                 return remedies.take(REMEDIES_MAX).collect();
             }
             Failure::BindSourceMissing { path } => self.of_missing_path(task, path),
-            Failure::DiskNotMounted { mount_point } => {
-                let purpose = "mount it there (if it is gone for good, remove it from /etc/fstab, \
-                               and create a folder in its mount point)";
-                vec![remedy(
-                    purpose,
-                    format!("sudo mount {}", quoted(mount_point)),
-                )]
-            }
             Failure::EngineRefused { .. } => {
                 let command = format!("skep service inspect --pretty {}", self.service.spec.name);
                 vec![remedy("check its settings", command)]
