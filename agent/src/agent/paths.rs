@@ -110,20 +110,13 @@ fn inspect_on_host(path: &Path) -> PathState {
 }
 
 fn inspect(path: &Path) -> PathState {
-    match std::fs::metadata(path) {
-        Ok(metadata) if metadata.is_dir() => {}
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            return PathState::Missing;
-        }
-        Ok(_) => return PathState::Content,
+    match std::fs::metadata(path).and_then(|_| has_data(path)) {
+        Ok(true) => PathState::Content,
+        Ok(false) => PathState::Empty,
         // Docker Engine may have more permissions, so this must neither attract nor block a task.
-        Err(_) => return PathState::Empty,
-    }
-
-    if has_data(path).unwrap_or(false) {
-        PathState::Content
-    } else {
-        PathState::Empty
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => PathState::Empty,
+        // This includes an automount whose disk is unplugged, or whose server is off.
+        Err(_) => PathState::Missing,
     }
 }
 

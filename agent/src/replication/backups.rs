@@ -31,7 +31,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use staging::{Disk, Places, StagedVolume, Staging};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::{Child, Command};
 use tonic::Streaming;
@@ -60,6 +60,8 @@ enum BackupError {
          time with `skep backup setup --schedule`, or free enough space for a copy of the data)"
     )]
     KeepsChanging,
+    #[error("the disk for the backups is not mounted at {}", .0.display())]
+    NoDisk(PathBuf),
     #[error("{on_own_disk}; a copy in Docker's data root has failed too")]
     NoPlace {
         on_own_disk: String,
@@ -141,6 +143,13 @@ impl Backup {
 
     async fn run(&self, from_manager: &mut Streaming<v1::Frame>) -> Result<frame::Of, BackupError> {
         let repository = self.job.repository.clone();
+        let location = repository.location.to_string();
+        if repository.location.is_folder()
+            && let Some(mount_point) = self.context.find_unmounted(location.as_ref()).await
+        {
+            return Err(BackupError::NoDisk(mount_point));
+        }
+
         let restic = Restic::new(repository, &self.context.run_dir, spawn_on_host)?;
 
         // This also finds a target that does not answer, before any data is copied.

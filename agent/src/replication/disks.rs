@@ -126,7 +126,7 @@ impl Disks {
 pub(super) async fn check(path: PathBuf) -> Option<DiskFailure> {
     match on_host_thread(move || probe(&path)).await.ok()? {
         Err(Errno::ROFS) => Some(DiskFailure::ReadOnly),
-        Err(Errno::NOENT | Errno::NOTDIR) => Some(DiskFailure::Missing),
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::NODEV) => Some(DiskFailure::Missing),
         Err(Errno::IO | Errno::UCLEAN | Errno::BADMSG) => Some(DiskFailure::Unreadable),
         Ok(()) | Err(_) => None,
     }

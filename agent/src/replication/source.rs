@@ -321,6 +321,10 @@ impl Connection {
                 Some(Of::Content(bytes)) => drop(content.write_all(&bytes).await),
                 Some(Of::Sync(request)) => match self.check(request).await {
                     Ok(instruction) => drop(self.instruct(&instruction).await),
+                    // The next connection checks whether the new folder continues the copy.
+                    Err(error @ (SourceError::StaleMount { .. } | SourceError::NoDisk(_))) => {
+                        return Err(error);
+                    }
                     Err(error) => {
                         let failure = from_volume_source::Of::Failure(error.to_string());
                         send(&self.to_target, failure).await?;
