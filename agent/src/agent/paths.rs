@@ -48,7 +48,14 @@ pub(super) async fn report(
             continue;
         }
 
-        let states = inspections.run(paths, inspect_with_disk.clone()).await;
+        // A disk that spins up must not make the leader abort a move to this node.
+        let mut states = if is_requested {
+            PathStates::new()
+        } else {
+            reports.borrow().clone()
+        };
+        states.extend(inspections.run(paths, inspect_with_disk.clone()).await);
+
         if is_requested || states != *reports.borrow() {
             reports.send_replace(states);
         }

@@ -6,6 +6,7 @@
 
 use crate::planner::draft::Draft;
 use crate::state::State;
+use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, Tie};
 use common::container::Access;
 use common::service::{Service, TaskSpec};
@@ -18,10 +19,7 @@ pub(crate) struct LocalInputs(Vec<(VolumeName, NodeId)>);
 impl LocalInputs {
     pub(crate) fn of(draft: &Draft<'_>, service: &Service, spec: &TaskSpec) -> LocalInputs {
         let with_last_node = |path: VolumeName| {
-            let readers = draft
-                .tasks_of(service.id)
-                .filter(|it| it.ran.is_some() && draft.state.is_mounted_by(it, &path));
-            let node = readers.max_by_key(|it| it.ran)?.placement.node()?;
+            let node = last_node(draft.state, service, &path)?;
             Some((path, node))
         };
 
@@ -32,14 +30,11 @@ impl LocalInputs {
     /// Returns an input that a task would lack on this node.
     pub(crate) fn missing_on(&self, draft: &Draft<'_>, node: NodeId) -> Option<&VolumeName> {
         for (path, last_node) in &self.0 {
-            let state_on = |node| draft.reported.volume_state(node, path);
-
-            let is_missing = if node == *last_node {
-                state_on(node) == Some(PathState::Missing)
-            } else {
-                // A folder that is empty there too is no reason to stay.
-                state_on(node) != Some(PathState::Content)
-                    && state_on(*last_node) != Some(PathState::Empty)
+            let is_missing = match draft.reported.volume_state(node, path) {
+                Some(PathState::Content) => false,
+                Some(PathState::Missing) => true,
+                // The user may have emptied the folder, or its disk is only spinning up.
+                Some(PathState::Empty) | None => node != *last_node,
             };
             if is_missing {
                 return Some(path);
@@ -68,10 +63,35 @@ pub(super) fn inspect(draft: &mut Draft<'_>) -> Vec<ServiceId> {
     for service in state.active_services() {
         for path in paths(state, service, &service.spec.task) {
             draft.inspect(&path);
+            record(draft, service, path);
             readers.push(service.id);
         }
     }
     readers
+}
+
+/// Records that the node of the service's task has files at the path, if that is new.
+fn record(draft: &mut Draft<'_>, service: &Service, path: VolumeName) {
+    let live = draft.tasks_of(service.id).filter(|it| it.is_live());
+    let with_files = live
+        .filter_map(|it| it.placement.node())
+        .find(|it| draft.reported.volume_state(*it, &path) == Some(PathState::Content));
+
+    if let Some(node) = with_files
+        && with_files != last_node(draft.state, service, &path)
+    {
+        let service = service.spec.name.clone();
+        draft.push(Change::Volume(VolumeChange::InputFound {
+            service,
+            path,
+            node,
+        }));
+    }
+}
+
+fn last_node(state: &State, service: &Service, path: &VolumeName) -> Option<NodeId> {
+    let inputs = state.tables().local_inputs.get(&service.spec.name)?;
+    inputs.get(path).copied()
 }
 
 fn paths(state: &State, service: &Service, spec: &TaskSpec) -> Vec<VolumeName> {

@@ -294,6 +294,12 @@ pub enum VolumeChange {
     },
     /// A user has confirmed that this container writes to the data of the service.
     AcceptWriter { service: Name, container: String },
+    /// The node of the service's task has files at a path that the task only reads.
+    InputFound {
+        service: Name,
+        path: VolumeName,
+        node: NodeId,
+    },
     /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
     /// A container outside the cluster, or a task of a node without a leader, may have written to

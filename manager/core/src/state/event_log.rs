@@ -358,6 +358,7 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             );
             entry(ObjectKind::Task, "move", task).with(detail)
         }
+        VolumeChange::InputFound { .. } => return None,
         VolumeChange::AcceptWriter { service, container } => {
             entry(ObjectKind::Service, "update", service)
                 .with(format!("shares its data with the container {container}"))

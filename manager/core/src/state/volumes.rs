@@ -219,6 +219,17 @@ impl State {
                 }
             }
             VolumeChange::Forget { volume, nodes } => self.forget_copies(volume, nodes)?,
+            VolumeChange::InputFound {
+                service,
+                path,
+                node,
+            } => {
+                let inputs = Arc::make_mut(&mut self.tables.local_inputs);
+                inputs
+                    .entry(service.clone())
+                    .or_default()
+                    .insert(path.clone(), *node);
+            }
             VolumeChange::AcceptWriter { service, container } => {
                 let accepted = Arc::make_mut(&mut self.tables.accepted_writers);
                 accepted
@@ -626,6 +637,7 @@ impl State {
         }
         if self.service_named(spec.name.as_str()).is_none() {
             Arc::make_mut(&mut self.tables.accepted_writers).remove(&spec.name);
+            Arc::make_mut(&mut self.tables.local_inputs).remove(&spec.name);
         }
         self.drop_unused_records();
     }

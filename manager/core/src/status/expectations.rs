@@ -86,6 +86,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         addresses: _,
         logins: _,
         accepted_writers: _,
+        local_inputs: _,
         ca_rotation: _,
         // These are settings and records.
         version: _,

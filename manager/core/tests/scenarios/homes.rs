@@ -42,9 +42,11 @@ fn only_data_keeps_a_task_on_a_node_that_is_down() {
             --
             nas.1 on a shutdown
             nas.1 on b new
-            next plan in 86399998 ms
+            next plan in 86399997 ms
+            reader reads /etc/app on b
+            reader.1 new
             reader.1 on a shutdown
-            reader.1 on b new
+            reader.1 on b placed
             scratch.1 on a shutdown
             scratch.1 on b new
             system.1 on a shutdown
@@ -71,6 +73,7 @@ fn the_first_task_goes_to_the_node_with_content() {
             /srv/db exists on b
             db.1 new
             db.1 on b placed
+            reader reads /etc/app on c
             reader.1 new
             reader.1 on c placed
             stick.1 new
@@ -971,6 +974,7 @@ fn a_reader_moves_only_to_a_node_with_its_files() {
          files b /mnt/films
          plan",
         expect![[r#"
+            player reads /mnt/films on a
             player.1 new
             player.1 on a placed
             --
@@ -979,7 +983,8 @@ fn a_reader_moves_only_to_a_node_with_its_files() {
             0 of 1, progressing: player.1: on a, which is down: waits for its node, because no other has the files in /mnt/films: its heartbeats stopped (noticed after 2.0 s)
               player.1: on a, which is down (waits for its node, because no other has the files in /mnt/films: its heartbeats stopped (noticed after 2.0 s))
             --
-            next plan in 86399999 ms
+            next plan in 86399998 ms
+            player reads /mnt/films on b
             player.1 on a shutdown
             player.1 on b new
         "#]],
@@ -1001,6 +1006,7 @@ fn a_reader_waits_for_a_disk_that_is_not_mounted() {
          files a /mnt/films
          plan",
         expect![[r#"
+            player reads /mnt/films on a
             player.1 new
             player.1 on a placed
             --
