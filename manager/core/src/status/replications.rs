@@ -3,7 +3,7 @@
 use super::data::{self, group_problem};
 use super::{ClusterView, causes};
 use crate::planner::replications::failover::{self, Obstacle};
-use crate::planner::replications::{leases, moves};
+use crate::planner::replications::{leases, moves, target};
 use crate::state::lookup::{node_name, service_name};
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use common::formats::units::display_age;
@@ -345,6 +345,13 @@ fn of_fencing(
         return Some(group_problem(ProblemKind::Standby, group, summary));
     }
 
+    if let Some(path) = input_missing_on_all_standbys(view, group) {
+        let summary = format!(
+            "{name} cannot fail over automatically: no node with a standby has the files in {path}"
+        );
+        return Some(group_problem(ProblemKind::Standby, group, summary));
+    }
+
     let state = view.state;
     if !leases::has_enough_managers(state) {
         let summary = format!(
@@ -365,4 +372,14 @@ fn of_fencing(
     };
     let summary = format!("{name} cannot fail over automatically yet: {obstacle}");
     Some(group_problem(ProblemKind::Standby, group, summary))
+}
+
+fn input_missing_on_all_standbys(view: ClusterView<'_>, group: &VolumeGroup) -> Option<VolumeName> {
+    view.with_draft(|draft| {
+        let mut missing = None;
+        for standby in group.standbys(view.state) {
+            missing = Some(target::missing_input(draft, group, standby.target)?);
+        }
+        missing
+    })
 }
