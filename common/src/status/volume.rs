@@ -23,6 +23,8 @@ pub struct VolumeView {
     pub home_reason: String,
     /// The policy for standbys, and where it is set. It is empty if there is none.
     pub standby_policy: String,
+    /// Whether a standby would take over by itself now. Its policy alone does not ensure that.
+    pub is_failover_automatic: bool,
     /// The other volumes that are copied and moved with this one.
     pub group: Vec<String>,
     pub copies: Vec<CopyView>,

@@ -55,9 +55,14 @@ fn a_running_task_gets_a_lease_with_the_third_manager_and_outlasts_a_switch_rebo
     let plan = skep(&lab, "stack plan -c /root/ledger.yml app").stdout;
     assert!(plan.contains("only by command"), "{plan}");
     wait_for_status(&lab, lab.host(1), "fewer than three managers");
+    let failover = || skep(&lab, "volume ls --format {{.Failover}}").stdout;
+    assert!(!failover().contains("auto"));
 
     skep(&lab, "node promote rasp2 rasp3").ok();
     wait_until_healthy(&lab);
+    lab.wait_for("it is automatic", WAIT_LIMIT, || {
+        failover().contains("auto")
+    });
 
     lab.cut_all();
     sleep(Duration::from_secs(12));

@@ -26,6 +26,7 @@ const FAILED_AFTER_ATTEMPTS: u32 = 3;
 pub struct Protection {
     /// The policy and where it is set. It is empty if the volume has none.
     pub policy: String,
+    pub is_failover_automatic: bool,
     /// The other volumes that are copied and moved with this one.
     pub group: Vec<VolumeName>,
     pub copies: Vec<CopyView>,
@@ -55,8 +56,13 @@ pub(super) fn protection(
         .filter_map(|it| copy_view(view, group, it));
     let others = group.volumes.iter().filter(|it| *it != volume);
 
+    let policy = group.standby_policy(view.state).map(|(it, _)| it);
+    let is_failover_automatic =
+        policy.is_some_and(|it| it.is_automatic() && of_fencing(view, group, it).is_none());
+
     Protection {
         policy: describe_policy(view, group),
+        is_failover_automatic,
         group: others.cloned().collect(),
         copies: copies.collect(),
         size_bytes: size(view, volume).map(|it| it.bytes),

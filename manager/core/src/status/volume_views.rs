@@ -95,6 +95,7 @@ fn of_volume(
             .map(|it| it.reason.to_string())
             .unwrap_or_default(),
         standby_policy: protection.policy,
+        is_failover_automatic: protection.is_failover_automatic,
         group: protection.group.iter().map(ToString::to_string).collect(),
         copies: protection.copies,
         move_failure: volume.move_failure.clone().unwrap_or_default(),

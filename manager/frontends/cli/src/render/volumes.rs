@@ -34,6 +34,8 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
     // The table is wide enough without empty columns.
     let has_backups = volumes.iter().any(|it| it.last_backup.is_some());
     let backup_heading = if has_backups { "LAST BACKUP" } else { "" };
+    let has_copies = volumes.iter().any(|it| !it.copies.is_empty());
+    let failover_heading = if has_copies { "FAILOVER" } else { "" };
     let has_sizes = volumes.iter().any(|it| it.size_bytes.is_some());
     let size_heading = if has_sizes { "SIZE" } else { "" };
 
@@ -42,6 +44,7 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
         ("HOME", "Home", &|it| summary::home(it).into()),
         ("STANDBY", "Standby", &|it| summary::standbys(it).into()),
+        (failover_heading, "Failover", &|it| failover(it).into()),
         (backup_heading, "LastBackup", &|it| {
             summary::last_backup(it).into()
         }),
@@ -57,6 +60,19 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
         ("", "Labels", &|it| display_labels(&it.labels).into()),
     ];
     List::new(volumes, columns)
+}
+
+/// Says how a standby would take over now. It is empty if none could.
+fn failover(volume: &VolumeView) -> &'static str {
+    let is_usable = |it: &CopyView| it.point.is_some() && !it.node_down;
+
+    if !volume.copies.iter().any(is_usable) {
+        ""
+    } else if volume.is_failover_automatic {
+        "auto"
+    } else {
+        "manual"
+    }
 }
 
 fn size(volume: &VolumeView) -> String {
@@ -250,7 +266,7 @@ mod tests {
         "#]]
         .assert_eq(&list(&sample()[2..]).table());
         expect![[r#"
-            {"Copies":"","Driver":"local","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","LastBackup":"","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
+            {"Copies":"","Driver":"local","Failover":"","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","LastBackup":"","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
         "#]].assert_eq(&list(&sample()[..1]).json());
         expect![[r#"
             [
