@@ -121,6 +121,10 @@ pub fn start<C: ContainerEngine>(
         // The previous agent may have been killed together with the process that reads volumes.
         replication::thaw_after_crash(run_dir);
 
+        let checks =
+            replication::stale_mounts::report(docker.clone(), sampled.subscribe(), home.clone());
+        scope.spawn_until_cancelled("stale mounts", OnFailure::Log, checks);
+
         let context = replication::Context {
             docker: docker.clone(),
             peers: peers.clone(),

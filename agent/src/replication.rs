@@ -9,6 +9,7 @@ mod backups;
 mod disks;
 mod last_sync;
 mod source;
+pub(crate) mod stale_mounts;
 mod target;
 mod unlisted;
 mod unmount_order;

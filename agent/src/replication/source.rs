@@ -450,7 +450,9 @@ pub(super) async fn check_current(context: &Context, paths: &[PathBuf]) -> Resul
         }
     }
 
-    let mounts = Box::pin(context.docker.running_mounts(paths)).await?;
+    let mut mounts = Box::pin(context.docker.running_mounts(paths)).await?;
+    mounts.retain(|it| it.is_writable);
+
     match on_host_thread(|| mounts.into_iter().find(RunningMount::is_stale)).await? {
         Some(stale) => Err(SourceError::StaleMount {
             container: stale.container,

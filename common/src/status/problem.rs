@@ -99,6 +99,8 @@ string_enum! {
         OldData = "volume-old-data",
         /// A container outside the cluster writes to the data of a running task.
         SecondWriter = "volume-second-writer",
+        /// A disk was mounted, unmounted or unplugged under a running task.
+        StaleMount = "stale-mount",
         /// Two machines have the identity of one node.
         NodeCloned = "node-cloned",
         NodeDown = "node-down",
@@ -271,6 +273,7 @@ impl ProblemKind {
             | Kind::WritesLost
             | Kind::OldData
             | Kind::SecondWriter
+            | Kind::StaleMount
             | Kind::NodeCloned
             | Kind::NodeDown
             | Kind::Firewall

@@ -1,7 +1,7 @@
-//! What the home of volumes with standbys reports about itself.
+//! What a node reports about its disks, and as the home of volumes with standbys.
 
 use super::VolumeName;
-use crate::Version;
+use crate::{TaskId, Version};
 use std::collections::BTreeMap;
 
 /// A session begins with the default, and the node sends a report after each change.
@@ -14,6 +14,9 @@ pub struct HomeReport {
     pub system_disk: Option<DiskFailure>,
     /// The machine shuts down, and waits until the standbys that may do so have taken over.
     pub is_shutting_down: bool,
+    /// The running tasks that have another folder than the one that is at this path now, or one
+    /// whose disk is gone.
+    pub stale_mounts: BTreeMap<TaskId, String>,
 }
 
 string_enum! {

@@ -19,6 +19,7 @@ mod rebalancing;
 pub mod reboots;
 mod replications;
 mod service;
+mod stale_mounts;
 mod stall_reason;
 mod task;
 mod volume_views;

@@ -13,7 +13,8 @@ enums! {
     "problem.severity": v1::Severity = Severity { Progress Warning Critical }
     "problem.kind": v1::ProblemKind = ProblemKind {
         Quorum OldState FailoverDelayed FailoverPossible DataMissing DataLost WritesLost OldData
-        SecondWriter NodeCloned NodeDown Firewall CrashLoop UpdateFailed JobFailed ReplicasMissing
+        SecondWriter StaleMount
+        NodeCloned NodeDown Firewall CrashLoop UpdateFailed JobFailed ReplicasMissing
         Stalled Address Proxy Domain Standby Backup Overdue Progressing Unbalanced NoRoom Overloaded
         DiskFull TooHot UnderVoltage Certificate NodeWarning Versions
     }

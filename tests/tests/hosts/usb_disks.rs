@@ -46,6 +46,14 @@ fn a_task_waits_for_its_disk() {
 
     host.shell(MOUNT).ok();
     wait_running(&lab, host, "app_db", 1);
+
+    let status = "status --format json";
+    host.shell("umount --lazy /var/lib/data/usb").ok();
+    wait_for_text(&lab, status, "has changed under app_db.1");
+    host.shell(MOUNT).ok();
+    lab.wait_for("the task has the right folder again", WAIT_LIMIT, || {
+        !skep(&lab, status).ok().contains("has changed under")
+    });
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The folders that running containers write to.
+//! The folders that running containers have mounted.
 //!
 //! A container keeps the folder that it got at its start. If a user then mounts a disk over it, or
 //! replaces it, the path on the node leads to other files than those that the container writes.
@@ -14,12 +14,13 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-/// A writable mount of a running container.
-#[derive(Debug)]
+/// A mount of a running container.
+#[derive(Debug, Clone)]
 pub(crate) struct RunningMount {
     pub(crate) container: String,
     /// The path on the node.
     pub(crate) source: PathBuf,
+    pub(crate) is_writable: bool,
     /// The path in the container.
     target: String,
     pid: i32,
@@ -46,14 +47,14 @@ impl Docker {
                 let listed = PathBuf::from(mount.source.clone().unwrap_or_default());
                 let source = bound.get(&listed).cloned().unwrap_or(listed);
 
-                if mount.rw != Some(false)
-                    && paths.iter().any(|it| source.starts_with(it))
+                if paths.iter().any(|it| source.starts_with(it))
                     && let Some(pid) = Box::pin(self.process(&id)).await
                 {
                     mounts.push(RunningMount {
                         container: name_of(container).to_owned(),
                         source,
                         target: mount.destination.clone().unwrap_or_default(),
+                        is_writable: mount.rw != Some(false),
                         pid,
                         is_volume: mount.name.is_some(),
                     });

@@ -142,6 +142,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         | ProblemKind::WritesLost
         | ProblemKind::OldData
         | ProblemKind::SecondWriter
+        | ProblemKind::StaleMount
         | ProblemKind::NodeCloned => (0, 60),
         ProblemKind::Standby | ProblemKind::Domain => (300, 60),
         ProblemKind::UnderVoltage => (0, 300),

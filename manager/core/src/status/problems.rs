@@ -247,6 +247,7 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         let blocks = view.reported.firewall_problems(node.id).iter();
         problems.extend(blocks.map(|it| of_firewall(node, it)));
         problems.extend(super::writers::problems(view, node));
+        problems.extend(super::stale_mounts::problems(view, node));
 
         if let Some(failure) = view.reported.system_disk_failure(node.id) {
             let text = format!("the disk of skep or Docker on node {name} is {failure}");

@@ -4,7 +4,7 @@ use super::ReportedState;
 use crate::state::State;
 use common::volume::VolumeName;
 use common::volume::home_report::{DiskFailure, HomeReport};
-use common::{NodeId, Timestamp, Version};
+use common::{NodeId, TaskId, Timestamp, Version};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Received {
@@ -59,6 +59,10 @@ impl ReportedState {
 
     pub(crate) fn system_disk_failure(&self, node: NodeId) -> Option<DiskFailure> {
         self.homes.get(&node)?.report.system_disk
+    }
+
+    pub(crate) fn stale_mount(&self, node: NodeId, task: TaskId) -> Option<&String> {
+        self.homes.get(&node)?.report.stale_mounts.get(&task)
     }
 
     /// All current failures of the node's disks have lasted since this time.
