@@ -179,6 +179,11 @@ impl Target {
     }
 
     async fn work(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        // Without its disk, such a copy would seem to be gone, or to be deleted already.
+        if order.is_set_aside {
+            self.check_mounted(order).await?;
+        }
+
         let on_disk = self.storage.on_disk(order).await?;
 
         for step in replication::steps(order, &self.report.report, on_disk) {
@@ -434,11 +439,13 @@ impl Target {
             attempts = 1;
         }
 
+        let awaits_disk = order.is_set_aside && matches!(error, TargetError::NoDisk(_));
+
         self.report.report.progress = None;
         self.report.report.failure = Some(ReplicationFailure {
             text,
             attempts,
-            is_target_unsuitable: error.is_target_unsuitable(),
+            is_target_unsuitable: error.is_target_unsuitable() && !awaits_disk,
         });
         self.publish();
         attempts

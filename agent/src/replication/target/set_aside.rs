@@ -1,13 +1,14 @@
 //! A kept copy that is plain data: what was in the way of an installation, under another name.
 
 use super::TargetError;
-use super::storage::{Content, Storage, create_folder_of, disk, on_host};
+use super::storage::{Content, Storage, create_folder_of, disk, is_occupied, on_host};
 use crate::engine::ContainerEngine as _;
 use common::WallTime;
-use common::volume::replication::{Installation, ReplicationOrder};
-use common::volume::{VolumeKind, VolumeName};
+use common::volume::replication::{Installation, ReplicatedVolume, ReplicationOrder};
+use common::volume::{VolumeKind, VolumeName, bound_folder, options_to_bind};
 use copier::Place;
 use runtime::files::{if_exists, write_atomic};
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::{fs, io};
@@ -128,10 +129,28 @@ impl Storage {
     ) -> Result<Vec<PathBuf>, TargetError> {
         let mut paths = Vec::new();
         for volume in &order.volumes {
+            self.bind_again(volume).await?;
+
             let path = self.set_aside_path(&volume.name, self.id).await?;
             paths.push(path.ok_or_else(|| TargetError::Missing(volume.name.kept_as(self.id)))?);
         }
         Ok(paths)
+    }
+
+    /// Creates the volume of a bound folder that was set aside, if only the folder is left. A USB
+    /// disk outlives the card with the engine's volumes.
+    async fn bind_again(&self, volume: &ReplicatedVolume) -> Result<(), TargetError> {
+        let Some(folder) = bound_folder(&volume.driver_options) else {
+            return Ok(());
+        };
+
+        let beside = VolumeName::new(folder).kept_as(self.id);
+        if is_occupied(PathBuf::from(beside.as_str())).await? {
+            let name = volume.name.kept_as(self.id);
+            let options = options_to_bind(beside.as_str());
+            self.create_path(&name, &BTreeMap::new(), &options).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn swap_mark(&self) -> PathBuf {

@@ -410,7 +410,7 @@ impl Storage {
         Ok(self.path_of(&volume.name).await?.or(to_bind))
     }
 
-    async fn create_path(
+    pub(super) async fn create_path(
         &self,
         name: &VolumeName,
         labels: &BTreeMap<String, String>,
@@ -513,7 +513,7 @@ pub(super) fn on_host<T: Send + 'static>(
     async move { running.await.map_err(disk(Path::new("/")))? }
 }
 
-async fn is_occupied(path: PathBuf) -> Result<bool, TargetError> {
+pub(super) async fn is_occupied(path: PathBuf) -> Result<bool, TargetError> {
     on_host(move || Ok(copier::is_occupied(&path)?)).await
 }
 
