@@ -366,6 +366,7 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
         summary.push(format!("In no backup: {}.", list(&not_saved)));
     }
 
+    summary.push("Mount all USB disks first, or their data is restored to the cards.".to_owned());
     summary.push("A node that still has a volume keeps it. Images are in no backup.".to_owned());
     (changes, summary)
 }

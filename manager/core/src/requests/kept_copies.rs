@@ -3,7 +3,7 @@
 use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
 use super::{Answer, conflict};
 use crate::planner::draft::Draft;
-use crate::planner::replications::{removal, target};
+use crate::planner::replications::{failover, removal, target};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::kept_copies::KeptCopy;
@@ -190,6 +190,9 @@ fn risks_for_group(
     {
         risks.push(format!("{node} {cause}"));
     }
+
+    let faults = failover::standby_faults(draft, group).into_iter();
+    risks.extend(faults.filter(|(on, _)| *on == copy.node).map(|(_, it)| it));
     Ok(risks)
 }
 

@@ -184,9 +184,13 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
             .iter()
             .any(|it| it.volumes.contains(name));
         let command = if has_kept { "kept ls" } else { "inspect" };
-        return conflict(format!(
+        let mut refusal = format!(
             "{name} has no complete standby on a node that is up (see `skep volume {command} {name}`)"
-        ));
+        );
+        for (_, fault) in failover::standby_faults(draft, &group) {
+            refusal += &format!("; {fault}");
+        }
+        return conflict(refusal);
     };
 
     let change = ReplicationChange::SetStep {

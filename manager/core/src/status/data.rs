@@ -13,6 +13,7 @@ use common::formats::units::display_duration;
 use common::status::problem::{Problem, ProblemKind, Severity, Subject};
 use common::status::{Remedy, RemedyAction};
 use common::time::calendar::rfc3339;
+use common::volume::home_report::DiskFailure;
 use common::volume::replication::Replication;
 use common::volume::{PathState, VolumeHolderPhase, VolumeName};
 use common::{NodeId, Timestamp};
@@ -208,8 +209,14 @@ fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) 
         let outlook = automatic_outlook(view, group, since)
             .unwrap_or_else(|| format!("{} has a standby", node_name(state, standby)));
         let summary = format!("{failure}; {outlook}");
+        let is_missing =
+            |it| view.reported.volume_failure(group.home, it) == Some(DiskFailure::Missing);
+        let may_be_unmounted = state.is_up(group.home) && group.volumes.iter().any(is_missing);
+        let hint = "if its disk is only not mounted, mount it instead, which loses nothing";
+
         return Some(Problem {
             caused_by,
+            reason: may_be_unmounted.then(|| hint.to_owned()),
             ..Problem::with_remedy(
                 ProblemKind::FailoverPossible,
                 subject(group),
@@ -228,8 +235,10 @@ fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) 
     Some(if is_removed {
         without_standby(view, group, name, summary)
     } else {
+        let fault = view.with_draft(|draft| failover::standby_faults(draft, group).pop());
         Problem {
             caused_by,
+            reason: fault.map(|(_, it)| it),
             ..group_problem(ProblemKind::Standby, group, summary)
         }
     })

@@ -444,3 +444,23 @@ pub(crate) fn may_outlast_failover(draft: &Draft<'_>, task: &Task, node: NodeId)
 fn is_at_most_one(draft: &Draft<'_>, task: &Task) -> bool {
     draft.spec(task).is_some_and(|it| it.at_most_one)
 }
+
+/// Returns why standbys of the group fail, such as for a disk that is not mounted, each
+/// with its node.
+pub(crate) fn standby_faults(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<(NodeId, String)> {
+    let mut faults = Vec::new();
+    for standby in group.standbys(draft.state) {
+        let report = draft.reported.replication_report(standby);
+
+        if let Some(failure) = report.and_then(|it| it.failure.as_ref())
+            && is_up(draft, standby.target)
+        {
+            let node = node_name(draft.state, standby.target);
+            faults.push((
+                standby.target,
+                format!("the standby on {node} fails: {}", failure.text),
+            ));
+        }
+    }
+    faults
+}
