@@ -11,12 +11,13 @@ use crate::state::lookup::service_name;
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup, main_volume};
 use common::WallTime;
+use common::formats::text::quoted;
 use common::node::{DownReason, NodeState};
 use common::time::calendar::rfc3339;
 use common::volume::PathState;
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, ReplicationStep};
-use common::volume::{Home, HomeReason, VolumeName};
+use common::volume::{Home, HomeReason, VolumeKind, VolumeName};
 
 /// Puts the copy in the place of the data in use, which becomes a kept copy itself.
 pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
@@ -49,6 +50,7 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     }
 
     // The tasks must not stop for a copy that cannot be installed.
+    check_folders_are_bound(draft, &copy)?;
     let report = copy
         .replication
         .and_then(|it| draft.reported.replication_report(it));
@@ -63,6 +65,14 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     if copy.kept.reason == KeptReason::Missing {
         risks.push(format!(
             "unless the files are back on {node}, the tasks wait, or start without data"
+        ));
+    }
+
+    let has_path =
+        |it: &VolumeName| it.kind() == VolumeKind::Bind || state.bound_folder(it).is_some();
+    if copy.volumes.iter().any(has_path) {
+        risks.push(format!(
+            "if the copy is on a USB disk, mount that on {node} first, or the tasks stop and wait"
         ));
     }
 
@@ -151,6 +161,24 @@ fn find<'a>(state: &'a State, given: &str) -> Answer<KeptCopy<'a>> {
             "no such kept copy: {given} (`skep volume kept ls` lists them)"
         )),
     }
+}
+
+/// Fails if the copy is in a bound folder whose volume the node has lost, as with a new card.
+fn check_folders_are_bound(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> Answer<()> {
+    for volume in &copy.volumes {
+        if copy.replication.is_none()
+            && draft.reported.volume_state(copy.node, volume) == Some(PathState::Missing)
+            && let Some(folder) = draft.state.bound_folder(volume)
+        {
+            let node = node_of(draft.state, copy);
+            return conflict(format!(
+                "Docker on {node} has lost the volume {volume}. If its files are still in {folder}, \
+                 first run `docker volume create -o type=none -o o=bind -o device={} {volume}` there",
+                quoted(folder)
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn risks_for_group(

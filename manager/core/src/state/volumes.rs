@@ -81,6 +81,11 @@ impl State {
         })
     }
 
+    /// Returns the folder that a named volume binds, if it does.
+    pub(crate) fn bound_folder(&self, name: &VolumeName) -> Option<&str> {
+        common::volume::bound_folder(&self.volume(name)?.options.driver_options)
+    }
+
     /// The containers outside the cluster that may write to the service's data. The job of a
     /// migration has those of its service.
     pub fn accepted_writers(&self, spec: &ServiceSpec) -> BTreeSet<String> {

@@ -391,3 +391,23 @@ fn trying_one_copy_does_not_end_the_doubt_about_another() {
         use-kept\nplan\ndoubts";
     assert_eq!(output_after("", commands).matches("kept use").count(), 1);
 }
+
+#[test]
+fn the_kept_copy_in_a_bound_folder_outlives_the_card_of_its_node() {
+    let moved = MOVED.replace("data", "bound");
+    let output = play(&format!(
+        "node a
+         service db replicas=1 volume=bound
+         settle
+         volumes a bound
+         node b
+         {moved}
+         volumes a
+         plan
+         kept
+         use-kept"
+    ));
+
+    assert!(output.contains("a: Moved"), "{output}");
+    assert!(output.contains("device=/mnt/usb/db bound"), "{output}");
+}

@@ -254,11 +254,15 @@ pub(crate) fn is_gone(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
     present_volumes(draft, copy).is_empty()
 }
 
-/// Leaves out the volumes that the node reports as missing from their places.
+/// Leaves out the volumes that the node reports as missing from their places. A folder that a
+/// volume binds may still be there, because a USB disk outlives the card with Docker's volumes.
 pub(crate) fn present_volumes(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> BTreeSet<VolumeName> {
     let mut volumes = copy.volumes.clone();
     if copy.replication.is_none() {
-        volumes.retain(|it| draft.reported.volume_state(copy.node, it) != Some(PathState::Missing));
+        volumes.retain(|it| {
+            draft.reported.volume_state(copy.node, it) != Some(PathState::Missing)
+                || draft.state.bound_folder(it).is_some()
+        });
     }
     volumes
 }

@@ -108,7 +108,10 @@ impl World {
                 let proposal = self
                     .view()
                     .with_draft(|it| kept_copies::put_to_use(it, &id));
-                self.commit(proposal.expect("it can be used").changes);
+                match proposal {
+                    Ok(proposal) => self.commit(proposal.changes),
+                    Err(refusal) => self.show(&[refusal.to_string()]),
+                }
             }
             ["standby-problems"] => self.show(&self.problems("standby")),
             ["losses"] => self.show(&self.problems("volume-data-lost")),

@@ -121,9 +121,13 @@ fn add_mount(task: &mut TaskSpec, text: &str) {
     } else {
         let name = Some(name.to_owned()).filter(|it| it != "anonymous");
         let driver = given.starts_with("plugin").then(|| "storage".to_owned());
+        let options = given
+            .starts_with("bound")
+            .then(|| common::volume::options_to_bind("/mnt/usb/db"));
         MountSource::Volume(VolumeMount {
             name,
             driver,
+            options: options.unwrap_or_default(),
             ..VolumeMount::default()
         })
     };
