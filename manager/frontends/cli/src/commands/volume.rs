@@ -273,7 +273,9 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
     client.set_standby_policy(volume, update).await?;
 
     if update.is_some_and(|it| it.failover == Some(FailoverMode::Auto)) {
-        out::note("An automatic failover needs at-most-one services. `skep status` names others.");
+        out::note(
+            "An automatic failover needs three managers. `skep status` says what is missing.",
+        );
     }
     out::line(volume.unwrap_or("default"))
 }
