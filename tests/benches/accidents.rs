@@ -133,7 +133,8 @@ impl Bench<'_> {
         let lab = Lab::with_cards(&name, setup.boards, CARD_MEBIBYTES);
         lab.load_image(image);
 
-        let journal = lab.folder().join("journal");
+        // All boards see this file. With the name of a socket, it is not the application's data.
+        let journal = lab.folder().join("journal.sock");
         std::fs::write(&journal, "").expect("the lab's folder is writable");
         let compose = COMPOSE
             .replace("JOURNAL", &journal.display().to_string())
@@ -241,6 +242,13 @@ impl Bench<'_> {
                 });
         }
         assert!(self.answers_within(RECOVERY_LIMIT), "it stays down");
+
+        let applications = |host: &Host| host.docker(&["ps", "-qf", "name=shop.app"]).lines().len();
+        self.lab
+            .wait_for("the application is with its data", RECOVERY_LIMIT, || {
+                applications(self.home()) == 1
+                    && self.lab.hosts().map(applications).sum::<usize>() == 1
+            });
 
         // Accidents are further apart than the half minute in which Linux writes its cache out.
         for host in self.lab.hosts() {

@@ -20,9 +20,8 @@ services:
     image: db:1
     restart: always
     stop_signal: SIGKILL
-    depends_on: [db]
     volumes:
-      - {type: bind, source: JOURNAL, target: /journal, bind: {x-volume-policy: none}}
+      - JOURNAL:/journal
     entrypoint:
       - /bin/sh
       - -c

@@ -198,7 +198,7 @@ impl Planner {
         }
     }
 
-    /// Tasks may have to leave unreachable nodes, or spread to a node that is ready.
+    /// Tasks may have to leave unreachable nodes, spread to a node that is ready, or follow data.
     fn mark_moves_due(&mut self, state: &State, event: Event) {
         match event {
             Event::NodeChanged(node) => {
@@ -209,11 +209,11 @@ impl Planner {
                     self.rebalancer.mark_all_due();
                 }
             }
-            Event::Resync => {
+            Event::Resync | Event::VolumesChanged => {
                 self.outage.mark_due();
                 self.rebalancer.mark_all_due();
             }
-            Event::ServiceChanged(_) | Event::VolumesChanged => self.outage.mark_due(),
+            Event::ServiceChanged(_) => self.outage.mark_due(),
             Event::TaskChanged { .. }
             | Event::ConfigChanged(_)
             | Event::NetworkChanged(_)

@@ -1,12 +1,12 @@
 //! Rebalancing: spreads the tasks of stateless services evenly again, after a node has returned or
-//! joined.
+//! joined. It also brings a single replica back to the data of its stack.
 //!
 //! One task of the whole cluster moves at a time. Its replacement starts first, in the same slot,
 //! and the task stops when that has run for a moment. The move is stored with the service.
 
 use crate::planner::draft::Draft;
-use crate::planner::scheduler::TaskGroup;
 use crate::planner::scheduler::spread::{Goal, Move, Spread};
+use crate::planner::scheduler::{TaskGroup, stack_affinity};
 use crate::planner::{anonymous_volumes, memory};
 use crate::state::addresses::fixed_addresses;
 use crate::state::change::Change;
@@ -315,8 +315,11 @@ fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Deci
         return Decision::Nothing;
     }
 
+    let may_improve =
+        || is_requested || may_be_uneven(draft, service) || stack_affinity::applies_to(service);
+
     let mut decision = Decision::Nothing;
-    if is_possible && (is_requested || may_be_uneven(draft, service)) {
+    if is_possible && may_improve() {
         *checked += draft.state.node_count();
         decision = choose_move(draft, service);
     }

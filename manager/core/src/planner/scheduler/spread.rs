@@ -23,10 +23,11 @@ pub(crate) struct Move {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Goal {
-    /// No node has two tasks of the service more than another.
+    /// No node has two tasks of the service more than another, and a single replica runs beside
+    /// the data of its stack.
     EvenService,
-    /// The same holds for the tasks of all services. This moves single replicas too, which then run
-    /// twice for a moment, so it needs a user's request.
+    /// The same holds for the tasks of all services. This moves any single replica, which then runs
+    /// twice for a moment, only for the sake of the load. So it needs a user's request.
     EvenNodes,
 }
 
@@ -126,7 +127,7 @@ impl<'a> Spread<'a> {
 /// else the two nodes. A single replica moves to its stack's data, and never away from it.
 fn improves(goal: Goal, zones: &Zones, source: &Candidate, target: &Candidate) -> bool {
     if source.is_away_from_stack != target.is_away_from_stack {
-        return goal == Goal::EvenNodes && source.is_away_from_stack;
+        return source.is_away_from_stack;
     }
 
     let counts = zones.tasks(source).into_iter().zip(zones.tasks(target));

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 pub(super) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
     let service = group.service;
-    if service.spec.stack.is_none() || !is_single(service) {
+    if !applies_to(service) {
         return;
     }
 
@@ -29,6 +29,10 @@ pub(super) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
         candidate.is_only_choice |=
             !candidate.is_away_from_stack && depends_on_data_of(draft, service, candidate.node);
     }
+}
+
+pub(crate) fn applies_to(service: &Service) -> bool {
+    service.spec.stack.is_some() && is_single(service)
 }
 
 fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {

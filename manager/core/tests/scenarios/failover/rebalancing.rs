@@ -251,6 +251,33 @@ fn an_update_cancels_a_move_and_no_other_one_begins() {
 }
 
 #[test]
+fn a_single_replica_returns_to_the_data_of_its_stack() {
+    let of_stack = |name: &str| ServiceSpec {
+        name: name.parse().expect("a name"),
+        stack: Some("shop".parse().expect("a name")),
+        ..web(1)
+    };
+    let mut database = of_stack("db");
+    let task = Arc::make_mut(&mut database.task);
+    task.container.mounts = vec![bind_mount(Access::ReadWrite)];
+    task.constraints = vec!["node.hostname==rasp2".parse().expect("a constraint")];
+
+    let mut cluster = World::with_leader(1, 1);
+    cluster.deploy(database);
+    cluster.run(20_000);
+    cluster.deploy(of_stack("web"));
+    assert_eq!(cluster.spread("web"), [0, 1]);
+
+    cluster.cut(&[2]);
+    cluster.run(100_000);
+    assert_eq!(cluster.spread("web"), [1, 0]);
+
+    cluster.heal(&[2]);
+    cluster.run(100_000);
+    assert_eq!(cluster.spread("web"), [0, 1]);
+}
+
+#[test]
 fn single_replicas_move_only_on_request() {
     let names = ["a", "b", "c", "d", "e", "f"];
     let mut cluster = World::with_leader(1, 0);

@@ -11,6 +11,7 @@ mod forecasts;
 mod health;
 mod ledger;
 mod owner;
+mod stack_affinity;
 mod steps;
 
 use crate::checks::Violation;
@@ -187,6 +188,7 @@ impl Life {
         life.run_for(15);
         life.check_leases_are_needed();
         life.check_remedies_help();
+        life.check_stack_is_on_one_node();
         life.check_writes();
         life
     }
