@@ -110,7 +110,10 @@ fn out_of_date(world: &World, service: &Service) -> Option<String> {
         return None;
     }
     if update.state.is_under_way() {
-        return Some("its update does not end".to_owned());
+        // Only a user may give up the data on a node that is lost.
+        let waits_for_data = crate::bootstrap::has_data(&service.spec.task)
+            && live(world.log.state(), service).any(|it| is_on_lost(world, it));
+        return (!waits_for_data).then(|| "its update does not end".to_owned());
     }
     let is_old = |it: &&Task| {
         !service
