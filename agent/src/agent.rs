@@ -674,6 +674,16 @@ impl<C: ContainerEngine> Agent<C> {
                     .streams
                     .answer_in_session(requested.id, answers, reboot::begin());
             }
+            Some(Request::CheckMounted(path)) => match &self.replications {
+                Some(replications) => {
+                    let answers = self.session.answers.clone();
+                    let answer = replications.check_mounted(path.into());
+                    return self
+                        .streams
+                        .answer_in_session(requested.id, answers, answer);
+                }
+                None => Answer::Unsupported,
+            },
             Some(Request::Ping(_)) => {
                 let answers = self.session.answers.clone();
                 let pong = std::future::ready(v1::frame::Of::Complete(v1::Empty {}));

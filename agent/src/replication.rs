@@ -31,6 +31,7 @@ use common::volume::home_report::HomeReport;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationReport};
 use common::{NodeId, ReplicationId, TaskId};
 use copier::InstallError;
+use proto::v1::{Empty, frame};
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -143,6 +144,21 @@ impl Replications {
             orders,
             self.is_last_sync_due.clone(),
         ))
+    }
+
+    /// Answers a manager that is about to stop tasks for the data at this path.
+    pub(crate) fn check_mounted(&self, path: PathBuf) -> impl Future<Output = frame::Of> + use<> {
+        let context = self.context.clone();
+
+        async move {
+            match context.find_unmounted(&path).await {
+                None => frame::Of::Complete(Empty {}),
+                Some(mount_point) => frame::Of::Failure(format!(
+                    "no disk is mounted at {}: mount it, and try again",
+                    mount_point.display()
+                )),
+            }
+        }
     }
 
     /// Replaces all orders. The copy of an order that is no longer there stays on the disk.

@@ -9,6 +9,11 @@ use common::volume::standby::StandbyPolicyUpdate;
 use manager_core::planner::draft::Draft;
 use manager_core::requests::replications::{self, Proposal};
 use manager_core::requests::{RequestError, kept_copies};
+use manager_core::state::lookup;
+use proto::v1::open_stream::Request;
+use std::time::Duration;
+
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn start_move(
     cluster: &ClusterHandle,
@@ -50,8 +55,31 @@ pub(crate) async fn use_kept_copy(
     id: String,
     confirmation: Confirmation,
 ) -> OperationResult {
+    check_disks_of_copy(cluster, &id).await?;
+
     let decide = move |draft: &Draft<'_>, _: &mut IdGen| kept_copies::put_to_use(draft, &id);
     propose(cluster, confirmation, decide).await
+}
+
+/// Fails if the copy is on a disk that is not mounted, so that no task stops for it in vain.
+async fn check_disks_of_copy(cluster: &ClusterHandle, id: &str) -> OperationResult {
+    let state = cluster.state();
+    let streams = cluster.streams();
+
+    // The request itself says what to do about a node that is down.
+    let mut places = kept_copies::places(&state, id)?;
+    places.retain(|(node, _)| state.is_up(*node));
+
+    for (node, path) in places {
+        streams.wait_for_reconnect(node).await;
+
+        let answer = streams.ask_in_session(node, Request::CheckMounted(path), ANSWER_LIMIT);
+        if let Err(cause) = answer.await {
+            let node_name = lookup::node_name(&state, node);
+            return Err(OperationError::Node { node_name, cause });
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn remove_kept_copy(

@@ -1,6 +1,6 @@
 //! Neither a task nor a copy takes a folder on the card for the disk that belongs there.
 
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, skep, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, rows, skep, text, wait_running};
 use tests::hosts::Lab;
 
 const MOUNT: &str = "cd /var/lib/data; mkdir -p disk usb; mount --bind disk usb";
@@ -102,4 +102,36 @@ volumes:
     host.write_file("/root/app.yml", compose.as_bytes());
     skep(&lab, "stack deploy -d -c /root/app.yml app").ok();
     wait_for_text(&lab, "why app_db", "Docker cannot change");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn no_task_stops_for_a_kept_copy_whose_disk_is_not_mounted() {
+    let lab = boot("usb-kept", 2);
+    form(&lab, 1);
+    let [former, home] = [1, 2].map(|it| lab.host(it));
+
+    former.shell(MOUNT).ok();
+    former
+        .shell("cd /var/lib/data; mkdir usb/db; touch usb/db/row")
+        .ok();
+    deploy(&lab, "/var/lib/data/usb/db");
+    wait_running(&lab, former, "app_db", 1);
+    skep(&lab, "volume mv --yes /var/lib/data/usb/db rasp2").ok();
+
+    let copies = rows(former, &["volume", "kept", "ls"]);
+    let use_copy = format!("volume kept use --yes {}", text(&copies[0], "ID"));
+    let running = containers(home, "app_db");
+    assert_eq!(running.len(), 1);
+
+    former.shell("umount --lazy /var/lib/data/usb").ok();
+    let refusal = skep(&lab, &use_copy).stderr;
+    assert!(refusal.contains("no disk is mounted"), "{refusal}");
+    assert_eq!(containers(home, "app_db"), running);
+
+    former.shell(MOUNT).ok();
+    skep(&lab, &use_copy).ok();
+    lab.wait_for("the task runs with the copy", WAIT_LIMIT, || {
+        containers(former, "app_db").len() == 1
+    });
 }

@@ -10,7 +10,6 @@ use crate::state::kept_copies::KeptCopy;
 use crate::state::lookup::service_name;
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup, main_volume};
-use common::WallTime;
 use common::formats::text::quoted;
 use common::node::{DownReason, NodeState};
 use common::time::calendar::rfc3339;
@@ -18,6 +17,7 @@ use common::volume::PathState;
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, ReplicationStep};
 use common::volume::{Home, HomeReason, VolumeKind, VolumeName};
+use common::{NodeId, WallTime};
 
 /// Puts the copy in the place of the data in use, which becomes a kept copy itself.
 pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
@@ -68,14 +68,6 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
         ));
     }
 
-    let has_path =
-        |it: &VolumeName| it.kind() == VolumeKind::Bind || state.bound_folder(it).is_some();
-    if copy.volumes.iter().any(has_path) {
-        risks.push(format!(
-            "if the copy is on a USB disk, mount that on {node} first, or the tasks stop and wait"
-        ));
-    }
-
     let groups = volume_groups::groups(state);
     for group in groups
         .iter()
@@ -102,6 +94,22 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
         None => copy.volumes.iter().map(set_home).collect(),
     };
     Ok(Proposal { changes, risks })
+}
+
+/// Returns the paths whose disks must be mounted before the copy is put to use, each with its node.
+/// Nodes do not watch the disks of kept copies, so the caller has to ask.
+pub fn places(state: &State, given: &str) -> Answer<Vec<(NodeId, String)>> {
+    let copy = find(state, given)?;
+
+    let mut places = Vec::new();
+    for volume in &copy.volumes {
+        let path = match volume.kind() {
+            VolumeKind::Bind => Some(volume.source()),
+            VolumeKind::Named | VolumeKind::Device => state.bound_folder(volume),
+        };
+        places.extend(path.map(|it| (copy.node, it.to_owned())));
+    }
+    Ok(places)
 }
 
 pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
