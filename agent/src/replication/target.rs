@@ -38,8 +38,8 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, thiserror::Error)]
 enum TargetError {
     #[error(
-        "the new node has other data at {}, which may be newer (use it with `skep volume update \
-         --home`, or move it away)",
+        "the new node has other data at {}, which skep does not list and will not replace (look at \
+         it, and move it away)",
         .0.display()
     )]
     Occupied(PathBuf),

@@ -462,7 +462,11 @@ fn failover_risks(
         display_duration(Duration::from_secs(millis.div_ceil(1000)))
     };
     let when = match failover::down_since(draft, group) {
-        Some(since) => format!("{} before {home} stopped responding", seconds_before(since)),
+        // The leader may have noticed that much later, such as after a takeover.
+        Some(since) => format!(
+            "at most {} before {home} stopped responding",
+            seconds_before(since)
+        ),
         None => format!("{} ago", seconds_before(draft.now.at)),
     };
 

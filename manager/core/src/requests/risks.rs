@@ -8,7 +8,7 @@
 use crate::planner::anonymous_volumes;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
-use crate::state::volume_groups::main_volume;
+use crate::state::volume_groups::{main_volume, unjoined_group_of};
 use crate::state::{State, lookup};
 use common::config::ConfigKind;
 use common::container::MountSource;
@@ -131,6 +131,11 @@ pub enum Risk {
         from: String,
         to: String,
     },
+    #[error(
+        "{} stays on {node}, and the tasks that need both wait until it has the same home",
+        volume.describe()
+    )]
+    GroupSplit { volume: VolumeName, node: String },
     #[error(
         "this does not use the standby on {node}, which becomes a kept copy: `skep volume failover \
          {volume}` does"
@@ -349,9 +354,19 @@ impl Comparison<'_> {
             let to = lookup::node_name(before, home.node);
             let mut risks = vec![Risk::HomeChanged {
                 volume: volume.clone(),
-                from,
+                from: from.clone(),
                 to,
             }];
+
+            let group = unjoined_group_of(before, volume);
+            for other in group.into_iter().flat_map(|it| it.volumes) {
+                if self.after.home(&other) != Some(home.node) {
+                    risks.push(Risk::GroupSplit {
+                        volume: other,
+                        node: from.clone(),
+                    });
+                }
+            }
 
             let standbys = before
                 .replications_of(volume)

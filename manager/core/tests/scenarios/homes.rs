@@ -1,6 +1,6 @@
 //! Homes: which mounts tie a task to a node, and what a user must confirm.
 
-use crate::world::check;
+use crate::world::{check, play};
 use expect_test::expect;
 
 #[test]
@@ -896,7 +896,7 @@ fn a_node_that_joins_again_is_recognized_after_its_stack_was_removed() {
 #[test]
 fn giving_up_data_is_advised_only_after_a_long_time() {
     let remedies_after = |time: &str| {
-        crate::world::play(&format!(
+        play(&format!(
             "node a
              node b
              service db replicas=1 volume=data
@@ -1018,4 +1018,38 @@ fn a_reader_waits_for_a_disk_that_is_not_mounted() {
             player.1 on a placed
         "#]],
     );
+}
+
+#[test]
+fn a_new_home_for_a_part_of_a_group_names_the_rest() {
+    let output = play(
+        "node a
+         service db replicas=1 volume=rows,uploads
+         settle
+         volumes a rows uploads
+         node b
+         plan
+         asks set-home rows b",
+    );
+    assert!(output.contains("uploads stays on a"), "{output}");
+}
+
+#[test]
+fn data_is_offered_a_move_to_the_node_with_the_files_that_its_task_reads() {
+    let output = play(
+        "node a
+         files a /mnt/films
+         service player replicas=1 volume=settings,/mnt/films:ro
+         settle
+         volumes a settings
+         node b
+         volumes b
+         files a
+         files b /mnt/films
+         plan
+         player.1 rebooted
+         plan
+         remedies player",
+    );
+    assert!(output.contains("skep volume mv settings b"), "{output}");
 }

@@ -426,8 +426,14 @@ impl Remedies<'_> {
             }
         }
 
-        if is_home_excluded && let Some(remedy) = other_home {
-            remedies.push(remedy);
+        // To run without its files is the last thing that a service should try.
+        let lacks_input = candidates
+            .iter()
+            .any(|(_, it)| matches!(it, Refusal::InputMissing { .. }));
+        match other_home {
+            Some(remedy) if is_home_excluded => remedies.push(remedy),
+            Some(remedy) if lacks_input && remedy.action.is_some() => remedies.insert(0, remedy),
+            Some(_) | None => {}
         }
 
         remedies
