@@ -213,7 +213,10 @@ impl Planner {
                 self.outage.mark_due();
                 self.rebalancer.mark_all_due();
             }
-            Event::ServiceChanged(_) => self.outage.mark_due(),
+            Event::ServiceChanged(service) => {
+                self.outage.mark_due();
+                self.rebalancer.mark_followers_due(state, service);
+            }
             Event::TaskChanged { .. }
             | Event::ConfigChanged(_)
             | Event::NetworkChanged(_)

@@ -12,7 +12,7 @@ use crate::state::addresses::fixed_addresses;
 use crate::state::change::Change;
 use crate::state::homes::{self, TaskVolume, Tie};
 use crate::state::rebalancing::RebalancingChange;
-use crate::state::{Load, lookup};
+use crate::state::{Load, State, lookup};
 use common::container::{Access, ContainerNetwork, Mount, MountSource};
 use common::network::EndpointMode;
 use common::node::Node;
@@ -77,6 +77,20 @@ enum Decision {
 impl Rebalancer {
     pub(super) fn mark_due(&mut self, service: ServiceId) {
         self.due.insert(service);
+    }
+
+    /// Marks the services that prefer the node with this service's data.
+    pub(super) fn mark_followers_due(&mut self, state: &State, service: ServiceId) {
+        let Some(spec) = state.service(service).map(|it| &it.spec) else {
+            return;
+        };
+
+        if spec.stack.is_some() && homes::has_sources(&spec.task) {
+            let members = state
+                .active_services()
+                .filter(|it| it.spec.stack == spec.stack);
+            self.due.extend(members.map(|it| it.id));
+        }
     }
 
     pub(super) fn mark_all_due(&mut self) {
