@@ -380,6 +380,9 @@ impl Life {
             return self.run_on_kept("use", volume, position);
         }
 
+        if words == ["stack", "deploy"] {
+            return self.deploy("shop");
+        }
         if let ["volume", "mv", volume, node] = words[..] {
             self.clear_place_if_asked(&VolumeName::new(volume), node);
         }
