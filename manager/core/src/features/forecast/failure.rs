@@ -178,6 +178,20 @@ fn run_trial<'a>(
 }
 
 fn effect_in_trial(trial: &Trial<'_>, node: &Node, interrupted: &Interrupted<'_>) -> Effect {
+    let mut effect = effect_on_tasks(trial, node, interrupted);
+
+    // A failover loses its changes even if no task can start afterwards, such as without an image.
+    let losses = interrupted
+        .pinned
+        .values()
+        .filter_map(|it| lost_time(trial, it));
+    effect
+        .caveats
+        .extend(losses.max().map(Caveat::LosesChanges));
+    effect
+}
+
+fn effect_on_tasks(trial: &Trial<'_>, node: &Node, interrupted: &Interrupted<'_>) -> Effect {
     let service = interrupted.service;
     let Some(replacement) = interrupted.replacement(trial) else {
         let cause = causes::after_trial(trial, node.id, service, interrupted.pinned.values());
@@ -199,13 +213,6 @@ fn effect_in_trial(trial: &Trial<'_>, node: &Node, interrupted: &Interrupted<'_>
         effect.caveats.push(Caveat::LeavesData);
     }
 
-    let losses = interrupted
-        .pinned
-        .values()
-        .filter_map(|it| lost_time(trial, it));
-    effect
-        .caveats
-        .extend(losses.max().map(Caveat::LosesChanges));
     effect
 }
 
@@ -264,6 +271,10 @@ fn fastest_start(state: &State, service: &Service) -> Duration {
 fn lost_time(trial: &Trial<'_>, volume: &VolumeName) -> Option<Duration> {
     let before = trial.before;
     let home = trial.cluster.state.home(volume)?;
+    if before.state.home(volume) == Some(home) {
+        return None;
+    }
+
     let copies = before
         .state
         .replications_of(volume)
@@ -319,7 +330,9 @@ fn add_dependents(
 fn inherit(effect: &mut Effect, needed: &Name, mut of_needed: Effect) {
     if of_needed.outcome.cause().is_some() {
         effect.outcome = Outcome::StaysDown(DownCause::Needs(needed.clone()));
-        effect.caveats.clear();
+        effect
+            .caveats
+            .retain(|it| matches!(it, Caveat::LosesChanges(_)));
         return;
     }
 
