@@ -135,6 +135,8 @@ string_enum! {
         UnderVoltage = "under-voltage",
         Certificate = "certificate",
         NodeWarning = "node-warning",
+        /// A node's clock differs from the leader's.
+        WrongClock = "wrong-clock",
         Versions = "versions",
     }
 }
@@ -263,6 +265,7 @@ impl ProblemKind {
             | Kind::NoRoom
             | Kind::Overloaded
             | Kind::NodeWarning
+            | Kind::WrongClock
             | Kind::Versions => Severity::Warning,
             Kind::Quorum
             | Kind::OldState

@@ -152,6 +152,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         | ProblemKind::Unbalanced
         | ProblemKind::NoRoom
         | ProblemKind::NodeWarning
+        | ProblemKind::WrongClock
         | ProblemKind::Versions => return None,
     };
 

@@ -238,8 +238,10 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
             it.unsigned_abs() / 1000
         )
     });
-    let warnings = status.obstacles.into_iter().chain(clock);
-    problems.extend(warnings.map(|it| about(ProblemKind::NodeWarning, it)));
+    problems.extend(clock.map(|it| about(ProblemKind::WrongClock, it)));
+
+    let obstacles = status.obstacles.into_iter();
+    problems.extend(obstacles.map(|it| about(ProblemKind::NodeWarning, it)));
     problems.extend(of_availability(view, node));
     problems.extend(of_clone(view, node));
 

@@ -219,7 +219,7 @@ impl Life {
         let mut problems = status::problems(self.view()?, QUORUM);
 
         // The simulated clocks are wrong on purpose, so the status would never be quiet.
-        problems.retain(|it| !it.summary.starts_with("the clock of"));
+        problems.retain(|it| it.kind != ProblemKind::WrongClock);
         Some(problems)
     }
 
