@@ -23,7 +23,7 @@ use crate::agent::session::{NodeReports, SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
 use crate::agent::task_io::TaskIo;
 use crate::docker_sockets::TaskSockets;
-use crate::doctor::{self, Doctor};
+use crate::doctor::{self, Doctor, network_watch};
 use crate::engine::docker::Docker;
 use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
@@ -41,6 +41,7 @@ use agent_core::lease::BootTime;
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
 use common::doctor::Check;
+use common::network::report::NetworkReport;
 use common::task::assignment::AssignmentSet;
 use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationOrder;
@@ -98,6 +99,7 @@ pub fn start<C: ContainerEngine>(
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
     let membership = watch::Sender::new(session::membership(&config, &credentials));
     let firewall_problems = watch_firewall(scope, containers.docker(), &membership, &networks);
+    let network = watch_network(scope, containers.docker(), owner, &networks, &sampled);
     let (replication_reports, reports_for_leader) = watch::channel(Default::default());
     let home = watch::Sender::new(HomeReport::default());
     let session = session::start(
@@ -109,6 +111,7 @@ pub fn start<C: ContainerEngine>(
             loads,
             traffic: networks.traffic.subscribe(),
             firewall_problems,
+            network,
             replications: reports_for_leader,
             home: home.subscribe(),
         },
@@ -257,6 +260,26 @@ fn watch_firewall(
     if docker.is_some() {
         let watch = doctor::firewall::watch(membership.subscribe(), networks.clone(), problems);
         scope.spawn_until_cancelled("firewall watch", OnFailure::Log, watch);
+    }
+    for_leader
+}
+
+/// A fake engine has no networks, so its report stays empty.
+fn watch_network(
+    scope: &Scope,
+    docker: Option<&Docker>,
+    owner: Owner,
+    networks: &Networks,
+    targets: &watch::Sender<Targets>,
+) -> watch::Receiver<NetworkReport> {
+    let (report, for_leader) = watch::channel(NetworkReport::default());
+
+    if let Some(docker) = docker {
+        let paths = network_watch::watch_paths(owner.node, networks.watch_map(), report.clone());
+        scope.spawn_until_cancelled("path watch", OnFailure::Log, paths);
+
+        let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report);
+        scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);
     }
     for_leader
 }

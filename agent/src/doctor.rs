@@ -4,6 +4,7 @@
 pub(crate) mod firewall;
 mod links;
 mod machine;
+pub(crate) mod network_watch;
 mod ping;
 mod programs;
 

@@ -4,6 +4,7 @@ pub mod floating;
 mod interfaces;
 pub mod map;
 pub mod ports;
+pub mod report;
 mod spec;
 mod subnet;
 pub mod watch;

@@ -6,6 +6,7 @@ pub mod balancing;
 pub mod bridges;
 pub mod difference;
 pub mod kernel_state;
+pub mod paths;
 pub mod plan;
 mod source_limits;
 pub mod tunnel;

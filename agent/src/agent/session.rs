@@ -14,6 +14,7 @@ use common::ServiceId;
 use common::Version;
 use common::doctor::Check;
 use common::domains::traffic::TrafficReport;
+use common::network::report::NetworkReport;
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{CLONE_HELLO_PERIOD, NodeKind, Role};
@@ -106,6 +107,7 @@ pub(crate) struct Session {
     pub(crate) traffic: watch::Receiver<TrafficReport>,
     other_writers: watch::Receiver<Vec<RunningWriter>>,
     firewall_problems: watch::Receiver<Vec<Check>>,
+    network: watch::Receiver<NetworkReport>,
     replications: watch::Receiver<replication::Reports>,
     home: watch::Receiver<HomeReport>,
     answers: mpsc::Receiver<v1::SessionAnswer>,
@@ -155,6 +157,7 @@ pub(crate) struct NodeReports {
     pub(crate) loads: watch::Receiver<v1::Loads>,
     pub(crate) traffic: watch::Receiver<TrafficReport>,
     pub(crate) firewall_problems: watch::Receiver<Vec<Check>>,
+    pub(crate) network: watch::Receiver<NetworkReport>,
     pub(crate) replications: watch::Receiver<replication::Reports>,
     pub(crate) home: watch::Receiver<HomeReport>,
 }
@@ -200,6 +203,7 @@ pub(crate) fn start(
         traffic: node_reports.traffic,
         other_writers: engine.other_writers.clone(),
         firewall_problems: node_reports.firewall_problems,
+        network: node_reports.network,
         replications: node_reports.replications,
         home: node_reports.home,
         answers: received_answers,

@@ -440,7 +440,9 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
             let names = images.images.into_iter().flat_map(|it| it.references);
             (Received::Images(names.collect()), None)
         }
-        agent_message::Of::Loads(_) | agent_message::Of::Traffic(_) => (Received::Loads, None),
+        agent_message::Of::Loads(_)
+        | agent_message::Of::Traffic(_)
+        | agent_message::Of::Network(_) => (Received::Loads, None),
         agent_message::Of::Answer(answer) => (Received::Answer(Box::new(answer)), None),
         agent_message::Of::Replications(_) => (Received::Replications, None),
         agent_message::Of::Home(_) => (Received::Home, None),

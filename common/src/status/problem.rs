@@ -106,10 +106,14 @@ string_enum! {
         NodeDown = "node-down",
         /// The firewall of a node drops packets that the cluster needs.
         Firewall = "firewall",
+        /// Two nodes are up, but the tunnel between them carries no packets.
+        PathBlocked = "path-blocked",
         CrashLoop = "crash-loop",
         UpdateFailed = "update-failed",
         JobFailed = "job-failed",
         ReplicasMissing = "replicas-missing",
+        /// A task runs, but does not listen where its published ports or domains lead.
+        PortClosed = "port-closed",
         /// An operation keeps failing, or makes no progress.
         Stalled = "stalled",
         /// No node holds a floating address, or the network does not deliver it.
@@ -280,10 +284,12 @@ impl ProblemKind {
             | Kind::NodeCloned
             | Kind::NodeDown
             | Kind::Firewall
+            | Kind::PathBlocked
             | Kind::CrashLoop
             | Kind::UpdateFailed
             | Kind::JobFailed
             | Kind::ReplicasMissing
+            | Kind::PortClosed
             | Kind::Address
             | Kind::Proxy
             | Kind::Domain

@@ -36,6 +36,7 @@ use crate::state::outcome::Event;
 use common::doctor::Check;
 use common::domains::traffic::TrafficReport;
 use common::image::NodeImage;
+use common::network::report::NetworkReport;
 use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeState};
@@ -172,6 +173,11 @@ pub enum Input {
         at: Timestamp,
     },
     UplinkChecked(Uplink),
+    /// A session begins with an empty report.
+    Network {
+        session: SessionId,
+        report: NetworkReport,
+    },
     /// The leader has tried to connect to each floating address that has a holder.
     AddressesProbed {
         undelivered: BTreeSet<Ipv4Addr>,
@@ -359,6 +365,11 @@ impl Leader {
                     self.loads_reported(node, load, tasks, now);
                 }
             }
+            Input::Network { session, report } => {
+                if let Some(node) = self.sessions.node(session) {
+                    self.reported.networks.insert(node, report);
+                }
+            }
             Input::AddressesProbed { undelivered } => {
                 self.reported.address_probe = AddressProbe {
                     at: now.at,
@@ -517,6 +528,7 @@ impl Leader {
         self.reported.forget_paths(id);
         self.reported.forget_home(id);
         self.reported.set_firewall_problems(id, Vec::new());
+        self.reported.networks.remove(&id);
         self.reported.set_other_writers(id, Vec::new());
         match hello.images {
             Some(images) => self.reported.set_images(id, images),

@@ -123,6 +123,7 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
             | Of::FirewallProblems(_)
             | Of::OtherWriters(_)
             | Of::Home(_)
+            | Of::Network(_)
             | Of::Traffic(_)
             | Of::Loads(_),
         )

@@ -3,9 +3,10 @@
 use super::Malformed;
 use super::field::{Field, enums, same_messages};
 use crate::{limits, v1};
+use common::network::report::NetworkReport;
 use common::node::load::{HistoryPeriod, Load, NodeLoad, ScalingMetrics};
 use common::node::overload::Overload;
-use common::{ServiceId, TaskId};
+use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
 
 same_messages! {
@@ -16,6 +17,26 @@ same_messages! {
 
 enums! {
     "period": v1::HistoryPeriod = HistoryPeriod { Hour Day }
+}
+
+impl From<&NetworkReport> for v1::NetworkReport {
+    fn from(report: &NetworkReport) -> v1::NetworkReport {
+        v1::NetworkReport {
+            unreachable_nodes: report.unreachable_nodes.iter().map(|it| it.0).collect(),
+            closed_tasks: report.closed_tasks.iter().map(|it| it.0).collect(),
+        }
+    }
+}
+
+impl From<v1::NetworkReport> for NetworkReport {
+    fn from(wire: v1::NetworkReport) -> NetworkReport {
+        let nodes = limits::list(wire.unreachable_nodes);
+        let tasks = limits::list(wire.closed_tasks);
+        NetworkReport {
+            unreachable_nodes: nodes.into_iter().map(NodeId).collect(),
+            closed_tasks: tasks.into_iter().map(TaskId).collect(),
+        }
+    }
 }
 
 impl From<v1::Overload> for Overload {

@@ -62,6 +62,7 @@ mod smoke;
 mod stack_files;
 mod stack_versions;
 mod stacks;
+mod status;
 mod swarm_tools;
 mod templates;
 mod torture_disks;

@@ -6,6 +6,7 @@ mod floating;
 mod leases;
 mod network;
 mod offline;
+mod paths;
 mod peer_simulation;
 mod peers;
 mod readiness;

@@ -83,7 +83,7 @@ fn task(node: u8) -> MappedTask {
     }
 }
 
-fn service(view: &mut LocalView) -> &mut MappedService {
+pub(crate) fn service(view: &mut LocalView) -> &mut MappedService {
     Arc::make_mut(view.map.services.get_mut(&SERVICE).expect("it exists"))
 }
 

@@ -6,6 +6,7 @@ use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeRepo
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
 use common::Version;
+use common::network::report::NetworkReport;
 use common::node::{HEARTBEAT_PERIOD, Role};
 use common::volume::home_report::HomeReport;
 use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
@@ -169,6 +170,10 @@ impl Session {
             self.send_firewall_problems(&stream);
         }
 
+        if *self.network.borrow_and_update() != NetworkReport::default() {
+            self.send_network(&stream);
+        }
+
         if !self.other_writers.borrow_and_update().is_empty() {
             self.send_other_writers(&stream);
         }
@@ -243,6 +248,7 @@ impl Session {
                 Ok(()) = self.replications.changed(), if stream.has_room() => {
                     self.send_replications(&stream);
                 }
+                Ok(()) = self.network.changed(), if stream.has_room() => self.send_network(&stream),
                 Ok(()) = self.home.changed(), if stream.has_room() => self.send_home(&stream),
                 Some(answer) = self.answers.recv(), if stream.has_room() => {
                     stream.send(agent_message::Of::Answer(answer));
@@ -292,6 +298,11 @@ impl Session {
         let problems = self.firewall_problems.borrow_and_update();
         let checks = limits::problems(problems.iter().map(v1::Check::from).collect());
         stream.send(agent_message::Of::FirewallProblems(v1::Checks { checks }));
+    }
+
+    fn send_network(&mut self, stream: &Stream) {
+        let report = v1::NetworkReport::from(&*self.network.borrow_and_update());
+        stream.send(agent_message::Of::Network(report));
     }
 
     fn send_other_writers(&mut self, stream: &Stream) {

@@ -44,6 +44,16 @@ impl Docker {
         }
     }
 
+    /// Whether one of the ports is open to other containers. `None` means that it is unknown.
+    pub(crate) async fn listens(&self, id: &ContainerId, ports: &[u16]) -> Option<bool> {
+        let client = self.client().await.ok()?;
+        let inspected = health_checks::inspect(&client, &id.0).await.ok()?;
+        let sockets = read_listeners(inspected.state?.pid?)?;
+
+        let expected = ExpectedPorts::new(ports, &[], ListeningPorts::default())?;
+        Some(expected.check(&sockets, expected.limit()).is_none())
+    }
+
     /// Returns the container's ports as soon as they differ from the known ones. Returns `None` if
     /// that has not happened in time, or if the container has stopped.
     pub(crate) async fn wait_for_other_ports(

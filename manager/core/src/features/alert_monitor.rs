@@ -145,6 +145,8 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         | ProblemKind::StaleMount
         | ProblemKind::NodeCloned => (0, 60),
         ProblemKind::Standby | ProblemKind::Domain => (300, 60),
+        // A restarted agent needs a minute to find these again.
+        ProblemKind::PathBlocked | ProblemKind::PortClosed => (60, 120),
         ProblemKind::UnderVoltage => (0, 300),
         ProblemKind::Overloaded => (600, 120),
         ProblemKind::Progressing

@@ -12,6 +12,7 @@ use common::container::{ContainerSpec, ImageShare};
 use common::doctor::Check;
 use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
+use common::network::report::NetworkReport;
 use common::node::load::{Load, NodeLoad};
 use common::node::overload::Overload;
 use common::node::{CLONE_HELLO_PERIOD, Node};
@@ -48,8 +49,10 @@ pub struct ReportedState {
     leases: BTreeMap<NodeId, Timestamp>,
     node_loads: BTreeMap<NodeId, NodeLoad>,
     /// When each of these loads has arrived.
-    pub(crate) node_loads_at: BTreeMap<NodeId, Timestamp>,
+    pub node_loads_at: BTreeMap<NodeId, Timestamp>,
     pub address_probe: AddressProbe,
+    /// Only nodes that have found a fault during their session are listed.
+    pub networks: BTreeMap<NodeId, NetworkReport>,
     /// Only nodes whose firewall has problems are listed.
     firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     /// The containers with data that are not tasks.
@@ -471,6 +474,7 @@ impl ReportedState {
         self.forget_volumes(node);
         self.forget_paths(node);
         self.forget_home(node);
+        self.networks.remove(&node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);
         self.node_loads_at.remove(&node);

@@ -1,7 +1,7 @@
 //! Whether each domain works, and if not, why.
 
-use super::ClusterView;
 use super::operations::Operation;
+use super::{ClusterView, network};
 use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::obstacles;
@@ -204,7 +204,8 @@ fn of_name(
     let problem = of_proxy_ports(view)
         .or_else(|| of_certificate(view, name).filter(|_| has_tls))
         .or_else(|| of_auth(view, route).filter(|_| !is_redirect))
-        .or_else(|| of_tasks(view, service).filter(|_| !is_redirect));
+        .or_else(|| of_tasks(view, service).filter(|_| !is_redirect))
+        .or_else(|| of_network(view, service).filter(|_| !is_redirect));
 
     DomainView {
         url,
@@ -323,6 +324,16 @@ fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {
         Some(remark) => format!("{name}: {remark}"),
         None => format!("no task runs: see `skep why {name}`"),
     })
+}
+
+fn of_network(view: ClusterView<'_>, service: &Service) -> Option<String> {
+    let tasks = view.state.tasks_of(service.id).filter(|it| it.is_live());
+    let mut nodes = tasks.filter_map(|it| it.placement.node());
+    if nodes.any(|it| network::is_unreachable(view, it)) {
+        return Some("not all nodes reach its tasks: see `skep status`".to_owned());
+    }
+
+    Some(network::problem_of_ports(view, service)?.text())
 }
 
 fn valid_certificate<'a>(view: ClusterView<'a>, name: &DomainName) -> Option<&'a Certificate> {

@@ -6,7 +6,7 @@
 
 use super::{
     ClusterView, Quorum, backups, data, deployment, domains, failover, floating_addresses,
-    kept_copies, problems, reboots, replications,
+    kept_copies, network, problems, reboots, replications,
 };
 use crate::state::deployments::Deployment;
 use crate::state::volume_groups::VolumeGroup;
@@ -32,6 +32,10 @@ pub(super) enum Expectation<'a> {
     Deployment(&'a Name, &'a Deployment),
     Replicas(&'a Service),
     Schedule(&'a Service),
+    /// The tasks listen where the service's published ports and domains lead.
+    Ports(&'a Service),
+    /// Each node reaches the tasks that it needs on other nodes.
+    Paths,
     /// The volumes are at their home, or on the way to a new one.
     Data(&'a VolumeGroup),
     Standbys(&'a VolumeGroup),
@@ -70,6 +74,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         cluster: _,
         nodes: _,
         services: _,
+        networks: _,
         volumes: _,
         replications: _,
         backups: _,
@@ -82,7 +87,6 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         // These matter only through the nodes and the services that use them.
         tasks: _,
         configs: _,
-        networks: _,
         addresses: _,
         logins: _,
         accepted_writers: _,
@@ -103,6 +107,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
 
     let mut all = vec![
         Expectation::Cluster,
+        Expectation::Paths,
         Expectation::NoLoss,
         Expectation::Backups,
         Expectation::Domains,
@@ -134,6 +139,9 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
 
     for service in state.active_services().filter(|it| !jobs.contains(&it.id)) {
         all.push(Expectation::Replicas(service));
+        if !service.spec.ports.is_empty() || !service.spec.domains.is_empty() {
+            all.push(Expectation::Ports(service));
+        }
         if service.spec.schedule.is_some() {
             all.push(Expectation::Schedule(service));
         }
@@ -166,6 +174,8 @@ impl Expectation<'_> {
             }
             Self::Replicas(service) => problems::of_service(view, service),
             Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
+            Self::Ports(service) => Vec::from_iter(network::problem_of_ports(view, service)),
+            Self::Paths => network::problems_of_paths(view),
             Self::Data(group) => data::problems(view, group),
             Self::Standbys(group) => Vec::from_iter(replications::problem(view, group)),
             Self::NoLoss => kept_copies::problems(view),
@@ -191,9 +201,12 @@ impl Expectation<'_> {
         };
 
         match self {
-            Self::Cluster | Self::Node(_) | Self::Replicas(_) | Self::Data(_) => {
-                Evidence::Heartbeats
-            }
+            Self::Cluster
+            | Self::Node(_)
+            | Self::Replicas(_)
+            | Self::Ports(_)
+            | Self::Paths
+            | Self::Data(_) => Evidence::Heartbeats,
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
             Self::Deployment(..) | Self::Domains | Self::Reboots => Evidence::StoredResult,
             Self::Schedule(service) => Evidence::Periodic {

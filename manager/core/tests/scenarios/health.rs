@@ -79,6 +79,24 @@ const STATES: &[(&str, &str)] = &[
         "a proxy keeps crashing",
         "domain db; settle; advance 1m; settle; a proxy-fails",
     ),
+    ("a site works", "SITE"),
+    (
+        "a path is blocked",
+        "SITE; b cannot-reach a; a cannot-reach b",
+    ),
+    (
+        "a node is behind NAT",
+        "node c; a cannot-reach b; c cannot-reach b; monitor 2m",
+    ),
+    (
+        "an unreachable node is down",
+        "a cannot-reach b; down b; plan",
+    ),
+    ("a task does not listen yet", "SITE; a closed db"),
+    (
+        "a task never listens",
+        "SITE; a closed db; advance 5m; loads",
+    ),
 ];
 
 /// Abbreviations in the commands. One may use those after it.
@@ -90,6 +108,10 @@ const PARTS: &[(&str, &str)] = &[
     (
         "INSTALLED",
         "plan; b installed; plan; b installed; volumes b data; up a; advance 5s; settle; a synced",
+    ),
+    (
+        "SITE",
+        "site db; settle; advance 1m; settle; advance 1m; loads",
     ),
     ("LOST", "volumes a; db.1 failed; plan; advance 1m"),
     ("BACK_UP", "backup start; backup"),

@@ -9,12 +9,18 @@
 //! address a          adds a floating address that the node holds
 //! undelivered        the probe of that address fails
 //! a proxy-fails      the node reports seven failures of its proxy
+//! site db            gives the service a domain that needs no certificate
+//! loads              all nodes report a load without a fault
+//! a cannot-reach b   the node's pings through the tunnel get no answer
+//! a closed db        the node finds that the tasks of the service do not listen
 //! ```
 
 use super::World;
 use common::cluster::alert::{Receiver, ReceiverKind};
+use common::domains::{Route, TlsMode};
 use common::formats::units::parse_duration;
 use common::network::floating::FloatingAddress;
+use common::network::report::NetworkReport;
 use common::node::load::NodeLoad;
 use common::status::problem::{Problem, entries};
 use manager_core::features::alert_monitor::AlertMonitor;
@@ -49,10 +55,29 @@ impl World {
             [node, "proxy-fails"] => {
                 let load = NodeLoad {
                     proxy_failures: 7,
-                    certificate_seconds_left: i64::MAX,
-                    ..NodeLoad::default()
+                    ..healthy_load()
                 };
                 self.reported.set_node_load(self.node(node).id, load);
+            }
+            ["site", service] => {
+                let mut route: Route = "web.example".parse().expect("it is a route");
+                route.tls = TlsMode::Off;
+                self.commit(self.edit(service, |it| it.domains = vec![route]));
+            }
+            ["loads"] => {
+                for node in self.state.nodes() {
+                    self.reported.set_node_load(node.id, healthy_load());
+                    self.reported.node_loads_at.insert(node.id, self.now);
+                }
+            }
+            [node, "cannot-reach", other] => {
+                let other = self.node(other).id;
+                self.network_report(node).unreachable_nodes.insert(other);
+            }
+            [node, "closed", service] => {
+                let tasks = self.state.tasks_of(self.service(service).id);
+                let closed = tasks.map(|it| it.id).collect();
+                self.network_report(node).closed_tasks = closed;
             }
             _ => return false,
         }
@@ -66,6 +91,11 @@ impl World {
             has_leader: true,
         };
         status::problems(self.view(), quorum)
+    }
+
+    fn network_report(&mut self, node: &str) -> &mut NetworkReport {
+        let node = self.node(node).id;
+        self.reported.networks.entry(node).or_default()
     }
 
     fn monitor(&mut self, time: Duration) {
@@ -113,6 +143,11 @@ impl World {
             ));
         }
 
+        for domain in status::domains(self.view()) {
+            let status = domain.problem.as_deref().unwrap_or("ready");
+            lines.push(format!("domain | {status}"));
+        }
+
         let alerts = self.state.alerts().outbox.iter();
         lines.extend(alerts.map(|it| format!("alert  | {}", it.title())));
         self.show(&lines);
@@ -143,5 +178,12 @@ impl World {
         };
         self.commit(vec![Change::AddFloatingAddress(floating), describe]);
         self.reported.address_probe.at = self.now;
+    }
+}
+
+fn healthy_load() -> NodeLoad {
+    NodeLoad {
+        certificate_seconds_left: i64::MAX,
+        ..NodeLoad::default()
     }
 }

@@ -110,6 +110,10 @@ pub(super) fn read(
             session,
             report: report.try_into()?,
         },
+        Of::Network(report) => Input::Network {
+            session,
+            report: report.into(),
+        },
         Of::Answer(answer) => return Ok(Some(Message::Answer(answer))),
         Of::Loads(v1::Loads { node, tasks }) => {
             let read_task = |(id, load): (u64, v1::Load)| Ok((TaskId(id), load.try_into()?));

@@ -1,0 +1,129 @@
+//! Whether connections reach the tasks: through the tunnels between nodes, and at their ports.
+
+use super::ClusterView;
+use crate::state::lookup::{node_name, slot_name};
+use common::NodeId;
+use common::node::Node;
+use common::service::Service;
+use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
+use common::task::{Task, TaskState};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// After a node or a leader has returned, the other nodes need this time to probe it again.
+const PROBED_AGAIN_WITHIN: Duration = Duration::from_secs(30);
+/// On a small board, a large application needs minutes until it listens.
+const LISTENS_WITHIN: Duration = Duration::from_secs(300);
+const NAMED_NODES_MAX: usize = 3;
+
+/// Returns one problem for all blocked paths that have a node in common.
+pub(super) fn problems_of_paths(view: ClusterView<'_>) -> Vec<Problem> {
+    let mut blocked = blocked_paths(view);
+    let mut suspects: Vec<&Node> = blocked
+        .keys()
+        .filter_map(|it| view.state.node(*it).map(|it| &**it))
+        .collect();
+    suspects.sort_by_key(|node| {
+        let has_firewall = !view.reported.firewall_problems(node.id).is_empty();
+        (has_firewall, blocked[&node.id].len())
+    });
+
+    let mut problems = Vec::new();
+    for node in suspects.into_iter().rev() {
+        let mut others = blocked.remove(&node.id).unwrap_or_default();
+        others.retain(|it| blocked.contains_key(it));
+        if !others.is_empty() {
+            problems.push(of_paths(view, node, &others));
+        }
+    }
+    problems
+}
+
+/// Returns the other ends of each node's blocked paths. A ping does not show which way is blocked.
+fn blocked_paths(view: ClusterView<'_>) -> BTreeMap<NodeId, BTreeSet<NodeId>> {
+    let mut blocked: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
+
+    for (from, report) in &view.reported.networks {
+        for to in &report.unreachable_nodes {
+            if should_answer(view, *from) && should_answer(view, *to) {
+                blocked.entry(*from).or_default().insert(*to);
+                blocked.entry(*to).or_default().insert(*from);
+            }
+        }
+    }
+    blocked
+}
+
+/// Whether some node cannot reach the tasks of this one, although both are up.
+pub(super) fn is_unreachable(view: ClusterView<'_>, node: NodeId) -> bool {
+    let mut reports = view.reported.networks.iter();
+    reports.any(|(from, it)| it.unreachable_nodes.contains(&node) && should_answer(view, *from))
+        && should_answer(view, node)
+}
+
+fn should_answer(view: ClusterView<'_>, id: NodeId) -> bool {
+    let Some(node) = view.state.node(id) else {
+        return false;
+    };
+    let returned_at = node.status.since.at.max(view.reported.leader_since);
+
+    view.state.is_up(id)
+        && view.reported.is_up_to_date(id)
+        && view.now.at.since(returned_at) > PROBED_AGAIN_WITHIN
+}
+
+fn of_paths(view: ClusterView<'_>, node: &Node, others: &BTreeSet<NodeId>) -> Problem {
+    let names = if others.len() > NAMED_NODES_MAX {
+        format!("{} other nodes", others.len())
+    } else {
+        Vec::from_iter(others.iter().map(|it| node_name(view.state, *it))).join(", ")
+    };
+    let summary = format!(
+        "container traffic is blocked between node {} and {names}",
+        node.name
+    );
+    let reason = "pings through the tunnel get no answer, as behind a firewall or NAT";
+
+    let subject = Subject::Node(node.name.clone());
+    Problem {
+        // A cause that does not exist is dropped when the problems are linked.
+        caused_by: Some(ProblemId {
+            kind: ProblemKind::Firewall,
+            subject: subject.clone(),
+        }),
+        reason: Some(reason.to_owned()),
+        ..Problem::new(ProblemKind::PathBlocked, subject, summary, "skep doctor")
+    }
+}
+
+pub(super) fn problem_of_ports(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    let task = view
+        .state
+        .tasks_of(service.id)
+        .find(|it| is_closed(view, it))?;
+
+    let name = &service.spec.name;
+    let summary = format!(
+        "{} runs, but listens on none of the ports to which clients are sent",
+        slot_name(view.state, task)
+    );
+    let advice = "check the target port, and that the program listens on 0.0.0.0";
+    let command = format!("skep service logs {name}");
+
+    let subject = Subject::Service(name.clone());
+    Some(
+        Problem::new(ProblemKind::PortClosed, subject, summary, command).because(advice.to_owned()),
+    )
+}
+
+fn is_closed(view: ClusterView<'_>, task: &Task) -> bool {
+    let report = task
+        .placement
+        .node()
+        .and_then(|it| view.reported.networks.get(&it));
+
+    report.is_some_and(|it| it.closed_tasks.contains(&task.id))
+        && task.status.state == TaskState::Running
+        && view.is_on_up_node(task)
+        && view.now.at.since(task.status.since.at) > LISTENS_WITHIN
+}

@@ -1,0 +1,38 @@
+//! Faults that no heartbeat shows.
+
+use tests::cluster::{WAIT_LIMIT, boot, form, skep};
+use tests::hosts::{Host, Lab};
+
+fn wait_for_status(lab: &Lab, host: &Host, text: &str) {
+    lab.wait_for(text, 4 * WAIT_LIMIT, || {
+        host.skep(&["status"]).stdout.contains(text)
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_blocked_path_between_two_workers_is_reported_until_it_works() {
+    let lab = boot("paths", 3);
+    form(&lab, 1);
+    skep(
+        &lab,
+        "service create --name web --mode global -p 8080:80 box:1 http 80",
+    )
+    .ok();
+
+    lab.cut_between(2, 3);
+    wait_for_status(&lab, lab.host(1), "container traffic is blocked");
+
+    let status = || skep(&lab, "status").stdout;
+    let found = status();
+    let blocked = Vec::from_iter(found.lines().filter(|it| it.contains("is blocked")));
+    assert!(
+        blocked.len() == 1 && !blocked[0].contains("rasp1"),
+        "{found}"
+    );
+
+    lab.heal_all();
+    lab.wait_for("the path works", WAIT_LIMIT, || {
+        !status().contains("is blocked")
+    });
+}
