@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 const CPU_SAMPLE_MIN: Duration = Duration::from_millis(500);
 const PROXY_FAILURES_MAX: usize = 100;
+const PROXY_FULL_REPORTED_FOR: Duration = Duration::from_secs(120);
 
 /// What the sampler has found, and the proxy has reported. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -36,6 +37,8 @@ struct Sampled {
     traffic: traffic::RecordedTraffic,
     /// When the proxy has crashed or failed to start, the oldest first.
     proxy_failures: VecDeque<Instant>,
+    /// When the proxy has last had no room for a request.
+    proxy_full_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -84,6 +87,16 @@ impl Usage {
             }
             sampled.proxy_failures.push_back(Instant::now());
         });
+    }
+
+    pub(crate) fn set_proxy_full(&self) {
+        self.0
+            .send_modify(|it| it.proxy_full_at = Some(Instant::now()));
+    }
+
+    fn was_proxy_full(&self) -> bool {
+        let full_at = self.0.borrow().proxy_full_at;
+        full_at.is_some_and(|it| it.elapsed() < PROXY_FULL_REPORTED_FOR)
     }
 
     fn recent_proxy_failures(&self) -> u32 {

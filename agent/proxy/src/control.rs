@@ -42,6 +42,8 @@ pub struct Report {
     pub traffic: TrafficReport,
     /// Under load, these are only the newest ones.
     pub requests: VecDeque<LoggedRequest>,
+    /// Whether a request was refused, because all clients together had too many.
+    pub was_full: bool,
 }
 
 /// What a new proxy writes to its standard output.

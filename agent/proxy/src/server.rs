@@ -188,15 +188,16 @@ impl Shared {
 impl Client {
     /// `sender` differs from the peer if that is a trusted proxy.
     pub(crate) fn open_request(self: &Arc<Client>, sender: IpAddr) -> Option<OpenRequest> {
-        let permits = [
-            self.shared.requests_of_client.acquire(network_of(sender))?,
-            self.shared.requests.acquire(())?,
-        ];
+        let of_client = self.shared.requests_of_client.acquire(network_of(sender))?;
+        let Some(of_all) = self.shared.requests.acquire(()) else {
+            self.shared.traffic.record_full();
+            return None;
+        };
 
         self.slot.begin_request();
         Some(OpenRequest {
             client: Arc::clone(self),
-            _permits: permits,
+            _permits: [of_client, of_all],
         })
     }
 

@@ -43,6 +43,10 @@ impl Recorder {
         });
     }
 
+    pub(crate) fn record_full(&self) {
+        self.edit(REPORT_EVERY, |report| report.was_full = true);
+    }
+
     /// The task has got a request and not answered it, even if another one does afterwards.
     pub(crate) fn record_broken_answer(&self, service: ServiceId, task: TaskId) {
         self.edit(REPORT_EVERY, |report| {

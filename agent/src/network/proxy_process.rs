@@ -227,6 +227,9 @@ impl Supervisor {
                 report = link.receive() => report?,
             };
 
+            if report.was_full {
+                self.usage.set_proxy_full();
+            }
             self.networks
                 .read_map(|map| self.usage.record_traffic(map, &mut report));
             if !report.traffic.services.is_empty() {

@@ -197,6 +197,7 @@ impl Sampler {
             is_under_voltage: std::mem::take(&mut self.was_under_voltage),
             certificate_seconds_left: (end.cast_signed() - now.cast_signed()) / 1000,
             proxy_failures: self.usage.recent_proxy_failures(),
+            was_proxy_full: self.usage.was_proxy_full(),
         }
     }
 }

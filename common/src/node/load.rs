@@ -80,6 +80,8 @@ pub struct NodeLoad {
     pub certificate_seconds_left: i64,
     /// How often the proxy has crashed or failed to start within [`PROXY_FAILURES_PERIOD`].
     pub proxy_failures: u32,
+    /// Whether the proxy has just refused a request, because all clients together had too many.
+    pub was_proxy_full: bool,
 }
 
 /// What the agent samples every second, because the task's service is scaled by it.

@@ -118,9 +118,9 @@ string_enum! {
         Stalled = "stalled",
         /// No node holds a floating address, or the network does not deliver it.
         Address = "address",
-        /// The proxy of a node keeps crashing, or does not start.
+        /// The proxy of a node keeps crashing, does not start, or has no room for requests.
         Proxy = "proxy",
-        /// A domain has no certificate, or its renewal fails.
+        /// A domain has no certificate, its renewal fails, or all its requests do.
         Domain = "domain",
         /// A standby is missing, too old, or could not take over by itself.
         Standby = "standby",

@@ -5,7 +5,9 @@ use super::{ClusterView, network};
 use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::obstacles;
+use common::domains::traffic::REPORT_EVERY;
 use common::domains::{Auth, DomainName, Route, TlsMode};
+use common::formats::text::quoted;
 use common::formats::units::display_age;
 use common::network::Protocol;
 use common::node::Node;
@@ -20,6 +22,10 @@ use std::time::Duration;
 const OWN_CERTIFICATE_WARNING: Duration = Duration::from_secs(14 * 86_400);
 /// The agent starts a proxy again within a moment, so one crash harms few requests.
 const PROXY_FAILURES_MIN: u32 = 3;
+/// So many requests in a row must fail before a site counts as broken.
+const ERRORS_MIN: u64 = 5;
+/// This is less than the delay of the alert, so one visit to a broken page sends none.
+const ERRORS_SHOWN_FOR: Duration = Duration::from_secs(240);
 const LIST_COMMAND: &str = "skep domain ls";
 
 /// A route, or a name that redirects to one.
@@ -59,7 +65,9 @@ fn of_dashboard(view: ClusterView<'_>) -> Option<DomainView> {
         service: None,
         target: "the dashboard".to_owned(),
         certificate: certificate.map(|it| (it.issuer.to_string(), it.expires)),
-        problem: of_proxy_ports(view).or_else(|| of_certificate(view, name)),
+        problem: of_proxy_ports(view)
+            .or_else(|| of_certificate(view, name))
+            .or_else(|| of_proxies(view)),
     })
 }
 
@@ -75,6 +83,11 @@ fn of_proxy_ports(view: ClusterView<'_>) -> Option<String> {
     Some(format!(
         "{obstacle}: stop it, or move the proxy with `skep domain config`"
     ))
+}
+
+fn of_proxies(view: ClusterView<'_>) -> Option<String> {
+    let mut nodes = view.state.nodes().filter(|it| view.state.is_up(it.id));
+    Some(nodes.find_map(|it| problem_of_proxy(view, it))?.summary)
 }
 
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
@@ -93,6 +106,9 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         }
     }
 
+    let services = view.state.active_services();
+    problems.extend(services.filter_map(|it| problem_of_answers(view, it)));
+
     for service in view.state.active_services().filter(|it| it.can_sleep()) {
         if let Some(reason) = view.with_draft(|draft| sleep_obstacle(draft, service)) {
             let name = &service.spec.name;
@@ -106,16 +122,63 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     problems
 }
 
-pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
-    let failures = view.reported.node_load(node.id)?.proxy_failures;
-    if failures < PROXY_FAILURES_MIN {
+fn problem_of_answers(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    let domain = &service.spec.domains.first()?.name;
+    let summary = format!("{domain}: {}", of_answers(view, service)?);
+    let command = format!("skep domain logs {}", quoted(domain));
+
+    Some(Problem {
+        caused_by: network::problem_of_ports(view, service).map(|it| it.id()),
+        ..Problem::new(
+            ProblemKind::Domain,
+            Subject::Domain(domain.clone()),
+            summary,
+            command,
+        )
+    })
+}
+
+/// Returns a text if tasks run, and all the last requests have failed nevertheless.
+fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
+    let errors = view.reported.errors_in_a_row(service.id)?;
+    if errors.count < ERRORS_MIN || view.now.at.since(errors.last_at) > ERRORS_SHOWN_FOR {
         return None;
     }
 
+    // Errors from before a start or an update say nothing about the current tasks and routes.
+    let tasks = view.state.tasks_of(service.id);
+    let running =
+        tasks.filter(|it| it.status.state == TaskState::Running && view.is_on_up_node(it));
+    let started_at = running.map(|it| it.status.since.at).max()?;
+    if errors.last_at < started_at.max(service.updated.at) + 3 * REPORT_EVERY {
+        return None;
+    }
+
+    let name = &service.spec.name;
+    Some(format!(
+        "the last {} requests to {name} have failed with 5xx",
+        errors.count
+    ))
+}
+
+pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
+    let load = view.reported.node_load(node.id)?;
+    let failures = load.proxy_failures;
     let name = &node.name;
-    let period = display_age(PROXY_FAILURES_PERIOD);
-    let summary = format!("the proxy of node {name} has failed {failures} times within {period}");
-    let command = format!("ssh {name} journalctl -u 'skep*' --grep proxy");
+
+    let summary;
+    let command;
+    if failures >= PROXY_FAILURES_MIN {
+        let period = display_age(PROXY_FAILURES_PERIOD);
+        summary = format!("the proxy of node {name} has failed {failures} times within {period}");
+        command = format!("ssh {name} journalctl -u 'skep*' --grep proxy");
+    } else if load.was_proxy_full {
+        summary = format!("the proxy of node {name} refuses requests, because too many are open");
+        command = "skep domain logs".to_owned();
+    } else {
+        return None;
+    }
+
     Some(Problem::new(
         ProblemKind::Proxy,
         Subject::Node(name.clone()),
@@ -205,7 +268,9 @@ fn of_name(
         .or_else(|| of_certificate(view, name).filter(|_| has_tls))
         .or_else(|| of_auth(view, route).filter(|_| !is_redirect))
         .or_else(|| of_tasks(view, service).filter(|_| !is_redirect))
-        .or_else(|| of_network(view, service).filter(|_| !is_redirect));
+        .or_else(|| of_network(view, service).filter(|_| !is_redirect))
+        .or_else(|| of_answers(view, service).filter(|_| !is_redirect))
+        .or_else(|| of_proxies(view));
 
     DomainView {
         url,

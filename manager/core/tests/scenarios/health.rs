@@ -97,6 +97,16 @@ const STATES: &[(&str, &str)] = &[
         "a task never listens",
         "SITE; a closed db; advance 5m; loads",
     ),
+    (
+        "the proxy of a working site keeps crashing",
+        "SITE; a proxy-fails",
+    ),
+    ("a proxy is full", "SITE; a proxy-full"),
+    ("all requests fail", "SITE; answers db 502"),
+    (
+        "requests succeed again",
+        "SITE; answers db 502; answers db 200",
+    ),
 ];
 
 /// Abbreviations in the commands. One may use those after it.

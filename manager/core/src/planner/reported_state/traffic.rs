@@ -3,7 +3,7 @@
 use super::ReportedState;
 use crate::planner::server_errors::Comparison;
 use crate::state::State;
-use common::domains::traffic::{REPORT_EVERY, Traffic, TrafficReport};
+use common::domains::traffic::{Answers, REPORT_EVERY, Traffic, TrafficReport};
 use common::service::Service;
 use common::service::update::UpdateFailure;
 use common::{NodeId, ServiceId, Timestamp};
@@ -22,6 +22,14 @@ pub(super) struct ReportedTraffic {
     rates: BTreeMap<NodeId, Rate>,
     reported_at: Timestamp,
     comparison: Comparison,
+    errors: ErrorsInARow,
+}
+
+/// The answers with 5xx since the last report of another answer.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ErrorsInARow {
+    pub(crate) count: u64,
+    pub(crate) last_at: Timestamp,
 }
 
 /// The requests in the last two reports of a node.
@@ -53,6 +61,7 @@ impl ReportedState {
             let known = self.traffic.entry(service.id).or_default();
             known.add_to_period(&reported.total, now);
             known.set_rate(node, reported.total.answers.requests, now);
+            known.count_errors(reported.total.answers, now);
             known.reported_at = now;
 
             for (task, answers) in &reported.tasks {
@@ -64,6 +73,10 @@ impl ReportedState {
     /// Returns a failure if the new tasks of the service's update answer clearly more 5xx.
     pub(crate) fn server_errors(&self, service: &Service) -> Option<UpdateFailure> {
         self.traffic.get(&service.id)?.comparison.failure(service)
+    }
+
+    pub(crate) fn errors_in_a_row(&self, service: ServiceId) -> Option<ErrorsInARow> {
+        Some(self.traffic.get(&service)?.errors)
     }
 
     /// A request that is still open counts too, if the service can sleep.
@@ -103,6 +116,15 @@ impl ReportedState {
 }
 
 impl ReportedTraffic {
+    fn count_errors(&mut self, answers: Answers, now: Timestamp) {
+        if answers.errors < answers.requests {
+            self.errors = ErrorsInARow::default();
+        } else if answers.errors > 0 {
+            self.errors.count = self.errors.count.saturating_add(answers.errors);
+            self.errors.last_at = now;
+        }
+    }
+
     fn set_rate(&mut self, node: NodeId, requests: u64, now: Timestamp) {
         self.rates.retain(|_, it| now.since(it.at) < RATE_AGE_MAX);
 

@@ -13,10 +13,13 @@
 //! loads              all nodes report a load without a fault
 //! a cannot-reach b   the node's pings through the tunnel get no answer
 //! a closed db        the node finds that the tasks of the service do not listen
+//! a proxy-full       the node reports that its proxy has no room for requests
+//! answers db 502     a proxy has answered five requests with this status
 //! ```
 
 use super::World;
 use common::cluster::alert::{Receiver, ReceiverKind};
+use common::domains::traffic::TrafficReport;
 use common::domains::{Route, TlsMode};
 use common::formats::units::parse_duration;
 use common::network::floating::FloatingAddress;
@@ -79,6 +82,16 @@ impl World {
                 let closed = tasks.map(|it| it.id).collect();
                 self.network_report(node).closed_tasks = closed;
             }
+            [node, "proxy-full"] => {
+                let load = NodeLoad {
+                    was_proxy_full: true,
+                    ..healthy_load()
+                };
+                self.reported.set_node_load(self.node(node).id, load);
+            }
+            ["answers", service, status] => {
+                self.report_answers(service, status.parse().expect("a status"))
+            }
             _ => return false,
         }
         true
@@ -96,6 +109,18 @@ impl World {
     fn network_report(&mut self, node: &str) -> &mut NetworkReport {
         let node = self.node(node).id;
         self.reported.networks.entry(node).or_default()
+    }
+
+    fn report_answers(&mut self, service: &str, status: u16) {
+        let mut report = TrafficReport::default();
+        let counted = report.services.entry(self.service(service).id).or_default();
+        for _ in 0..5 {
+            counted.total.count(status, 1);
+        }
+
+        let node = self.node("a").id;
+        self.reported
+            .add_traffic(&self.state, node, &report, self.now);
     }
 
     fn monitor(&mut self, time: Duration) {
