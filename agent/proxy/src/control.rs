@@ -5,6 +5,7 @@
 
 use agent_core::proxy::ProxyTable;
 use common::domains::traffic::{LoggedRequest, TrafficReport};
+use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -21,6 +22,8 @@ pub enum Instruction {
     /// The answer is the [`Identity`].
     Identify,
     Table(Arc<ProxyTable>),
+    /// The answer is an empty [`Report`], which shows that the proxy does not hang.
+    Ping,
     /// The node has given this floating address away. Its connections end after their requests.
     Release(IpAddr),
     /// A new proxy asks for the listening sockets. The old one then stops.
@@ -93,6 +96,15 @@ impl Link {
         let line = self.lines.next_line().await?;
         Ok(serde_json::from_str(
             &line.ok_or(io::ErrorKind::UnexpectedEof)?,
+        )?)
+    }
+
+    /// Kills the process at the other end. One that hangs would keep its ports.
+    pub fn kill_peer(&mut self) -> io::Result<()> {
+        let process = self.stream().peer_cred()?.pid().and_then(Pid::from_raw);
+        Ok(kill_process(
+            process.ok_or(io::ErrorKind::NotFound)?,
+            Signal::KILL,
         )?)
     }
 

@@ -194,6 +194,9 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
                     server.accept(listeners.http.try_clone()?, listeners.https.try_clone()?)?;
                 }
             }
+            Instruction::Ping => {
+                drop(timeout(REPORT_LIMIT, caller.send(&control::Report::default())).await)
+            }
             Instruction::Release(address) => server.release(address),
             Instruction::HandOver => match listeners.send(caller.stream()) {
                 Ok(()) => return Ok(()),

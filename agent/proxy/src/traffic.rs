@@ -18,7 +18,7 @@ pub(crate) struct Recorder(watch::Sender<Pending>);
 #[derive(Debug, Default)]
 struct Pending {
     report: Report,
-    /// It is `None` while there is nothing to report, so that an idle proxy never wakes up.
+    /// It is `None` while there is nothing to report, so that an idle proxy needs no timer.
     due_at: Option<Instant>,
     reported_at: Option<Instant>,
 }

@@ -1,5 +1,5 @@
 //! Keeps a proxy running while the cluster has a domain, sends it each new table, and takes its
-//! reports.
+//! reports. A proxy that hangs is replaced like one that has crashed.
 
 use super::Networks;
 use crate::usage::Usage;
@@ -9,6 +9,7 @@ use agent_core::proxy::ProxyTable;
 use common::network::Protocol;
 use proxy::control::{self, Identity, Instruction, Link, Report, Started};
 use runtime::supervisor::{OnFailure, Scope};
+use runtime::threads::nearest_timer_tick;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
@@ -19,12 +20,15 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// A proxy that crashes at once must not keep a core busy.
 const RESTART_AFTER: Duration = Duration::from_millis(100);
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+const PING_EVERY: Duration = Duration::from_secs(10);
+/// Pings are counted instead of the time, because the whole machine may have been frozen.
+const UNANSWERED_PINGS_MAX: u32 = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Wanted {
@@ -62,6 +66,31 @@ struct Supervisor {
     usage: Usage,
     /// An error is logged only if it differs from this one.
     last_error: String,
+}
+
+/// The pings to one proxy. Any report counts as an answer.
+struct Pings {
+    next_at: Instant,
+    unanswered: u32,
+}
+
+impl Pings {
+    fn new() -> Pings {
+        Pings {
+            next_at: Instant::now() + PING_EVERY,
+            unanswered: 0,
+        }
+    }
+
+    async fn send(&mut self, link: &mut Link) -> io::Result<()> {
+        if self.unanswered == UNANSWERED_PINGS_MAX {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+
+        self.unanswered += 1;
+        self.next_at = Instant::now() + PING_EVERY;
+        instruct(link, &Instruction::Ping).await
+    }
 }
 
 impl ProxyProcess {
@@ -108,6 +137,11 @@ pub(crate) async fn stop(run_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// The socket of a proxy that hangs fills up, so there is a time limit.
+async fn instruct(link: &mut Link, instruction: &Instruction) -> io::Result<()> {
+    timeout(ANSWER_LIMIT, link.send(instruction)).await?
+}
+
 impl Supervisor {
     async fn run(mut self) {
         loop {
@@ -132,11 +166,17 @@ impl Supervisor {
                 .map_err(io::Error::from)
                 .flatten()
             {
-                Ok(link) => {
+                Ok(mut link) => {
                     self.last_error.clear();
                     send_if_new(&self.foreign_ports, BTreeSet::new());
 
-                    if let Err(error) = self.send_tables(link, ports).await {
+                    if let Err(error) = self.send_tables(&mut link, ports).await {
+                        if error.kind() == io::ErrorKind::TimedOut
+                            && let Err(error) = link.kill_peer()
+                        {
+                            tracing::warn!(%error, "cannot kill the proxy, which hangs");
+                        }
+
                         tracing::warn!(%error, "the proxy has ended; starting it again");
                         self.usage.add_proxy_failure();
                         tokio::time::sleep(RESTART_AFTER).await;
@@ -201,22 +241,24 @@ impl Supervisor {
     }
 
     /// Returns when this proxy is no longer the right one.
-    async fn send_tables(&mut self, mut link: Link, ports: [u16; 2]) -> io::Result<()> {
+    async fn send_tables(&mut self, link: &mut Link, ports: [u16; 2]) -> io::Result<()> {
+        let mut pings = Pings::new();
+
         loop {
             let wanted = self.wanted.borrow_and_update().clone();
             match wanted {
                 Wanted::Proxy(table) if table.config.settings.ports() == ports => {
-                    link.send(&Instruction::Table(table)).await?;
+                    instruct(link, &Instruction::Table(table)).await?;
                 }
                 Wanted::Proxy(_) | Wanted::NoProxy | Wanted::Unknown => return Ok(()),
             }
 
-            self.take_reports(&mut link).await?;
+            self.take_reports(link, &mut pings).await?;
         }
     }
 
     /// Returns when the table has changed.
-    async fn take_reports(&mut self, link: &mut Link) -> io::Result<()> {
+    async fn take_reports(&mut self, link: &mut Link, pings: &mut Pings) -> io::Result<()> {
         loop {
             let mut report: Report = tokio::select! {
                 Ok(()) = self.wanted.changed() => return Ok(()),
@@ -224,8 +266,13 @@ impl Supervisor {
                     self.announce_released_addresses(link).await?;
                     continue;
                 }
+                () = sleep_until(nearest_timer_tick(pings.next_at)) => {
+                    pings.send(link).await?;
+                    continue;
+                }
                 report = link.receive() => report?,
             };
+            *pings = Pings::new();
 
             if report.was_full {
                 self.usage.set_proxy_full();
@@ -242,7 +289,7 @@ impl Supervisor {
         let held = self.floating_addresses.borrow_and_update().clone();
 
         for released in &self.previously_held - &held {
-            link.send(&Instruction::Release(released.into())).await?;
+            instruct(link, &Instruction::Release(released.into())).await?;
         }
         self.previously_held = held;
         Ok(())

@@ -313,3 +313,26 @@ fn secrets_give_a_site_its_certificate_and_its_logins() {
     wait_for_problem("no visitor can log in to own.example.com");
     assert_eq!(running(manager, "private_web")[0]["ID"], tasks[0]["ID"]);
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_proxy_that_hangs_is_replaced() {
+    let lab = boot("hung-proxy", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    let answers = || curl(host, host, "https://web.local", "-m 2").is_ok();
+
+    skep(
+        &lab,
+        "service create --name web --domain web.local box:1 http 80",
+    )
+    .ok();
+    lab.wait_for("the site answers", WAIT_LIMIT, || {
+        host.shell("skep domain ca >ca.pem").is_ok() && answers()
+    });
+
+    host.shell(&format!("kill -STOP {}", proxies(host).trim()))
+        .ok();
+    assert!(!answers());
+    lab.wait_for("it answers again", 3 * WAIT_LIMIT, answers);
+}
