@@ -1,7 +1,9 @@
 //! Starts all parts of a manager. They run for as long as this node has the manager role.
 
 use crate::cluster::ClusterHandle;
-use crate::features::{alerts, backups, domains, floating_addresses, images, reboots, stacks};
+use crate::features::{
+    alerts, backups, domains, floating_addresses, images, reboots, split_brain, stacks,
+};
 use crate::grpc::dashboard_server;
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
@@ -29,6 +31,7 @@ impl Manager {
         cluster.spawn_while_leading("domains", |cluster, _| domains::run(cluster));
         cluster.spawn_while_leading("reboots", |cluster, _| reboots::run(cluster));
         cluster.spawn_while_leading("floating addresses", floating_addresses::run);
+        cluster.spawn_while_leading("split brain", split_brain::run);
 
         let delivery_failures = alerts::DeliveryFailures::default();
         let failures = delivery_failures.clone();

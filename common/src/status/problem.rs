@@ -83,6 +83,8 @@ string_enum! {
     #[derive(PartialOrd, Ord)]
     pub enum ProblemKind {
         Quorum = "quorum",
+        /// A node that seems to be down continues the cluster by itself.
+        SplitBrain = "split-brain",
         /// Nodes do not follow the leader, because they have seen a newer state.
         OldState = "old-state",
         /// The tasks of unreachable nodes wait for the end of a network outage.
@@ -273,6 +275,7 @@ impl ProblemKind {
             | Kind::Versions => Severity::Warning,
             Kind::Quorum
             | Kind::OldState
+            | Kind::SplitBrain
             | Kind::FailoverDelayed
             | Kind::FailoverPossible
             | Kind::DataMissing

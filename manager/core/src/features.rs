@@ -15,3 +15,4 @@ pub mod log_reader;
 pub mod prefetch;
 pub mod reboots;
 pub mod spare_copies;
+pub mod split_brain;

@@ -178,6 +178,10 @@ pub enum Input {
         session: SessionId,
         report: NetworkReport,
     },
+    /// These workers are down here, but answer as managers with a quorum.
+    SplitProbed {
+        split_off: BTreeSet<NodeId>,
+    },
     /// The leader has tried to connect to each floating address that has a holder.
     AddressesProbed {
         undelivered: BTreeSet<Ipv4Addr>,
@@ -370,6 +374,7 @@ impl Leader {
                     self.reported.networks.insert(node, report);
                 }
             }
+            Input::SplitProbed { split_off } => self.reported.split_off = split_off,
             Input::AddressesProbed { undelivered } => {
                 self.reported.address_probe = AddressProbe {
                     at: now.at,

@@ -38,6 +38,7 @@ mod retry;
 pub(crate) mod risks;
 pub(crate) mod schedule;
 pub(crate) mod services;
+pub(crate) mod split_brain;
 pub(crate) mod stacks;
 pub(crate) mod task_access;
 mod time_zones;

@@ -1,11 +1,12 @@
 //! Disaster recovery: reads and replaces the stored state while Raft is stopped.
 
 use super::RaftId;
+use super::channel_pool::ChannelPool;
 use super::log_store::LogStore;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::types::{LeaderId, LogId, Peer, SnapshotMeta, StoredMembership, Vote};
-use common::node::Role;
+use common::node::{Node, Role};
 use common::{NodeId, Version};
 use futures_util::future::join_all;
 use manager_core::state::State;
@@ -35,6 +36,14 @@ pub async fn find_quorum(
     let mut answers = ask_managers(addresses, credentials).await.into_iter();
     let (address, _) = answers.find(|(_, it)| it.has_quorum && Some(NodeId(it.node)) != own)?;
     Some(address)
+}
+
+impl ChannelPool {
+    /// Whether the node answers as a manager with a quorum.
+    pub(crate) async fn has_quorum(&self, node: &Node) -> bool {
+        let answer = ask_manager(&node.address.to_string(), &self.credentials).await;
+        answer.is_some_and(|it| it.has_quorum && NodeId(it.node) == node.id)
+    }
 }
 
 /// Asks the managers at these addresses, and those that a broadcast finds. Returns their answers by

@@ -1,6 +1,6 @@
 //! Faults that no heartbeat shows.
 
-use tests::cluster::{WAIT_LIMIT, boot, form, skep};
+use tests::cluster::{WAIT_LIMIT, boot, form, ready, skep};
 use tests::hosts::{Host, Lab};
 
 fn wait_for_status(lab: &Lab, host: &Host, text: &str) {
@@ -34,5 +34,31 @@ fn a_blocked_path_between_two_workers_is_reported_until_it_works() {
     lab.heal_all();
     lab.wait_for("the path works", WAIT_LIMIT, || {
         !status().contains("is blocked")
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn two_boards_that_have_both_taken_over_say_so() {
+    let lab = boot("split", 2);
+    form(&lab, 2);
+
+    lab.cut_between(1, 2);
+    for host in lab.hosts() {
+        wait_for_status(&lab, host, "no leader");
+        lab.wait_for("it takes over", 4 * WAIT_LIMIT, || {
+            host.skep(&["takeover", "--yes"]).is_ok()
+        });
+    }
+
+    lab.heal_all();
+    for host in lab.hosts() {
+        wait_for_status(&lab, host, "the cluster has split in two");
+    }
+
+    lab.power_off(1);
+    lab.power_on(1);
+    lab.wait_for("they are one cluster", 2 * WAIT_LIMIT, || {
+        ready(lab.host(2)) == 2
     });
 }

@@ -126,6 +126,7 @@ struct Delays {
 /// Returns `None` for the kinds of problems that never become alerts.
 fn delays(kind: ProblemKind) -> Option<Delays> {
     let (fire, resolve) = match kind {
+        ProblemKind::SplitBrain => (0, 60),
         ProblemKind::OldState | ProblemKind::Quorum | ProblemKind::NodeDown => (10, 10),
         ProblemKind::UpdateFailed | ProblemKind::JobFailed | ProblemKind::Backup => (0, 10),
         ProblemKind::CrashLoop => (0, 60),

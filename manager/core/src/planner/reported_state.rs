@@ -51,6 +51,8 @@ pub struct ReportedState {
     /// When each of these loads has arrived.
     pub node_loads_at: BTreeMap<NodeId, Timestamp>,
     pub address_probe: AddressProbe,
+    /// The workers that are down here, but answer as managers with a quorum.
+    pub split_off: BTreeSet<NodeId>,
     /// Only nodes that have found a fault during their session are listed.
     pub networks: BTreeMap<NodeId, NetworkReport>,
     /// Only nodes whose firewall has problems are listed.

@@ -207,6 +207,7 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
 
     let mut problems = status.load.map(|it| of_load(name, it)).unwrap_or_default();
     if let NodeState::Down(reason) = &node.status.state {
+        let split = of_split(view, node);
         let age = display_age(node.status.since.age(view.now)).to_lowercase();
         let text = format!("node {name} has been down for {age}");
 
@@ -218,8 +219,10 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         };
         problems.push(Problem {
             reason: Some(reason),
+            caused_by: split.as_ref().map(Problem::id),
             ..about(ProblemKind::NodeDown, text)
         });
+        problems.extend(split);
     }
 
     if let Some(detail) = status.overload {
@@ -258,6 +261,20 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         }
     }
     problems
+}
+
+fn of_split(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
+    if !view.reported.split_off.contains(&node.id) {
+        return None;
+    }
+
+    let name = &node.name;
+    let summary = format!("the cluster has split in two: node {name} continues it by itself");
+    let advice = "both parts run the services, and what they write is not merged. Save the data \
+                  that you need from both. Then restart skep on the node that has taken over \
+                  first: it becomes a worker of the other";
+    let command = format!("ssh -t {name} sudo skep volume ls");
+    Some(node_problem(ProblemKind::SplitBrain, name, summary, command).because(advice.to_owned()))
 }
 
 fn of_clone(view: ClusterView<'_>, node: &Node) -> Option<Problem> {

@@ -107,6 +107,10 @@ const STATES: &[(&str, &str)] = &[
         "requests succeed again",
         "SITE; answers db 502; answers db 200",
     ),
+    (
+        "both boards have taken over",
+        "STANDBY; down b; plan; b has-quorum",
+    ),
 ];
 
 /// Abbreviations in the commands. One may use those after it.

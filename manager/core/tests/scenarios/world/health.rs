@@ -15,6 +15,7 @@
 //! a closed db        the node finds that the tasks of the service do not listen
 //! a proxy-full       the node reports that its proxy has no room for requests
 //! answers db 502     a proxy has answered five requests with this status
+//! b has-quorum       the node answers as the manager of its own cluster
 //! ```
 
 use super::World;
@@ -92,6 +93,7 @@ impl World {
             ["answers", service, status] => {
                 self.report_answers(service, status.parse().expect("a status"))
             }
+            [node, "has-quorum"] => self.reported.split_off = [self.node(node).id].into(),
             _ => return false,
         }
         true
