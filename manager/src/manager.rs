@@ -32,16 +32,10 @@ impl Manager {
         cluster.spawn_while_leading("reboots", |cluster, _| reboots::run(cluster));
         cluster.spawn_while_leading("floating addresses", floating_addresses::run);
         cluster.spawn_while_leading("split brain", split_brain::run);
-
-        let delivery_failures = alerts::DeliveryFailures::default();
-        let failures = delivery_failures.clone();
-        cluster.spawn_while_leading("alerts", move |cluster, leader| {
-            alerts::run(cluster, leader, failures.clone())
-        });
+        cluster.spawn_while_leading("alerts", alerts::run);
 
         let backend = Backend {
             cluster,
-            delivery_failures,
             image_pulls: images::search::SharedPulls::default(),
         };
 

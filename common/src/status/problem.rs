@@ -63,6 +63,8 @@ pub enum Subject {
     Address(Ipv4Addr),
     /// A part of the backups that belongs to no volume, such as `cluster state`.
     Backup(String),
+    /// A receiver of alerts.
+    Receiver(Name),
 }
 
 string_enum! {
@@ -128,6 +130,8 @@ string_enum! {
         Standby = "standby",
         /// A part of the last backup has failed, or a backup is late.
         Backup = "backup",
+        /// A receiver of alerts or heartbeats does not accept them.
+        Receiver = "receiver",
         /// Something that must happen regularly has not happened, although nothing has failed.
         Overdue = "overdue",
         /// An operation is under way, such as an update, a job, a move or a first copy.
@@ -267,6 +271,7 @@ impl ProblemKind {
             Kind::Stalled
             | Kind::Overdue
             | Kind::Standby
+            | Kind::Receiver
             | Kind::Unbalanced
             | Kind::NoRoom
             | Kind::Overloaded
@@ -319,7 +324,7 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Subject::Cluster => Ok(()),
-            Subject::Node(name) | Subject::Service(name) => name.fmt(f),
+            Subject::Node(name) | Subject::Service(name) | Subject::Receiver(name) => name.fmt(f),
             Subject::Volume(name) => name.fmt(f),
             Subject::Domain(name) => name.fmt(f),
             Subject::Address(address) => address.fmt(f),

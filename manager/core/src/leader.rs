@@ -46,7 +46,7 @@ use common::volume::PathState;
 use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationReport;
 use common::volume::writers::RunningWriter;
-use common::{IdGen, NodeId, ReplicationId, Stamp, TaskId, Timestamp, Version};
+use common::{IdGen, Name, NodeId, ReplicationId, Stamp, TaskId, Timestamp, Version};
 use network_faults::{ELECTION_MAX, NetworkObservations};
 use pending_reports::PendingReports;
 use proposal::ProposalState;
@@ -181,6 +181,11 @@ pub enum Input {
     /// These workers are down here, but answer as managers with a quorum.
     SplitProbed {
         split_off: BTreeSet<NodeId>,
+    },
+    /// The leader has sent an alert or a heartbeat, with this result.
+    DeliveryEnded {
+        receiver: Name,
+        failure: Option<String>,
     },
     /// The leader has tried to connect to each floating address that has a holder.
     AddressesProbed {
@@ -375,6 +380,9 @@ impl Leader {
                 }
             }
             Input::SplitProbed { split_off } => self.reported.split_off = split_off,
+            Input::DeliveryEnded { receiver, failure } => {
+                self.reported.set_delivery(receiver, failure, now.at);
+            }
             Input::AddressesProbed { undelivered } => {
                 self.reported.address_probe = AddressProbe {
                     at: now.at,

@@ -18,6 +18,7 @@ mod operations;
 mod problems;
 mod rebalancing;
 pub mod reboots;
+mod receivers;
 mod replications;
 mod service;
 mod stale_mounts;

@@ -2,7 +2,6 @@
 //! outlive a manager, so they read the role for each call.
 
 use crate::cluster::ClusterHandle;
-use crate::features::alerts::DeliveryFailures;
 use crate::features::images::search::SharedPulls;
 
 #[derive(Debug, Clone, Default)]
@@ -29,6 +28,5 @@ pub enum LocalRole {
 #[derive(Debug, Clone)]
 pub struct Backend {
     pub cluster: ClusterHandle,
-    pub(crate) delivery_failures: DeliveryFailures,
     pub(crate) image_pulls: SharedPulls,
 }

@@ -148,6 +148,8 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         ProblemKind::Standby | ProblemKind::Domain => (300, 60),
         // A restarted agent needs a minute to find these again.
         ProblemKind::PathBlocked | ProblemKind::PortClosed => (60, 120),
+        // A new leader must see a minute of failures first.
+        ProblemKind::Receiver => (300, 120),
         ProblemKind::UnderVoltage => (0, 300),
         ProblemKind::Overloaded => (600, 120),
         ProblemKind::Progressing

@@ -1,10 +1,12 @@
 //! State reported by the nodes. Only the leader has it, in memory: after an election, the nodes
 //! send it to the new leader.
 
+mod deliveries;
 mod homes;
 mod replications;
 mod traffic;
 
+pub use deliveries::DeliveryFailure;
 pub(crate) use replications::Point;
 
 use crate::state::State;
@@ -20,7 +22,7 @@ use common::task::lease::MARGIN;
 use common::task::{Observation, Task, TaskState};
 use common::volume::writers::RunningWriter;
 use common::volume::{PathState, VolumeKind, VolumeName};
-use common::{NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
+use common::{Name, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
@@ -63,6 +65,7 @@ pub struct ReportedState {
     refusals: BTreeMap<NodeId, (SessionRefusal, Timestamp)>,
     /// The milestones that a node had not seen when it connected.
     missed_milestones: BTreeMap<NodeId, RangeInclusive<Timestamp>>,
+    delivery_failures: BTreeMap<Name, DeliveryFailure>,
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,

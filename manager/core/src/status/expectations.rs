@@ -6,7 +6,7 @@
 
 use super::{
     ClusterView, Quorum, backups, data, deployment, domains, failover, floating_addresses,
-    kept_copies, network, problems, reboots, replications,
+    kept_copies, network, problems, reboots, receivers, replications,
 };
 use crate::state::deployments::Deployment;
 use crate::state::volume_groups::VolumeGroup;
@@ -48,6 +48,8 @@ pub(super) enum Expectation<'a> {
     /// The node serves the domains.
     Proxy(&'a Node),
     Reboots,
+    /// The receiver gets the alerts or heartbeats.
+    Receiver(&'a Name),
 }
 
 /// How the leader would notice that an expectation no longer holds.
@@ -58,6 +60,8 @@ enum Evidence {
     Syncs,
     /// The leader stores each result, and an operation without one stalls.
     StoredResult,
+    /// The leader repeats each attempt until it succeeds, and each has a time limit.
+    Attempts,
     /// Something happens regularly, and nothing fails if it does not.
     Periodic {
         subject: Subject,
@@ -84,6 +88,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         floating_addresses,
         dashboard: _,
         reboots: _,
+        alerts,
         // These matter only through the nodes and the services that use them.
         tasks: _,
         configs: _,
@@ -102,7 +107,6 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         milestones: _,
         stacks: _,
         operators: _,
-        alerts: _,
     } = &state.tables;
 
     let mut all = vec![
@@ -113,6 +117,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         Expectation::Domains,
         Expectation::Reboots,
     ];
+    all.extend(alerts.receivers.keys().map(Expectation::Receiver));
     all.extend(groups.iter().map(Expectation::Data));
     all.extend(groups.iter().map(Expectation::Standbys));
     all.extend(
@@ -183,6 +188,7 @@ impl Expectation<'_> {
             Self::Address(floating) => Vec::from_iter(floating_addresses::problem(view, floating)),
             Self::Domains => domains::problems(view),
             Self::Proxy(node) => Vec::from_iter(domains::problem_of_proxy(view, node)),
+            Self::Receiver(name) => Vec::from_iter(receivers::problem(view, name)),
             Self::Reboots => Vec::from_iter(reboots::problem(view, quorum)),
         }
     }
@@ -209,6 +215,7 @@ impl Expectation<'_> {
             | Self::Data(_) => Evidence::Heartbeats,
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
             Self::Deployment(..) | Self::Domains | Self::Reboots => Evidence::StoredResult,
+            Self::Receiver(_) => Evidence::Attempts,
             Self::Schedule(service) => Evidence::Periodic {
                 subject: Subject::Service(service.spec.name.clone()),
                 what: format!("the next run of job {}", service.spec.name),
@@ -262,7 +269,11 @@ impl Evidence {
                     command,
                 ))
             }
-            Self::Periodic { .. } | Self::Heartbeats | Self::Syncs | Self::StoredResult => None,
+            Self::Periodic { .. }
+            | Self::Heartbeats
+            | Self::Syncs
+            | Self::StoredResult
+            | Self::Attempts => None,
         }
     }
 }

@@ -111,6 +111,10 @@ const STATES: &[(&str, &str)] = &[
         "both boards have taken over",
         "STANDBY; down b; plan; b has-quorum",
     ),
+    (
+        "alerts do not arrive",
+        "down b; monitor 20s; up b; delivery-fails; advance 1m",
+    ),
 ];
 
 /// Abbreviations in the commands. One may use those after it.

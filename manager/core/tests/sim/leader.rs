@@ -122,6 +122,7 @@ impl LeaderProcess {
             | Input::Described { .. }
             | Input::QuorumConfirmed { .. }
             | Input::UplinkChecked(_)
+            | Input::DeliveryEnded { .. }
             | Input::SplitProbed { .. }
             | Input::Network { .. }
             | Input::AddressesProbed { .. }

@@ -3,14 +3,16 @@
 use super::error::DeliveryError;
 use super::{http, smtp};
 use crate::cluster::ClusterHandle;
+use crate::cluster::leader::LeaderHandle;
 use common::cluster::alert::{Notification, Receiver, ReceiverKind};
 use common::time::backoff;
 use common::{ClusterId, Name};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use manager_core::leader::Input;
 use manager_core::state::State;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::change::Change;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -20,29 +22,19 @@ const SEND_LIMIT: Duration = Duration::from_secs(15);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// The message of the last failed delivery to each receiver. Clones share the messages.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct DeliveryFailures(watch::Sender<BTreeMap<Name, String>>);
+/// Passes the result of a delivery to the leader loop, for `skep status` and `skep alert ls`.
+pub(super) async fn report(leader: &LeaderHandle, receiver: &Name, error: Option<&DeliveryError>) {
+    let input = Input::DeliveryEnded {
+        receiver: receiver.clone(),
+        failure: error.map(ToString::to_string),
+    };
 
-impl DeliveryFailures {
-    pub(super) fn last(&self, receiver: &Name) -> Option<String> {
-        self.0.borrow().get(receiver).cloned()
-    }
-
-    pub(super) fn clear(&self, receiver: &Name) {
-        self.0
-            .send_modify(|failures| drop(failures.remove(receiver)));
-    }
-
-    pub(super) fn record(&self, receiver: &Name, error: &DeliveryError) {
-        self.0.send_modify(|failures| {
-            failures.insert(receiver.clone(), error.to_string());
-        });
-    }
+    // If that loop has stopped, the deliveries end too.
+    drop(leader.send(input).await);
 }
 
 /// Runs one loop for each receiver, so that an unreachable one does not delay the others.
-pub(super) async fn run(cluster: &ClusterHandle, failures: &DeliveryFailures) {
+pub(super) async fn run(cluster: &ClusterHandle, leader: &LeaderHandle) {
     let mut states = cluster.states();
     let mut loops = FuturesUnordered::new();
     let mut started = BTreeSet::new();
@@ -51,7 +43,7 @@ pub(super) async fn run(cluster: &ClusterHandle, failures: &DeliveryFailures) {
         tokio::select! {
             Some(name) = next_new_receiver(&mut states, &started) => {
                 started.insert(name.clone());
-                loops.push(deliver_to(cluster, name, failures));
+                loops.push(deliver_to(cluster, name, leader));
             }
             Some(name) = loops.next() => {
                 started.remove(&name);
@@ -76,7 +68,7 @@ async fn next_new_receiver(
 }
 
 /// Returns the name when the receiver has been removed.
-async fn deliver_to(cluster: &ClusterHandle, name: Name, failures: &DeliveryFailures) -> Name {
+async fn deliver_to(cluster: &ClusterHandle, name: Name, leader: &LeaderHandle) -> Name {
     let mut states = cluster.states();
     let mut failed_attempts = 0_u32;
     let mut sent = None;
@@ -85,11 +77,13 @@ async fn deliver_to(cluster: &ClusterHandle, name: Name, failures: &DeliveryFail
     let is_due = |it: &Arc<State>| !exists(it) || it.alerts().pending(&name).next().is_some();
 
     while states.wait_for(is_due).await.is_ok_and(|it| exists(&it)) {
-        match deliver_next(cluster, &name, &mut sent).await {
+        let result = deliver_next(cluster, &name, &mut sent).await;
+        report(leader, &name, result.as_ref().err()).await;
+
+        match result {
             Ok(()) => failed_attempts = 0,
             Err(error) => {
                 tracing::warn!(receiver = %name, %error, "cannot deliver an alert; trying again");
-                failures.record(&name, &error);
 
                 let delay = backoff::doubled(RETRY_DELAY_MIN, RETRY_DELAY_MAX, failed_attempts);
                 tokio::time::sleep(delay).await;
@@ -97,6 +91,8 @@ async fn deliver_to(cluster: &ClusterHandle, name: Name, failures: &DeliveryFail
             }
         }
     }
+
+    report(leader, &name, None).await;
     name
 }
 

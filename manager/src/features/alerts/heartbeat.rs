@@ -1,8 +1,9 @@
 //! Requests the heartbeat URLs. A cluster without a leader sends no alert, so only a service
 //! outside of it can report that, when the requests end.
 
-use super::delivery::{self, DeliveryFailures};
+use super::delivery;
 use crate::cluster::ClusterHandle;
+use crate::cluster::leader::LeaderHandle;
 use common::Name;
 use common::cluster::alert::{Receiver, ReceiverKind};
 use futures_util::future::join_all;
@@ -13,7 +14,7 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_secs(30);
 
 /// Sleeps while there is no such URL.
-pub(super) async fn run(cluster: &ClusterHandle, failures: &DeliveryFailures) {
+pub(super) async fn run(cluster: &ClusterHandle, leader: &LeaderHandle) {
     let mut states = cluster.states();
 
     while states
@@ -25,7 +26,7 @@ pub(super) async fn run(cluster: &ClusterHandle, failures: &DeliveryFailures) {
 
         // A leader without a quorum replaces no task, and must not report that all is well.
         if cluster.raft_node().has_quorum() {
-            join_all(receivers.iter().map(|(name, it)| send(name, it, failures))).await;
+            join_all(receivers.iter().map(|(name, it)| send(name, it, leader))).await;
         }
 
         let has_changed = states.wait_for(|it| heartbeats(it) != receivers);
@@ -40,9 +41,7 @@ fn heartbeats(state: &State) -> Vec<(Name, Receiver)> {
         .collect()
 }
 
-async fn send(name: &Name, receiver: &Receiver, failures: &DeliveryFailures) {
-    match delivery::send_heartbeat(receiver).await {
-        Ok(()) => failures.clear(name),
-        Err(error) => failures.record(name, &error),
-    }
+async fn send(name: &Name, receiver: &Receiver, leader: &LeaderHandle) {
+    let result = delivery::send_heartbeat(receiver).await;
+    delivery::report(leader, name, result.as_ref().err()).await;
 }

@@ -11,16 +11,14 @@ mod monitor;
 pub(crate) mod receivers;
 mod smtp;
 
-pub(crate) use delivery::DeliveryFailures;
-
 use crate::cluster::ClusterHandle;
 use crate::cluster::leader::LeaderHandle;
 
 /// Runs while this manager leads.
-pub(crate) async fn run(cluster: ClusterHandle, leader: LeaderHandle, failures: DeliveryFailures) {
+pub(crate) async fn run(cluster: ClusterHandle, leader: LeaderHandle) {
     tokio::select! {
         () = monitor::run(&cluster, &leader) => {}
-        () = delivery::run(&cluster, &failures) => {}
-        () = heartbeat::run(&cluster, &failures) => {}
+        () = delivery::run(&cluster, &leader) => {}
+        () = heartbeat::run(&cluster, &leader) => {}
     }
 }

@@ -1,15 +1,15 @@
 //! Adds, removes, lists and tests the receivers of alerts.
 
-use super::delivery::{self, DeliveryFailures};
+use super::delivery;
 use super::smtp::Envelope;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::Name;
 use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
 use common::secret::Secret;
 use futures_util::future::join_all;
-use manager_core::state::State;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::change::Change;
+use manager_core::status::ClusterView;
 use url::{Position, Url};
 
 #[derive(Debug, thiserror::Error)]
@@ -68,16 +68,15 @@ pub(crate) async fn remove(cluster: &ClusterHandle, names: Vec<Name>) -> Result<
         .await
 }
 
-pub(crate) fn list(state: &State, failures: &DeliveryFailures) -> Vec<ReceiverStatus> {
+pub(crate) fn list(view: ClusterView<'_>) -> Vec<ReceiverStatus> {
+    let state = view.state;
     let mut listed = Vec::new();
     for (name, receiver) in &state.alerts().receivers {
         let mut status = ReceiverStatus::of(name, receiver);
         status.pending = state.alerts().pending(name).count();
 
-        // If nothing is pending, a later delivery has succeeded.
-        if status.pending > 0 || receiver.kind == ReceiverKind::Heartbeat {
-            status.failure = failures.last(name);
-        }
+        let failure = view.reported.delivery_failure(state, name);
+        status.failure = failure.map(|it| it.text.clone());
         listed.push(status);
     }
     listed

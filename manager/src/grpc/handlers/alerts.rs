@@ -30,7 +30,7 @@ pub(crate) async fn remove(call: &Context, request: v1::ReceiverNames) -> Reply<
 }
 
 pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListReceiversResponse> {
-    let listed = receivers::list(&call.cluster().state(), &call.backend.delivery_failures);
+    let listed = call.cluster().read(receivers::list).await?;
     Ok(write_receivers(listed))
 }
 

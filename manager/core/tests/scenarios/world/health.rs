@@ -16,6 +16,7 @@
 //! a proxy-full       the node reports that its proxy has no room for requests
 //! answers db 502     a proxy has answered five requests with this status
 //! b has-quorum       the node answers as the manager of its own cluster
+//! delivery-fails     the receiver does not accept an alert
 //! ```
 
 use super::World;
@@ -94,6 +95,11 @@ impl World {
                 self.report_answers(service, status.parse().expect("a status"))
             }
             [node, "has-quorum"] => self.reported.split_off = [self.node(node).id].into(),
+            ["delivery-fails"] => {
+                let receiver = "phone".parse().expect("a name");
+                let failure = Some("404".to_owned());
+                self.reported.set_delivery(receiver, failure, self.now);
+            }
             _ => return false,
         }
         true
