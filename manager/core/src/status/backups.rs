@@ -3,7 +3,7 @@
 use super::{ClusterView, causes};
 use crate::state::backups::BackupPart;
 use common::status::RemedyAction;
-use common::status::problem::{Problem, ProblemKind, Subject};
+use common::status::problem::{Problem, ProblemKind, Severity, Subject};
 
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let backups = view.state.backups();
@@ -41,7 +41,44 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         let summary = format!("a backup is due, but the previous one is still {activity}");
         problems.push(problem(part, summary));
     }
+
+    problems.extend(of_lost_snapshots(view));
+    problems.extend(of_unsaved_volumes(view));
     problems
+}
+
+/// The last run has succeeded, but a check has not found what it has saved.
+fn of_lost_snapshots(view: ClusterView<'_>) -> Option<Problem> {
+    let backups = view.state.backups();
+    let started_at = backups.started_at?;
+    if !backups.pending.is_empty() || backups.lost.iter().all(|it| it.time < started_at) {
+        return None;
+    }
+
+    Some(Problem::with_remedy(
+        ProblemKind::Backup,
+        Subject::Backup("repository".to_owned()),
+        "the repository lacks snapshots of the last backup".to_owned(),
+        RemedyAction::BackUp.remedy("back up now"),
+    ))
+}
+
+/// A run succeeds without the volumes that skep cannot save.
+fn of_unsaved_volumes(view: ClusterView<'_>) -> Option<Problem> {
+    view.state.backups().settings.as_ref()?;
+    let unsaved = view.state.not_saved_volumes();
+
+    let mut summary = format!("the backups leave out {}", unsaved.first()?);
+    if unsaved.len() > 1 {
+        summary += &format!(" and {} more", unsaved.len() - 1);
+    }
+
+    let subject = Subject::Backup("unsaved volumes".to_owned());
+    Some(Problem {
+        severity: Severity::Warning,
+        reason: Some("set `x-backup: false` if that is intended".to_owned()),
+        ..Problem::new(ProblemKind::Backup, subject, summary, "skep backup ls")
+    })
 }
 
 fn problem(part: &BackupPart, summary: String) -> Problem {

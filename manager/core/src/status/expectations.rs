@@ -39,6 +39,8 @@ pub(super) enum Expectation<'a> {
     /// The volumes are at their home, or on the way to a new one.
     Data(&'a VolumeGroup),
     Standbys(&'a VolumeGroup),
+    /// skep can copy all volumes that should have standbys.
+    Copyable,
     /// The data in use has all that was written.
     NoLoss,
     Backups,
@@ -113,6 +115,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         Expectation::Cluster,
         Expectation::Paths,
         Expectation::NoLoss,
+        Expectation::Copyable,
         Expectation::Backups,
         Expectation::Domains,
         Expectation::Reboots,
@@ -183,6 +186,7 @@ impl Expectation<'_> {
             Self::Paths => network::problems_of_paths(view),
             Self::Data(group) => data::problems(view, group),
             Self::Standbys(group) => Vec::from_iter(replications::problem(view, group)),
+            Self::Copyable => replications::problems_of_uncopyable(view),
             Self::NoLoss => kept_copies::problems(view),
             Self::Backups => backups::problems(view),
             Self::Address(floating) => Vec::from_iter(floating_addresses::problem(view, floating)),
@@ -214,7 +218,9 @@ impl Expectation<'_> {
             | Self::Paths
             | Self::Data(_) => Evidence::Heartbeats,
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
-            Self::Deployment(..) | Self::Domains | Self::Reboots => Evidence::StoredResult,
+            Self::Deployment(..) | Self::Copyable | Self::Domains | Self::Reboots => {
+                Evidence::StoredResult
+            }
             Self::Receiver(_) => Evidence::Attempts,
             Self::Schedule(service) => Evidence::Periodic {
                 subject: Subject::Service(service.spec.name.clone()),

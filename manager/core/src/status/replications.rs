@@ -4,15 +4,16 @@ use super::data::{self, group_problem};
 use super::{ClusterView, causes};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::{leases, moves, target};
+use crate::state::homes;
 use crate::state::lookup::{node_name, service_name};
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use common::formats::units::display_age;
-use common::status::problem::{Problem, ProblemKind};
+use common::status::problem::{Problem, ProblemKind, Subject};
 use common::status::volume::{CopyHealth, CopyState, CopyView};
 use common::volume::replication::{PointTime, Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{VolumeHolderPhase, VolumeName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A standby is too old after this many intervals, and [`OLD_AFTER_TRANSFER`] on top.
@@ -227,6 +228,48 @@ pub(super) fn problem(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Prob
         return of_partial_group(view, group);
     }
     of_standbys(view, group, policy).or_else(|| of_fencing(view, group, policy))
+}
+
+/// Returns a problem for each volume that should have standbys, but is in no group.
+pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
+    let state = view.state;
+
+    let mut names = BTreeSet::new();
+    for service in state.active_services().filter(|it| !it.spec.is_one_off()) {
+        for mount in homes::volumes_of_service(state, service) {
+            let Some(volume) = state.volume(&mount.name) else {
+                continue;
+            };
+            let of_spec = service.spec.task.standby_policies.get(mount.source.text);
+            let policy = of_spec
+                .copied()
+                .or(volume.standby)
+                .or(state.standby_default());
+
+            if policy.is_some_and(|it| it.copies > 0)
+                && mount.tie.sets_home()
+                && mount.is_written_data()
+                && !volume_groups::is_copyable(state, volume)
+            {
+                names.insert(mount.name);
+            }
+        }
+    }
+    names.into_iter().map(of_uncopyable).collect()
+}
+
+fn of_uncopyable(name: VolumeName) -> Problem {
+    let summary = format!(
+        "{name} gets no standby, because it has a driver or options, or shares its folder: use a \
+         plain volume, or set `x-standby: false`"
+    );
+    let command = data::inspect_command(&name);
+    Problem::new(
+        ProblemKind::Standby,
+        Subject::Volume(name),
+        summary,
+        command,
+    )
 }
 
 /// A group gets standbys only once all its volumes exist, although some may have data before.

@@ -115,6 +115,19 @@ const STATES: &[(&str, &str)] = &[
         "alerts do not arrive",
         "down b; monitor 20s; up b; delivery-fails; advance 1m",
     ),
+    (
+        "a volume with a driver should have a standby",
+        "PLUGIN; x-standby nas plugin; settle; advance 1m; settle",
+    ),
+    (
+        "the backups leave a volume out",
+        "PLUGIN; backup setup; BACK_UP",
+    ),
+    ("a backup has succeeded", "backup setup; BACK_UP"),
+    (
+        "its snapshots are gone",
+        "backup setup; BACK_UP; snapshots-lost",
+    ),
 ];
 
 /// Abbreviations in the commands. One may use those after it.
@@ -130,6 +143,10 @@ const PARTS: &[(&str, &str)] = &[
     (
         "SITE",
         "site db; settle; advance 1m; settle; advance 1m; loads",
+    ),
+    (
+        "PLUGIN",
+        "service nas replicas=1 volume=plugin:strict; settle; volumes b plugin; settle",
     ),
     ("LOST", "volumes a; db.1 failed; plan; advance 1m"),
     ("BACK_UP", "backup start; backup"),

@@ -17,6 +17,8 @@
 //! answers db 502     a proxy has answered five requests with this status
 //! b has-quorum       the node answers as the manager of its own cluster
 //! delivery-fails     the receiver does not accept an alert
+//! x-standby db data  the spec of the service asks for a standby of the volume
+//! snapshots-lost     a check finds the repository empty
 //! ```
 
 use super::World;
@@ -28,12 +30,15 @@ use common::network::floating::FloatingAddress;
 use common::network::report::NetworkReport;
 use common::node::load::NodeLoad;
 use common::status::problem::{Problem, entries};
+use common::volume::standby::StandbyPolicy;
 use manager_core::features::alert_monitor::AlertMonitor;
 use manager_core::requests::replications;
 use manager_core::state::alerts::AlertChange;
+use manager_core::state::backups::BackupChange;
 use manager_core::state::change::Change;
 use manager_core::status::{self, Quorum};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 50);
@@ -99,6 +104,14 @@ impl World {
                 let receiver = "phone".parse().expect("a name");
                 let failure = Some("404".to_owned());
                 self.reported.set_delivery(receiver, failure, self.now);
+            }
+            ["x-standby", service, volume] => self.commit(self.edit(service, |spec| {
+                let policies = &mut Arc::make_mut(&mut spec.task).standby_policies;
+                policies.insert((*volume).to_owned(), StandbyPolicy::default());
+            })),
+            ["snapshots-lost"] => {
+                let lost = self.state.backups().lost_snapshots(&[]);
+                self.commit(vec![Change::Backup(BackupChange::MarkLost(lost))]);
             }
             _ => return false,
         }
