@@ -3,6 +3,7 @@
 use super::operations::Operation;
 use super::{ClusterView, network};
 use crate::planner::autoscaler::sleep_obstacle;
+use crate::state::State;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::obstacles;
 use common::domains::traffic::REPORT_EVERY;
@@ -26,6 +27,8 @@ const PROXY_FAILURES_MIN: u32 = 3;
 const ERRORS_MIN: u64 = 5;
 /// This is less than the delay of the alert, so one visit to a broken page sends none.
 const ERRORS_SHOWN_FOR: Duration = Duration::from_secs(240);
+/// Orders wait for each other, and for DNS.
+const RENEWED_WITHIN: Duration = Duration::from_secs(3_600);
 const LIST_COMMAND: &str = "skep domain ls";
 
 /// A route, or a name that redirects to one.
@@ -185,6 +188,21 @@ pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Pro
         summary,
         command,
     ))
+}
+
+/// Returns the first time by which a renewal should have a result, and its name.
+pub(super) fn next_renewal(state: &State) -> Option<(WallTime, &DomainName)> {
+    let mut names = state.names_with_tls();
+    names.retain(|it| !state.issuer_for(it).is_secret());
+
+    let renewals = names.into_iter().filter_map(|name| {
+        let begins_at = state.domains().certificates.get(name)?.renew_at();
+        let ends_at = begins_at
+            .0
+            .saturating_add(common::time::millis(RENEWED_WITHIN));
+        Some((WallTime(ends_at), name))
+    });
+    renewals.min()
 }
 
 /// Returns the state of a name that has neither a certificate nor a failure.

@@ -163,7 +163,7 @@ impl Expectation<'_> {
         let mut found = self.problems(view, quorum);
 
         // Only a leader gets evidence, and to have none is a problem already.
-        if found.is_empty() && quorum.has_leader {
+        if !found.iter().any(Problem::needs_attention) && quorum.has_leader {
             found.extend(self.evidence(view).overdue());
         }
         found
@@ -218,15 +218,22 @@ impl Expectation<'_> {
             | Self::Paths
             | Self::Data(_) => Evidence::Heartbeats,
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
-            Self::Deployment(..) | Self::Copyable | Self::Domains | Self::Reboots => {
-                Evidence::StoredResult
-            }
+            Self::Deployment(..) | Self::Copyable | Self::Reboots => Evidence::StoredResult,
             Self::Receiver(_) => Evidence::Attempts,
             Self::Schedule(service) => Evidence::Periodic {
                 subject: Subject::Service(service.spec.name.clone()),
                 what: format!("the next run of job {}", service.spec.name),
                 awaited_for: delay(service.schedule.next_run),
                 command: "skep cron ls".to_owned(),
+            },
+            Self::Domains => match domains::next_renewal(state) {
+                Some((due_at, name)) => Evidence::Periodic {
+                    subject: Subject::Domain(name.clone()),
+                    what: format!("a new certificate for {name}"),
+                    awaited_for: delay(Some(due_at)),
+                    command: "skep domain ls".to_owned(),
+                },
+                None => Evidence::StoredResult,
             },
             Self::Backups => Evidence::Periodic {
                 subject: Subject::Backup("schedule".to_owned()),

@@ -5,6 +5,7 @@ use super::{ClusterView, Goal, causes, expectations, rebalancing, replications};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::SessionRefusal;
+use crate::planner::scheduler::filter;
 use crate::state::{State, homes, volume_groups};
 use common::cluster::event::ObjectKind;
 use common::doctor::Check;
@@ -13,7 +14,7 @@ use common::node::load::{NodeLoad, is_clock_wrong, is_disk_almost_full};
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::node::{NodeKind, Role};
 use common::service::Service;
-use common::service::schedule::RunState;
+use common::service::schedule::{Overlap, Run, RunState};
 use common::service::update::UpdateFailure;
 use common::status::problem::{
     ClusterStatus, HealthCount, Problem, ProblemKind, Severity, Subject,
@@ -446,6 +447,7 @@ pub(super) fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Proble
     }
 
     problems.extend(rebalancing::problem(view, service));
+    problems.extend(of_global_constraints(view.state, service));
 
     if let Some(reason) = recent_rollback(view, service) {
         let text = format!("the update of service {name} was rolled back");
@@ -467,6 +469,29 @@ pub(super) fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Proble
     }
 
     problems
+}
+
+/// A global service without a matching node has converged with no task.
+fn of_global_constraints(state: &State, service: &Service) -> Option<Problem> {
+    let spec = &service.spec;
+    if !spec.mode.is_per_node()
+        || service.stop.is_stopped
+        || state
+            .nodes()
+            .any(|it| filter::check_constraints(it, &spec.task).is_ok())
+    {
+        return None;
+    }
+
+    let name = &spec.name;
+    let summary = format!("service {name} runs nowhere: no node matches its constraints");
+    let command = format!("skep service inspect --pretty {name}");
+    Some(Problem::new(
+        ProblemKind::NoRoom,
+        Subject::Service(name.clone()),
+        summary,
+        command,
+    ))
 }
 
 /// Returns why the last update was rolled back automatically, for as long as that is news.
@@ -505,18 +530,37 @@ fn of_current_run(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
     Some(operation.judge(view)).filter(Problem::needs_attention)
 }
 
-/// Returns a problem if the last run has failed, or takes so long that the next one was skipped.
+/// Whether the run was stopped because the next one was due, and not by a user.
+fn was_cut_short(service: &Service, run: &Run) -> bool {
+    let overlap = service.spec.schedule.as_ref().map(|it| it.overlap);
+    let next = service
+        .schedule
+        .runs
+        .iter()
+        .find(|it| it.number > run.number);
+
+    overlap == Some(Overlap::Stop)
+        && next
+            .zip(run.ended)
+            .is_some_and(|(next, ended)| next.due <= ended.wall)
+}
+
+/// Returns a problem if the last run has failed, or has run into the next one.
 fn of_last_run(service: &Service) -> Option<Problem> {
     let name = &service.spec.name;
-    let is_result = |state| matches!(state, RunState::Succeeded | RunState::Failed);
-    let run = service.schedule.runs.iter().rfind(|it| {
-        is_result(it.state) || it.state == RunState::Skipped && service.schedule.is_running()
-    });
-    let run = run.filter(|it| it.state != RunState::Succeeded)?;
-    let outcome = if run.state == RunState::Failed {
-        "has failed"
-    } else {
-        "was skipped"
+    let run = service.schedule.runs.iter().rfind(|run| match run.state {
+        RunState::Succeeded | RunState::Failed => true,
+        RunState::Skipped => service.schedule.is_running(),
+        RunState::Stopped => was_cut_short(service, run),
+        RunState::Queued | RunState::Running | RunState::Missed => false,
+    })?;
+    let outcome = match run.state {
+        RunState::Failed => "has failed",
+        RunState::Skipped => "was skipped",
+        RunState::Stopped => "was stopped",
+        RunState::Succeeded | RunState::Queued | RunState::Running | RunState::Missed => {
+            return None;
+        }
     };
 
     let text = format!("run {} of job {name} {outcome}", run.number);

@@ -6,7 +6,8 @@ use common::domains::{
 };
 use common::network::Port;
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::{IdGen, Stamp, Version, WallTime};
+use common::status::problem::ProblemKind;
+use common::{IdGen, Stamp, Timestamp, Version, WallTime};
 use manager_core::features::domains::{
     Challenge, Step, after_failure, after_success, after_suggestion, challenge, next_step,
 };
@@ -14,6 +15,7 @@ use manager_core::requests;
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::state::domains::{Certificate, DomainChange, FailureKind};
+use manager_core::status::{self, ClusterView, Quorum};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
@@ -330,5 +332,32 @@ fn a_name_outside_the_zones_of_the_dns_provider_gets_the_other_challenges() {
     ] {
         assert_eq!(challenge(world.state.domains(), &name()), expected);
         world.fail(failure);
+    }
+}
+
+#[test]
+fn a_renewal_that_neither_ends_nor_fails_is_overdue() {
+    let mut world = World::with_blog();
+    world.issue(START);
+    let quorum = Quorum {
+        reachable: 1,
+        voters: 1,
+        has_leader: true,
+    };
+
+    for (days, expected) in [(60, false), (61, true)] {
+        let view = ClusterView {
+            state: &world.state,
+            reported: &Default::default(),
+            waiting: &Default::default(),
+            now: Stamp {
+                at: Timestamp(days * DAY),
+                wall: WallTime(START.0 + days * DAY),
+            },
+        };
+
+        let problems = status::problems(view, quorum);
+        let is_overdue = problems.iter().any(|it| it.kind == ProblemKind::Overdue);
+        assert_eq!(is_overdue, expected, "{problems:?}");
     }
 }

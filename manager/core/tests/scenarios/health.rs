@@ -128,6 +128,22 @@ const STATES: &[(&str, &str)] = &[
         "its snapshots are gone",
         "backup setup; BACK_UP; snapshots-lost",
     ),
+    (
+        "a global service matches no node",
+        "service probe global constraint=node.labels.zone==typo; settle",
+    ),
+    (
+        "a node is up, but starts no task",
+        "service web replicas=1; plan; advance 1m",
+    ),
+    (
+        "each sync of a standby is too busy",
+        "standby data manual; plan; b too-busy",
+    ),
+    ("the disk of Docker is read-only", "a read-only"),
+    ("one manager cannot fail over", "node c; AUTOMATIC"),
+    ("another container writes to the data", "a docker-run data"),
+    ("the home was emptied", "STANDBY; b refused; plan"),
 ];
 
 /// Abbreviations in the commands. One may use those after it.

@@ -4,6 +4,7 @@ use super::NAME;
 use crate::world::{World, spec};
 use common::service::schedule::{MissedRuns, Overlap, Schedule};
 use common::service::{Mode, RestartCondition};
+use common::status::problem::ProblemKind;
 use common::time::cron::TimeZone;
 use common::{IdGen, Stamp, WallTime};
 use jiff::civil::DateTime;
@@ -222,6 +223,13 @@ fn overlapping_runs_are_skipped_queued_or_stopped() {
         assert_eq!(cluster.state.task_count(), 0);
         cluster.wait_minutes(3);
         assert_eq!(cluster.runs(), before);
+
+        let problems = cluster.all_problems();
+        assert!(
+            problems.iter().any(|it| it.kind == ProblemKind::JobFailed),
+            "{overlap}"
+        );
+
         cluster.exit(3);
         assert_eq!(cluster.runs(), after);
     }

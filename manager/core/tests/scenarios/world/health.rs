@@ -118,7 +118,7 @@ impl World {
         true
     }
 
-    pub(super) fn all_problems(&self) -> Vec<Problem> {
+    pub(crate) fn all_problems(&self) -> Vec<Problem> {
         let quorum = Quorum {
             reachable: 1,
             voters: 1,
