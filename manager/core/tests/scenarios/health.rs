@@ -143,7 +143,10 @@ const STATES: &[(&str, &str)] = &[
     ("the disk of Docker is read-only", "a read-only"),
     ("one manager cannot fail over", "node c; AUTOMATIC"),
     ("another container writes to the data", "a docker-run data"),
-    ("the home was emptied", "STANDBY; b refused; plan"),
+    (
+        "the home was emptied",
+        "STANDBY; b refused; plan; b synced; plan",
+    ),
 ];
 
 /// Abbreviations in the commands. One may use those after it.
@@ -162,7 +165,7 @@ const PARTS: &[(&str, &str)] = &[
     ),
     (
         "PLUGIN",
-        "service nas replicas=1 volume=plugin:strict; settle; volumes b plugin; settle",
+        "volumes b plugin; service nas replicas=1 volume=plugin:strict; settle",
     ),
     ("LOST", "volumes a; db.1 failed; plan; advance 1m"),
     ("BACK_UP", "backup start; backup"),
