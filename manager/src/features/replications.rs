@@ -61,7 +61,7 @@ pub(crate) async fn use_kept_copy(
     propose(cluster, confirmation, decide).await
 }
 
-/// Fails if the copy is on a disk that is not mounted, so that no task stops for it in vain.
+/// Fails if the copy is on a disk that is not mounted, before any task stops for it.
 async fn check_disks_of_copy(cluster: &ClusterHandle, id: &str) -> OperationResult {
     let state = cluster.state();
     let streams = cluster.streams();

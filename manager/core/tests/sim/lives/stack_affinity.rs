@@ -30,7 +30,7 @@ impl Life {
             return false;
         };
 
-        // A renamed database may have left its predecessor, whose data counts too.
+        // A renamed database may still exist under its old name, whose data counts too.
         state
             .active_services()
             .flat_map(|it| homes::volumes_of_service(state, it))
