@@ -157,8 +157,19 @@ pub struct Finding {
     pub nodes: BTreeMap<String, String>,
     /// The latest failed tasks, the newest first.
     pub failures: Vec<TaskView>,
+    /// The task with which a series of crashes has begun. It is `None` after a single one.
+    pub first_failure: Option<TaskView>,
     /// What a user can do, with the best remedy first.
     pub remedies: Vec<Remedy>,
+}
+
+impl Finding {
+    /// Returns the tasks whose last lines explain it: the latest failure, and the first one.
+    pub fn quoted_tasks(&self) -> impl Iterator<Item = &TaskView> {
+        let latest = self.failures.first();
+        let first = self.first_failure.as_ref();
+        latest.into_iter().chain(first)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

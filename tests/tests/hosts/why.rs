@@ -248,3 +248,38 @@ fn why_finds_causes_in_nodes_and_volumes() {
     assert!(why.contains("holds its volume away"), "{why}");
     assert!(!why.contains("--forget"), "{why}");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_log_of_the_first_failure_outlasts_a_crash_loop() {
+    let lab = boot("why-first", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    host.shell("skep service create -d --name loop --restart-delay 1ms box:1 cat /absent")
+        .ok();
+
+    let mut first = String::new();
+    lab.wait_for("the second failure", WAIT_LIMIT, || {
+        let finding = findings(host, "loop").pop().unwrap_or_default();
+        first = finding["FirstFailure"]["ID"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        !first.is_empty()
+    });
+
+    lab.wait_for("more failures than the history has", 4 * WAIT_LIMIT, || {
+        host.shell("skep events")
+            .stdout
+            .matches("non-zero exit")
+            .count()
+            >= 7
+    });
+
+    let command = format!("skep logs {first}");
+    lab.wait_for("why names the log", WAIT_LIMIT, || {
+        host.shell("skep why loop").stdout.contains(&command)
+    });
+    let log = host.shell(&format!("{command} 2>&1")).ok();
+    assert!(log.contains("No such file"), "{log}");
+}

@@ -1,5 +1,5 @@
 //! Crash loop back-off: a slot whose tasks keep failing, or keep taking their nodes down, gets new
-//! tasks at growing intervals. It is derived from the slot's history.
+//! tasks at growing intervals. It is derived from the slot's history, as is the first failure.
 
 use crate::planner::scheduler::stack_affinity;
 use crate::state::homes;
@@ -73,6 +73,47 @@ pub(crate) fn next_start<'a>(
         .map(|(interval, factor)| interval * factor)
         .min()?;
     Some(last.created.at + doubled.min(INTERVAL_MAX))
+}
+
+/// Returns the first of the crashes in a row that end with the task `last`. It often has the cause,
+/// while later ones only find what it has left behind, such as a lock file.
+///
+/// A task that has run for [`STABLE_AFTER`] or another container spec begins a new series. A reboot
+/// or `skep restart` does not. `history` contains the slot's tasks, oldest first.
+pub(crate) fn first_failure<'a>(
+    service: &Service,
+    history: &[&'a Task],
+    last: &Task,
+) -> Option<&'a Task> {
+    // The runs of a scheduled job are independent of each other.
+    if service.spec.schedule.is_some() {
+        return None;
+    }
+
+    let container = &service.task_spec(last.template).container;
+    let mut first = None;
+    for task in history.iter().rev().skip_while(|it| it.id != last.id) {
+        if service.task_spec(task.template).container != *container {
+            break;
+        }
+        if has_crashed(task) {
+            first = Some(*task);
+        }
+
+        let ended = task.status.since.at;
+        if task.ran.is_some_and(|it| ended.since(it) >= STABLE_AFTER) {
+            break;
+        }
+    }
+    first
+}
+
+/// Whether the task's program has failed, so that its log may say why.
+pub(crate) fn has_crashed(task: &Task) -> bool {
+    matches!(
+        task.status.failure,
+        Some(Failure::Exited { .. } | Failure::Unhealthy { .. })
+    )
 }
 
 /// Returns when the task or its node has failed. `None` means that neither has.

@@ -1,8 +1,8 @@
 //! Removes old tasks from the state, and services after their last task.
 
-use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
 use crate::planner::scheduler::images;
+use crate::planner::{at_most_one, crash_loop};
 use crate::state::change::Change;
 use common::Timestamp;
 use common::service::{Service, ServicePhase};
@@ -43,7 +43,8 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp
     kept_until.into_iter().min()
 }
 
-/// Returns the oldest ended tasks of slots whose history exceeds the limit.
+/// Returns the oldest ended tasks of slots whose history exceeds the limit. The first failure of a
+/// crash loop stays for as long as a later one does, so that its node keeps the container's log.
 fn surplus<'a>(draft: &'a Draft<'_>, service: &Service) -> Vec<&'a Task> {
     let mut ended: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
     for task in draft.tasks_of(service.id) {
@@ -64,8 +65,17 @@ fn surplus<'a>(draft: &'a Draft<'_>, service: &Service) -> Vec<&'a Task> {
         let unlisted = tasks.partition_point(|it| is_unlisted(it));
         let count = tasks.len().saturating_sub(limit).max(unlisted);
 
-        let oldest = tasks.into_iter().take(count);
-        surplus.extend(oldest.filter(|it| !images::excludes_node(draft, it)));
+        let (oldest, newest) = tasks.split_at(count);
+        let kept_crash = newest.iter().find(|it| crash_loop::has_crashed(it));
+        let first_failure =
+            kept_crash.and_then(|it| crash_loop::first_failure(service, &tasks, it));
+
+        for task in oldest {
+            let is_first_failure = first_failure.is_some_and(|it| it.id == task.id);
+            if !is_first_failure && !images::excludes_node(draft, task) {
+                surplus.push(*task);
+            }
+        }
     }
     surplus
 }

@@ -11,6 +11,7 @@ use super::ClusterView;
 use super::problems::recent_rollback;
 use super::service::{Goal, paused_update, shown_tasks};
 use super::task::task as task_view;
+use crate::planner::crash_loop;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::scheduler::filter;
 use crate::state::deployments::{DeploymentStep, StopReason};
@@ -20,7 +21,7 @@ use common::node::resources::{Resources, display_cpus};
 use common::node::{Node, NodeState};
 use common::service::update::UpdateFailure;
 use common::service::{Mode, Service, UPDATE_HOOK_LABEL};
-use common::status::{Diagnosis, Finding, Progress};
+use common::status::{Diagnosis, Finding, Progress, TaskView};
 use common::task::{Slot, Task, TaskState};
 use common::{NodeId, Timestamp};
 use remedies::Remedies;
@@ -43,15 +44,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         status: &status,
     };
 
-    let mut failures: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    for task in view
-        .state
-        .tasks_of(service.id)
-        .filter(|it| has_failed(service, it))
-    {
-        failures.entry(task.slot).or_default().push(task);
-    }
-
+    let histories = histories(view, service);
     let recovered_at = recoveries(view, service);
     let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
     findings.extend(of_rollback(view, &remedies));
@@ -62,12 +55,17 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
             continue;
         }
 
-        let mut failures = failures.remove(&task.slot).unwrap_or_default();
+        let mut failures = histories.get(&task.slot).cloned().unwrap_or_default();
+        failures.retain(|it| has_failed(service, it));
         failures.sort_by_key(|it| Reverse((it.status.since.at, it.id)));
         let recovered_at = recovered_at.get(&task.slot).copied();
         failures.retain(|it| Some(it.status.since.at) >= recovered_at);
 
-        if let Some(finding) = of_task(view, &remedies, task, is_converged, &failures) {
+        if let Some(mut finding) = of_task(view, &remedies, task, is_converged, &failures) {
+            if let Some(latest) = failures.first() {
+                finding.first_failure =
+                    first_failure(view, service, &histories[&task.slot], latest);
+            }
             add(&mut findings, finding, task_name(view, task));
         }
     }
@@ -79,6 +77,30 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         findings,
         volumes,
     }
+}
+
+/// Returns the tasks of each slot, oldest first.
+fn histories<'a>(view: ClusterView<'a>, service: &Service) -> BTreeMap<Slot, Vec<&'a Task>> {
+    let mut histories: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
+    for task in view.state.tasks_of(service.id) {
+        histories.entry(task.slot).or_default().push(task);
+    }
+
+    for history in histories.values_mut() {
+        history.sort_by_key(|it| (it.created.at, it.id));
+    }
+    histories
+}
+
+/// Returns the first failure of the series that ends with `latest`, if that is another task.
+fn first_failure(
+    view: ClusterView<'_>,
+    service: &Service,
+    history: &[&Task],
+    latest: &Task,
+) -> Option<TaskView> {
+    let first = crash_loop::first_failure(service, history, latest)?;
+    (first.id != latest.id).then(|| task_view(view, first))
 }
 
 /// Returns whether a task that satisfies the current spec has failed.
@@ -124,6 +146,13 @@ fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
         same.failures.extend(new.failures);
         same.failures.sort_by_key(|it| Reverse(it.since.at));
         same.failures.truncate(FAILURES_MAX);
+
+        let first_failures = same
+            .first_failure
+            .take()
+            .into_iter()
+            .chain(new.first_failure);
+        same.first_failure = first_failures.min_by_key(|it| it.since.at);
     } else if findings.len() < FINDINGS_MAX {
         findings.push(Finding {
             tasks: vec![task],

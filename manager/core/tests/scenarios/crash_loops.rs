@@ -1,6 +1,7 @@
 //! Tasks that keep failing, or never start.
 
-use crate::world::play;
+use crate::world::{play, world_after};
+use manager_core::status::diagnose;
 
 /// After how many milliseconds the planner wants to run again, at the end of the scenario.
 fn next_plan(scenario: &str) -> Option<u64> {
@@ -69,4 +70,35 @@ fn tasks_that_were_stopped_with_their_stack_have_not_failed() {
 
     let output = play(&format!("{scenario}\n{run}\nnode b\ndown a\nplan"));
     assert!(output.contains("web.1 on b new"), "{output}");
+}
+
+#[test]
+fn the_first_failure_of_the_last_series_is_kept_and_named() {
+    let start = "node a\nservice web replicas=1\n";
+    let crash = "settle\nadvance 1s\nweb.1 failed\nadvance 300s\n";
+    let long_run = "settle\nadvance 3600s\nweb.1 failed\nadvance 300s\n";
+    let reboot = "settle\nadvance 1s\nweb.1 rebooted\nadvance 300s\n";
+    let update = "update web image=web:2 action=continue\n";
+    let crashes = crash.repeat(8);
+
+    for (until_first, afterwards) in [
+        (crash.to_owned(), crashes.clone()),
+        (long_run.to_owned(), format!("{crashes}{reboot}{crashes}")),
+        (format!("{crashes}{long_run}"), crashes.clone()),
+        (format!("{crashes}{update}{crash}"), crashes.clone()),
+    ] {
+        let early = world_after(&format!("{start}{until_first}settle"));
+        let findings = diagnose(early.view(), early.service("web"), None).findings;
+        let first = findings[0].failures[0].id;
+        assert_eq!(findings[0].first_failure, None, "{until_first}");
+
+        let late = world_after(&format!("{start}{until_first}{afterwards}settle"));
+        let service = late.service("web");
+        let findings = diagnose(late.view(), service, None).findings;
+        let named = findings.iter().find_map(|it| it.first_failure.as_ref());
+        assert_eq!(named.map(|it| it.id), Some(first), "{findings:?}");
+
+        let ended = late.state.tasks_of(service.id).filter(|it| !it.is_live());
+        assert_eq!(ended.count(), 6, "{until_first}");
+    }
 }

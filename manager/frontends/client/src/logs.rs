@@ -81,13 +81,13 @@ impl Client {
         Ok(Logs(self.read(response)))
     }
 
-    /// Returns what the latest failed task of each finding has printed last, as far as its node
-    /// answers soon.
+    /// Returns what the latest and the first failed task of each finding have printed last, as far
+    /// as their nodes answer soon.
     pub async fn last_lines(&self, services: &[Diagnosis]) -> LastLines {
         let failed: Vec<String> = services
             .iter()
             .flat_map(|service| &service.findings)
-            .filter_map(|finding| finding.failures.first())
+            .flat_map(|finding| finding.quoted_tasks())
             .filter(|task| task.state == TaskState::Failed)
             .map(|task| task.id.to_string())
             .collect();

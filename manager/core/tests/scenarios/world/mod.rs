@@ -110,6 +110,10 @@ pub(super) fn check(scenario: &str, expected: Expect) {
 }
 
 pub(super) fn play(scenario: &str) -> String {
+    world_after(scenario).out
+}
+
+pub(super) fn world_after(scenario: &str) -> World {
     let mut world = World::new(START, WallTime(START.0));
     for line in scenario.lines().map(str::trim).filter(|it| !it.is_empty()) {
         world.step(line);
@@ -119,7 +123,7 @@ pub(super) fn play(scenario: &str) -> String {
             "after `{line}`"
         );
     }
-    world.out
+    world
 }
 
 fn service_spec(name: &str, settings: &[&str]) -> ServiceSpec {

@@ -75,6 +75,7 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         cause,
         nodes,
         failures,
+        first_failure,
         remedies,
     } = finding;
     let tasks = match tasks.len() {
@@ -90,8 +91,10 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
     }
 
     let mut previous = cause;
-    for task in failures {
-        let age = display_age(task.since.age(now)).to_lowercase();
+    for task in failures
+        .iter()
+        .filter(|it| Some(*it) != first_failure.as_ref())
+    {
         let error = if is_repeated(&task.remark, previous) {
             "the same"
         } else {
@@ -99,13 +102,36 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         };
         previous = &task.remark;
 
-        let failure = format!("{age} ago, {} on {}: {error}", task.name(), task.node_name);
+        let failure = format!("{}: {error}", time_and_place(task, now));
         text += &wrapped("  - ", &failure, columns);
-        let lines = logs.get(&task.id).into_iter().flatten();
-        text.extend(lines.map(|it| format!("    | {}\n", one_line(it))));
+        text += &last_lines(task, logs);
+    }
+
+    if let Some(task) = first_failure {
+        let failure = format!(
+            "the first failure, {}: {}",
+            time_and_place(task, now),
+            task.remark
+        );
+        text += &wrapped("  - ", &failure, columns);
+        text += &last_lines(task, logs);
+        text += &format!("    Its whole log: skep logs {}\n", task.id);
     }
 
     text + &remedies.iter().map(remedy_as_text).collect::<String>()
+}
+
+/// Returns when and where a task has failed.
+fn time_and_place(task: &TaskView, now: Stamp) -> String {
+    let age = display_age(task.since.age(now)).to_lowercase();
+    format!("{age} ago, {} on {}", task.name(), task.node_name)
+}
+
+fn last_lines(task: &TaskView, logs: &LastLines) -> String {
+    let lines = logs.get(&task.id).into_iter().flatten();
+    lines
+        .map(|it| format!("    | {}\n", one_line(it)))
+        .collect()
 }
 
 /// Returns the purpose and the command. That stays on one line, so that it can be copied.
@@ -155,6 +181,7 @@ fn finding_as_json(finding: &Finding, logs: &LastLines) -> Value {
         "Cause": finding.cause,
         "Nodes": finding.nodes,
         "Failures": failures.collect::<Vec<_>>(),
+        "FirstFailure": finding.first_failure.as_ref().map(|it| failure_as_json(it, logs)),
         "Remedies": finding.remedies.iter().map(remedy_as_json).collect::<Vec<_>>(),
     })
 }

@@ -64,7 +64,8 @@ async fn ask_why(page: &mut Page<'_>, cards: &[Entry<'_>]) -> Result<Answers, Pa
 
     let findings = diagnoses.iter().flat_map(|it| &it.findings);
     let failed: Vec<_> = findings
-        .filter_map(|it| Some(it.failures.first()?.id))
+        .flat_map(Finding::quoted_tasks)
+        .map(|it| it.id)
         .collect();
     let (read_for, cached) = &mut page.cache.last_lines;
     if *read_for != failed {
@@ -156,8 +157,9 @@ fn finding(finding: &Finding, answers: &Answers) -> Markup {
         count => format!("{count} tasks"),
     };
 
-    let latest = finding.failures.first();
-    let last_lines = latest.and_then(|it| Some((it, answers.last_lines.get(&it.id)?)));
+    let last_lines = finding
+        .quoted_tasks()
+        .filter_map(|it| Some((it, answers.last_lines.get(&it.id)?)));
 
     html! {
         div.finding {
@@ -169,9 +171,10 @@ fn finding(finding: &Finding, answers: &Answers) -> Markup {
                     }
                 }
             }
-            @if let Some((task, lines)) = last_lines {
+            @for (task, lines) in last_lines {
                 div.log {
                     p.muted {
+                        @if finding.first_failure.as_ref() == Some(task) { "The first failure: " }
                         (task.name()) " on " (task.node_name) ", " (ago(task.since, answers.now))
                     }
                     @for line in lines { p { (format!("{line:.500}")) } }
