@@ -1,6 +1,7 @@
 //! Starts all parts of a manager. They run for as long as this node has the manager role.
 
 use crate::cluster::ClusterHandle;
+use crate::features::measurements::{self, KeptMeasurements};
 use crate::features::{
     alerts, backups, domains, floating_addresses, images, reboots, split_brain, stacks,
 };
@@ -34,8 +35,15 @@ impl Manager {
         cluster.spawn_while_leading("split brain", split_brain::run);
         cluster.spawn_while_leading("alerts", alerts::run);
 
+        let kept_measurements = KeptMeasurements::default();
+        let kept = kept_measurements.clone();
+        cluster.spawn_while_leading("measurements", move |cluster, _| {
+            measurements::run(cluster, kept.clone())
+        });
+
         let backend = Backend {
             cluster,
+            kept_measurements,
             image_pulls: images::search::SharedPulls::default(),
         };
 

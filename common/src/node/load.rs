@@ -1,5 +1,6 @@
 //! Resource usage that agents report to the leader, for autoscaling and alerts.
 
+use crate::time::Stamp;
 use std::time::Duration;
 
 /// Certificates, schedules and the times of logs depend on the clocks.
@@ -82,6 +83,13 @@ pub struct NodeLoad {
     pub proxy_failures: u32,
     /// Whether the proxy has just refused a request, because all clients together had too many.
     pub was_proxy_full: bool,
+}
+
+/// The load of a node, with the time at which the leader has received it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Measurement {
+    pub received: Stamp,
+    pub load: NodeLoad,
 }
 
 /// What the agent samples every second, because the task's service is scaled by it.

@@ -12,6 +12,7 @@ pub mod forecast;
 pub mod image_search;
 pub mod image_updates;
 pub mod log_reader;
+pub mod measurements;
 pub mod prefetch;
 pub mod reboots;
 pub mod spare_copies;

@@ -26,6 +26,7 @@ pub(crate) mod images;
 pub mod joining;
 pub mod keys;
 pub(crate) mod logs;
+pub(crate) mod measurements;
 pub mod metrics;
 pub(crate) mod networks;
 pub(crate) mod nodes;

@@ -3,6 +3,7 @@
 
 use crate::cluster::ClusterHandle;
 use crate::features::images::search::SharedPulls;
+use crate::features::measurements::KeptMeasurements;
 
 #[derive(Debug, Clone, Default)]
 pub enum LocalRole {
@@ -28,5 +29,6 @@ pub enum LocalRole {
 #[derive(Debug, Clone)]
 pub struct Backend {
     pub cluster: ClusterHandle,
+    pub(crate) kept_measurements: KeptMeasurements,
     pub(crate) image_pulls: SharedPulls,
 }

@@ -11,6 +11,7 @@ mod forecast;
 mod forms;
 mod images;
 mod logs;
+mod measurements;
 mod node;
 mod overview;
 mod problems;

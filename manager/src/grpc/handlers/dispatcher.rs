@@ -6,6 +6,7 @@ use super::convert::until_error;
 use crate::cluster::ClusterHandle;
 use crate::cluster::leader::LeaderHandle;
 use crate::features::certificates;
+use crate::features::measurements::KeptMeasurements;
 use crate::grpc::access;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Replies, Reply, invalid};
@@ -95,6 +96,7 @@ pub(crate) async fn session(
         cluster: cluster.clone(),
         leader,
         running,
+        measurements: call.backend.kept_measurements.clone(),
     };
     let task = session.run(incoming);
     cluster.scope().spawn("session", OnFailure::Log, task);
@@ -202,6 +204,7 @@ struct Session {
     cluster: ClusterHandle,
     leader: LeaderHandle,
     running: RunningCall,
+    measurements: KeptMeasurements,
 }
 
 impl Session {
@@ -236,6 +239,14 @@ impl Session {
                     return;
                 }
             };
+
+            if let Input::Loads {
+                node: Some(load), ..
+            } = &input
+            {
+                self.measurements
+                    .add_from_agent(&self.cluster, self.node, *load);
+            }
             if self.leader.send(input).await.is_err() {
                 return;
             }

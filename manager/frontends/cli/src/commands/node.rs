@@ -11,7 +11,7 @@ use crate::args::filter::NodeFilter;
 use crate::args::objects::{Inspect, Ls, Names};
 use crate::args::pairs::parse_label;
 use crate::error::CliError;
-use crate::render::{node_json, nodes};
+use crate::render::{measurements, node_json, nodes};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Client, Force, NodeChange};
@@ -186,8 +186,12 @@ async fn inspect(client: &Client, given: &Inspect) -> Result<(), CliError> {
         return out::write(node_json::inspect(&found.value).render(&given.json.format)?);
     }
 
-    let pages = found.value.iter().map(|it| nodes::pretty(it, found.now));
-    out::write(pages.collect::<Vec<_>>().join("\n"))
+    let mut pages = Vec::new();
+    for node in &found.value {
+        let last = client.last_measurements(node.id).await?;
+        pages.push(nodes::pretty(node, found.now) + &measurements::section(&last));
+    }
+    out::write(pages.join("\n"))
 }
 
 async fn update(client: &Client, given: Update) -> Result<(), CliError> {
