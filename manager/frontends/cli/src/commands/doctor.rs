@@ -1,8 +1,10 @@
 //! `skep doctor`: gets the reports from the best source that answers. That is the leader for all
 //! nodes, the daemon for its machine, or else this process. `runtime::doctor` does the rest.
 
+use super::bug_report;
 use crate::error::CliError;
 use crate::render::open_ports::open_ports;
+use clap::Args;
 use client::{Address, Client};
 use common::doctor::{Depth, MachineReport, judge_links};
 use common::node::Role;
@@ -11,12 +13,30 @@ use runtime::net::ConnectError;
 
 const ON_WORKER: &str = "This node is a worker. On a manager, `skep doctor` checks all nodes.";
 
+#[derive(Debug, Args)]
+pub(super) struct Doctor {
+    #[command(flatten)]
+    options: DoctorOptions,
+    /// Write a file for a bug report into this directory; it has no secrets, variables, commands or
+    /// logs
+    #[arg(long, conflicts_with_all = ["fix", "verbose", "format"])]
+    report: bool,
+}
+
 pub(super) async fn run(
     client: &Client,
-    options: &DoctorOptions,
+    given: &Doctor,
     without_daemon: impl AsyncFn() -> MachineReport,
 ) -> Result<(), CliError> {
-    runtime::doctor::run(options, || Box::pin(examine(client, &without_daemon))).await
+    if given.report {
+        let machines = async { Ok(Box::pin(examine(client, &without_daemon)).await?.reports) };
+        return Box::pin(bug_report::write(client, machines)).await;
+    }
+
+    runtime::doctor::run(&given.options, || {
+        Box::pin(examine(client, &without_daemon))
+    })
+    .await
 }
 
 /// Prints the faults of the daemon's machine, if it has any.

@@ -6,6 +6,7 @@ mod address;
 mod alert;
 mod autolock;
 mod backup;
+mod bug_report;
 mod build;
 mod ca;
 mod cluster;
@@ -55,7 +56,6 @@ use common::config::ConfigKind;
 use common::doctor::MachineReport;
 use common::image::registry::Registry;
 use runtime::command_line::{DaemonOptions, PurgeOptions};
-use runtime::doctor::DoctorOptions;
 
 /// Run containers on a cluster of small machines
 #[derive(Debug, Parser)]
@@ -211,8 +211,9 @@ Examples:
 Examples:
   sudo skep doctor
   sudo skep doctor --fix
+  sudo skep doctor --report
   skep doctor --format json")]
-    Doctor(DoctorOptions),
+    Doctor(doctor::Doctor),
     /// Manage configs: files for containers
     #[command(subcommand)]
     Config(configs::ConfigCommand),
