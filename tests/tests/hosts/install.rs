@@ -2,13 +2,28 @@
 //! have a real dpkg, but a script stands in for systemd.
 
 use tests::calls::{under_load, wait_answering};
-use tests::cluster::{WAIT_LIMIT, containers};
-use tests::hosts::{Host, Lab, binary};
+use tests::cluster::{WAIT_LIMIT, containers, reachable_managers};
+use tests::hosts::{Daemon, Host, Lab, binary};
 use tests::images::testbox;
 use tests::terminal::Terminal;
 
 const STACK: &str = "services: {web: {image: 'box:1', command: [http, '80'], ports: ['8080:80'], \
     deploy: {replicas: 3}}}";
+/// It has the shape of WordPress with MariaDB, and the two lines that the README adds.
+const BLOG: &str = "
+x-standby: {failover: auto}
+services:
+  web:
+    x-domain: blog.local:80
+    image: box:1
+    command: [http, '80']
+    volumes: ['uploads:/uploads']
+    depends_on: [db]
+  db:
+    image: box:1
+    command: [write, /data/row, '1']
+    volumes: ['rows:/data']
+volumes: {uploads: {}, rows: {}}";
 
 /// Gives the host its own copy of what dpkg changes, and the script that stands in for systemd.
 pub(super) fn isolate_dpkg(lab: &Lab, host: &Host) {
@@ -165,4 +180,74 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
     lab.wait_for("the node is back", 4 * WAIT_LIMIT, || {
         rasp3().contains("Ready")
     });
+}
+
+/// Returns three hosts. The first one has a new cluster, and can log in to the others.
+fn first_of_three_boards(name: &str) -> Lab {
+    let lab = Lab::with_image(name, 3, &testbox("box:1").archive());
+    let first = lab.host(1);
+    let key = create_ssh_key(first);
+    prepare(&lab, lab.host(2), &key);
+    prepare(&lab, lab.host(3), &key);
+
+    first.start_daemon(Daemon::Full);
+    lab.wait_for("SSH and the daemon", WAIT_LIMIT, || {
+        first
+            .shell("ssh rasp2 true; ssh rasp3 true; skep init")
+            .is_ok()
+    });
+    lab
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn three_commands_lead_to_a_site_that_outlasts_any_board() {
+    let lab = first_of_three_boards("add-three");
+    let first = lab.host(1);
+    let address = first.address_beside(50);
+
+    let added = first
+        .shell(&format!("skep add -y --address {address} rasp2 rasp3"))
+        .ok();
+    assert_eq!(reachable_managers(first), 3, "{added}");
+    assert!(added.contains(&format!("holds {address}")), "{added}");
+    assert!(added.contains("IF THIS FAILS"), "{added}");
+
+    first.write_file("/root/blog/compose.yml", BLOG.as_bytes());
+    first.shell("cd /root/blog; skep stack deploy").ok();
+    lab.wait_for("nothing stays down", 2 * WAIT_LIMIT, || {
+        let status = first.shell("skep status").stdout;
+        status.contains("blog_db is back within") && !status.contains("stays down")
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_second_board_gets_the_set_up_for_two() {
+    let lab = first_of_three_boards("add-two");
+    let first = lab.host(1);
+    let address = first.address_beside(50);
+
+    let terminal = Terminal::open(&lab, first, (300, 80));
+    terminal.enter("HOME=/root skep add rasp2");
+    for (question, answer) in [
+        ("Promote rasp2? [Y/n]", ""),
+        ("(Enter for none):", address.as_str()),
+        ("Continue? [y/N]", "y"),
+    ] {
+        terminal.expect(question);
+        terminal.enter(answer);
+    }
+    lab.wait_for("the forecast", 4 * WAIT_LIMIT, || {
+        terminal.screen().contains("until you run `skep takeover`")
+    });
+    assert!(terminal.screen().contains(&format!("holds {address}")));
+
+    first.shell("skep service create --name db --mount source=rows,target=/data box:1 write /data/row 1").ok();
+    lab.wait_for("the standby", 2 * WAIT_LIMIT, || {
+        first.shell("skep volume ls").stdout.contains(" old)")
+    });
+
+    first.shell("skep add -y rasp3").ok();
+    assert_eq!(reachable_managers(first), 3);
 }

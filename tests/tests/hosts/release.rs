@@ -256,7 +256,9 @@ fn a_cluster_is_installed_and_upgraded_from_a_release_with_a_password_for_sudo()
         assert_password_is_nowhere(host);
     }
     terminal.enter("y");
-    expect_end("rasp2: ready");
+    terminal.wait_for("the end", |it| {
+        it.contains("rasp2: ready") && it.ends_with("client>")
+    });
     assert!(!terminal.screen().contains(PASSWORD));
 
     // The upgrade of the manager closes the tunnel, which must reconnect without a question.

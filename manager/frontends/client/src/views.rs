@@ -2,7 +2,7 @@
 
 use common::image::{NodeImage, display_image};
 use common::network::{Network, Subnet};
-use common::node::{NodeDescription, NodeSpec};
+use common::node::{NodeDescription, NodeKind, NodeSpec};
 use common::service::Service;
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::{NodeId, Stamp};
@@ -115,6 +115,7 @@ pub struct NodeView {
     pub name: String,
     pub address: String,
     pub spec: NodeSpec,
+    pub kind: NodeKind,
     pub description: NodeDescription,
     pub state: State,
     /// Why the node is down.
@@ -214,6 +215,7 @@ impl TryFrom<v1::NodeView> for NodeView {
     fn try_from(view: v1::NodeView) -> Result<NodeView, Malformed> {
         let manager = view.manager_status();
         let node = view.node.ok_or_else(|| missing("node"))?;
+        let kind = node.kind().try_into()?;
         let status = node.status.ok_or_else(|| missing("node.status"))?;
         let stamp = |it: Option<v1::Stamp>| it.map(Stamp::from).unwrap_or_default();
 
@@ -224,6 +226,7 @@ impl TryFrom<v1::NodeView> for NodeView {
             updated: stamp(node.updated),
             name: node.name,
             address: node.address,
+            kind,
             spec: node.spec.ok_or_else(|| missing("node.spec"))?.try_into()?,
             description: node
                 .description

@@ -93,7 +93,7 @@ fn create_cluster(first: &Machine, guide: &mut Guide) {
     assert_contains(&guide.run(first, "install.sh"), "skep init");
     guide.run(first, "usermod");
     assert_contains(&guide.run(first, "skep init"), "192.168.1.11:7373");
-    guide.run(first, "skep add");
+    assert_contains(&guide.run(first, "skep add"), "holds 192.168.1.50");
 
     let list = guide.take("skep node ls");
     wait_for("three managers are ready", || {
@@ -147,8 +147,6 @@ fn add_database(first: &Machine, guide: &mut Guide) {
 
 fn add_domain(lab: &Lab<'_>, guide: &mut Guide) {
     let first = &lab.machines[0];
-    assert_contains(&guide.run(first, "skep address add"), "holds 192.168.1.50");
-
     let compose = first.shell("cat ~pi/compose.yml").ok();
     first.write_file(
         "~pi/compose.yml",

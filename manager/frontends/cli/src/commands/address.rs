@@ -43,14 +43,11 @@ pub(super) enum AddressCommand {
 pub(super) async fn run(client: &Client, command: AddressCommand) -> Result<(), CliError> {
     match command {
         AddressCommand::Add { node_mac, address } => {
-            out::line(&format!("Checking that no device has {address}"))?;
-            client
-                .add_address(FloatingAddress {
-                    address,
-                    uses_node_mac: node_mac,
-                })
-                .await?;
-            wait_for_holder(client, &address.to_string()).await
+            let floating = FloatingAddress {
+                address,
+                uses_node_mac: node_mac,
+            };
+            add(client, floating).await
         }
         AddressCommand::Ls { format } => {
             let listed = client.addresses().await?;
@@ -61,6 +58,15 @@ pub(super) async fn run(client: &Client, command: AddressCommand) -> Result<(), 
             out::line(&address.to_string())
         }
     }
+}
+
+/// Adds the address, and waits until a node holds it.
+pub(super) async fn add(client: &Client, floating: FloatingAddress) -> Result<(), CliError> {
+    let address = floating.address;
+    out::line(&format!("Checking that no device has {address}"))?;
+
+    client.add_address(floating).await?;
+    wait_for_holder(client, &address.to_string()).await
 }
 
 async fn wait_for_holder(client: &Client, address: &str) -> Result<(), CliError> {

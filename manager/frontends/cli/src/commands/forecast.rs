@@ -1,4 +1,4 @@
-//! The forecast in `skep status` and `skep why NODE`.
+//! The forecast in `skep status`, `skep add` and `skep why NODE`.
 
 use crate::args::format::Format;
 use crate::error::CliError;
@@ -21,6 +21,15 @@ pub(super) async fn for_status(client: &Client) -> Option<Forecast> {
 
     out::warning(&format!("there is no forecast: {reason}"));
     None
+}
+
+/// Prints the forecast with its remedies, after a change of the cluster.
+pub(super) async fn print(client: &Client) -> Result<(), CliError> {
+    match client.forecast(None).await {
+        Ok(found) => out::write(forecast::with_remedies(&found, out::columns()))?,
+        Err(error) => out::warning(&format!("there is no forecast: {error}")),
+    }
+    Ok(())
 }
 
 /// Returns the output of `skep why NODE`, and `None` if there is no such node.

@@ -6,6 +6,7 @@ use crate::args::format::Format;
 use common::forecast::{Affected, Caveat, Effect, Forecast, NodeForecast, Outcome};
 use common::time::millis;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const NODE_HEADING: &str = "IF THIS FAILS";
@@ -30,6 +31,19 @@ pub(super) fn table(forecast: &Forecast, columns: Option<usize>) -> String {
 
     if let Some(remark) = forecast.remark() {
         text += &wrapped("", &format!("{remark} See `skep why NODE`."), columns);
+    }
+    text
+}
+
+/// Returns the table, and the commands that would improve it.
+pub(crate) fn with_remedies(forecast: &Forecast, columns: Option<usize>) -> String {
+    let mut text = table(forecast, columns);
+
+    let mut advised = BTreeSet::new();
+    for remedy in forecast.nodes.iter().flat_map(|it| &it.remedies) {
+        if advised.insert(&remedy.command) {
+            text += &remedy_as_text(remedy);
+        }
     }
     text
 }

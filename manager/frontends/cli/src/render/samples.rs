@@ -10,7 +10,9 @@ use common::container::{
 use common::image::platform::Platform;
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol};
 use common::node::resources::Resources;
-use common::node::{Availability, Engine, NodeDescription, NodeSpec, Role, UnsupportedLimit};
+use common::node::{
+    Availability, Engine, NodeDescription, NodeKind, NodeSpec, Role, UnsupportedLimit,
+};
 use common::service::update::{Ratio, UpdateOrder};
 use common::service::{Mode, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec};
 use common::status::{Progress, ServiceStatus, TaskView};
@@ -342,6 +344,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
         updated: at(30),
         name: name.to_owned(),
         address: format!("10.0.0.{id}:7373"),
+        kind: NodeKind::Full,
         spec: NodeSpec {
             role: Role::Worker,
             availability: Availability::Active,

@@ -88,19 +88,24 @@ fn ask_to_continue(warning: &str, flag: &str) -> Result<bool, CliError> {
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
+/// Whether there is a terminal for questions.
+pub(crate) fn can_ask() -> bool {
+    Term::stderr().is_term()
+}
+
 /// Asks a question. `alternative` says in the error what a user without a terminal can do instead.
 pub(crate) fn ask(
     question: &str,
     read_answer: fn(&Term) -> io::Result<String>,
     alternative: &str,
 ) -> Result<String, CliError> {
-    let terminal = Term::stderr();
-    if !terminal.is_term() {
+    if !can_ask() {
         return Err(CliError::Usage(format!(
             "there is no terminal for input: {alternative}"
         )));
     }
 
+    let terminal = Term::stderr();
     let failed = |error| CliError::Failed(format!("cannot read from the terminal: {error}"));
     terminal.write_str(question).map_err(failed)?;
     read_answer(&terminal).map_err(failed)

@@ -2,14 +2,16 @@
 
 use super::health::wait_until_healthy;
 use super::installer::{check, install};
+use super::layout::Attendance;
 use super::machine::Machine;
+use super::offer::{Boards, SetUp};
 use super::package::{
     NoPackage, Package, Program, Source, choose_package, own_program, parse_package,
 };
 use super::release::Release;
 use super::remote::{Echo, Remote};
 use crate::args::choices::{ROLES, choice};
-use crate::commands::doctor;
+use crate::commands::{doctor, forecast};
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
@@ -19,19 +21,24 @@ use common::doctor::MachineReport;
 use common::node::Role;
 use proto::v1::node_status::State;
 use runtime::doctor::{Offer, WITHOUT_SUDO, offer_to_open_firewall};
+use std::net::Ipv4Addr;
 
 #[derive(Debug, Args)]
 pub(crate) struct Add {
-    /// Role of the new nodes: worker or manager
-    #[arg(long, default_value = "worker", value_parser = choice(ROLES))]
-    role: Role,
+    /// Role of the new nodes: worker or manager [default: worker, unless they complete three
+    /// managers in one local network]
+    #[arg(long, value_parser = choice(ROLES))]
+    role: Option<Role>,
+    /// Floating address to add: a free one outside the range of your DHCP server
+    #[arg(long)]
+    address: Option<Ipv4Addr>,
     /// Install skep-agent, a smaller program that can only be a worker
     #[arg(long, conflicts_with = "role")]
     agent: bool,
     /// Package to install instead of a download; repeat it for several architectures
     #[arg(long = "package", value_name = "FILE", value_parser = parse_package)]
     packages: Vec<Package>,
-    /// Do not ask for confirmation
+    /// Ask nothing; existing nodes keep their roles
     #[arg(long, short)]
     yes: bool,
     /// Machine to add; the user must be root, or be allowed to use sudo
@@ -48,21 +55,33 @@ fn parse_destination(text: &str) -> Result<Destination, BadDestination> {
     address.parse().map_err(|_| BadDestination)
 }
 
-struct Step {
+/// What happens on one machine.
+pub(super) struct Step {
     remote: Remote,
     /// The host name of the machine.
-    name: String,
-    source: Source,
+    pub(super) name: String,
+    pub(super) machine: Machine,
+    pub(super) source: Source,
     /// The name that the machine has in the cluster, once it has joined.
-    node_name: Option<String>,
+    pub(super) node_name: Option<String>,
     /// The node that is down, and that the machine continues as.
     replaces: Option<NodeView>,
 }
 
 pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
-    let invitation = client.join_token(given.role).await?;
+    let role = given.role.unwrap_or(Role::Worker);
+    let invitation = client.join_token(role).await?;
+    let nodes = client.nodes(&[]).await?.value;
 
-    let mut steps = plan(client, &given).await?;
+    let mut steps = plan(client, &given, &nodes).await?;
+    let boards = Boards {
+        nodes: &nodes,
+        steps: &steps,
+    };
+    let set_up = choose_set_up(client, &given, boards).await?;
+
+    out::lines(steps.iter().map(|it| describe(it, role)))?;
+    out::lines(set_up.describe(boards))?;
     out::confirm(given.yes)?;
 
     let mut added = Ok(());
@@ -71,6 +90,14 @@ pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
         if added.is_err() {
             break;
         }
+    }
+
+    if added.is_ok() {
+        let joined = Boards {
+            nodes: &nodes,
+            steps: &steps,
+        };
+        added = set_up.apply(client, joined).await;
     }
 
     // `--yes` stands for no questions, and does not cover a change of a firewall.
@@ -87,7 +114,33 @@ pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
             out::warning(&error.to_string());
         }
     }
-    added
+
+    added?;
+    forecast::print(client).await
+}
+
+async fn choose_set_up(
+    client: &Client,
+    given: &Add,
+    boards: Boards<'_>,
+) -> Result<SetUp, CliError> {
+    let mut set_up = SetUp {
+        proposal: None,
+        address: given.address,
+    };
+
+    let is_repair = boards.steps.iter().any(|it| it.replaces.is_some());
+    if given.role.is_some() || given.agent || is_repair {
+        return Ok(set_up);
+    }
+
+    let attendance = if out::can_ask() && !given.yes {
+        Attendance::Interactive
+    } else {
+        Attendance::Unattended
+    };
+    set_up.offer(client, boards, attendance).await?;
+    Ok(set_up)
 }
 
 /// Offers to run on a new node the commands that this node itself has reported.
@@ -117,11 +170,10 @@ async fn open_firewall(
     Ok(())
 }
 
-/// Looks at all machines, and prints what would change on each.
-async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
+/// Looks at all machines, and returns what would change on each.
+async fn plan(client: &Client, given: &Add, nodes: &[NodeView]) -> Result<Vec<Step>, CliError> {
     let mut steps = Vec::new();
     let mut obstacles = Vec::new();
-    let nodes = client.nodes(&[]).await?.value;
 
     for destination in &given.machines {
         out::note(&format!("Checking {}", destination.login()));
@@ -152,37 +204,24 @@ async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
             ));
         }
 
+        let may_have = |role: Role| match given.role {
+            Some(wanted) => role == wanted,
+            None => role == Role::Worker || source.program == Program::Skep,
+        };
+
         // Many boards have the same host name, so a script must not replace one that is only off.
         let mut replaces = None;
         if !given.yes {
             replaces = nodes
                 .iter()
-                .find(|it| it.name == name && it.state == State::Down && it.spec.role == given.role)
+                .find(|it| it.name == name && it.state == State::Down && may_have(it.spec.role))
                 .cloned();
         }
-        let action = match &replaces {
-            Some(node) => format!(
-                "replace the {} {name}, which is down, with its labels and volumes (the machine \
-                 sees the token for managers)",
-                node.spec.role
-            ),
-            None => format!("join as a {}", given.role),
-        };
 
-        let engine = if machine.has("engine") {
-            ""
-        } else {
-            "Docker Engine (apt) and "
-        };
-        out::line(&format!(
-            "{name} ({}, Linux {}): install {engine}{source}, start {}.service, {action}",
-            machine.architecture(),
-            machine.fact("kernel"),
-            source.program
-        ))?;
         steps.push(Step {
             remote,
             name,
+            machine,
             source,
             node_name: None,
             replaces,
@@ -193,15 +232,46 @@ async fn plan(client: &Client, given: &Add) -> Result<Vec<Step>, CliError> {
     Ok(steps)
 }
 
+/// Returns the line of the plan for a machine.
+fn describe(step: &Step, role: Role) -> String {
+    let Step {
+        name,
+        machine,
+        source,
+        ..
+    } = step;
+
+    let action = match &step.replaces {
+        Some(node) => format!(
+            "replace the {} {name}, which is down, with its labels and volumes (the machine sees \
+             the token for managers)",
+            node.spec.role
+        ),
+        None => format!("join as a {role}"),
+    };
+    let engine = if machine.has("engine") {
+        ""
+    } else {
+        "Docker Engine (apt) and "
+    };
+
+    format!(
+        "{name} ({}, Linux {}): install {engine}{source}, start {}.service, {action}",
+        machine.architecture(),
+        machine.fact("kernel"),
+        source.program
+    )
+}
+
 async fn choose_source(
     given: &Add,
     machine: &Machine,
     remote: &mut Remote,
 ) -> Result<Source, NoPackage> {
     let programs: &[Program] = match given.role {
-        Role::Manager => &[Program::Skep],
-        Role::Worker if given.agent => &[Program::Agent],
-        Role::Worker => &[Program::Skep, Program::Agent],
+        Some(Role::Manager) => &[Program::Skep],
+        None if given.agent => &[Program::Agent],
+        Some(Role::Worker) | None => &[Program::Skep, Program::Agent],
     };
     if !given.packages.is_empty() {
         return choose_package(&given.packages, programs, machine);
