@@ -1,6 +1,18 @@
-//! The status of services and tasks, as shown to users. `manager_core::status` determines it.
+//! What front ends show to users: the status of services and tasks here, and that of other objects
+//! in the modules. `manager_core::status` determines it.
 
+pub mod access;
+pub mod alert;
+pub mod backup;
+pub mod config;
+pub mod domains;
+pub mod image;
+pub mod network;
+pub mod node;
 pub mod problem;
+pub mod rebalancing;
+pub mod stack;
+pub mod usage;
 pub mod volume;
 
 use crate::formats::text::quoted;

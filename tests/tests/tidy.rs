@@ -343,7 +343,7 @@ fn only_the_grpc_layer_of_the_manager_has_status_codes() {
     check(violations.into_iter());
 }
 
-/// Without the dependency, a front end can neither make a call by itself nor inspect a status.
+/// Without these dependencies, a front end can neither make a call by itself nor read a message.
 #[test]
 fn front_ends_leave_grpc_to_the_client() {
     let manifests = [
@@ -354,10 +354,12 @@ fn front_ends_leave_grpc_to_the_client() {
     let mut violations = Vec::new();
     for path in manifests {
         let manifest = fs::read_to_string(root().join(path)).expect("the manifest exists");
-        if manifest.contains("tonic") {
-            violations.push(format!(
-                "{path}: add a method to `client` instead of using tonic"
-            ));
+        for name in ["tonic", "prost", "proto"] {
+            if manifest.contains(name) {
+                violations.push(format!(
+                    "{path}: add a typed method to `client` instead of using {name}"
+                ));
+            }
         }
     }
     check(violations.into_iter());

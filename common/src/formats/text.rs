@@ -57,6 +57,12 @@ pub fn without_colors(line: &str) -> String {
     text
 }
 
+/// Joins values as they are displayed, such as names.
+pub fn joined(values: &[impl ToString], separator: &str) -> String {
+    let texts: Vec<String> = values.iter().map(ToString::to_string).collect();
+    texts.join(separator)
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

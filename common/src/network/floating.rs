@@ -49,3 +49,7 @@ impl FloatingAddress {
         [0x02, b'S', a, b, c, d]
     }
 }
+
+pub fn display_mac(mac: [u8; 6]) -> String {
+    mac.map(|it| format!("{it:02x}")).join(":")
+}

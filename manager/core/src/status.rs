@@ -28,14 +28,15 @@ mod volume_views;
 mod volumes;
 mod writers;
 
+pub use backups::{FailureDetail, backup_status};
 pub use diagnosis::diagnose;
-pub use domains::{DomainView, domains};
+pub use domains::{domain_overview, domains};
 pub use drain::drain;
-pub use floating_addresses::{AddressView, addresses};
+pub use floating_addresses::addresses;
 pub use kept_copies::kept_copies;
 pub use node::{NodeView, node};
 pub use problems::{Quorum, cluster, problems};
-pub use rebalancing::{MoveView, current_move, planned_moves};
+pub use rebalancing::{planned_moves, rebalancing, rebalancing_of_all};
 pub use replications::{Protection, protections};
 pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;

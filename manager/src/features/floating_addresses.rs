@@ -3,7 +3,7 @@
 use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
 use crate::cluster::leader::LeaderHandle;
-use common::network::floating::FloatingAddress;
+use common::network::floating::{FloatingAddress, display_mac};
 use common::network::ports;
 use futures_util::future::join_all;
 use manager_core::leader::Input;
@@ -101,10 +101,6 @@ async fn answers(address: Ipv4Addr) -> bool {
         Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
         Err(_) => false,
     }
-}
-
-pub(crate) fn display_mac(mac: [u8; 6]) -> String {
-    mac.map(|it| format!("{it:02x}")).join(":")
 }
 
 /// Returns the MAC address that the kernel knows for the address.

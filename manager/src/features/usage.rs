@@ -52,7 +52,7 @@ async fn read_node(
         Detail::NodesAndTasks => LIMIT_WITH_TASKS,
     };
     let failed = |failure| v1::NodeUsage {
-        failure,
+        failure: Some(failure),
         ..v1::NodeUsage::default()
     };
 

@@ -3,13 +3,13 @@
 use super::Malformed;
 use super::field::{Field, enums, nested, same_messages};
 use crate::v1;
+use common::ConfigId;
 use common::config::{
-    Blob, ConfigContent, ConfigKind, ConfigObject, ConfigRef, ConfigSet, DeliveredConfig, Digest,
-    Extent, NewConfig, SECRETS_KEY_BYTES,
+    Blob, ConfigContent, ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Extent, NewConfig,
+    SECRETS_KEY_BYTES,
 };
 use common::secret::Secret;
-use common::{ConfigId, Name, Stamp, Version};
-use std::collections::BTreeMap;
+use common::status::config::ConfigView;
 use std::fmt;
 
 same_messages! {
@@ -70,53 +70,6 @@ macro_rules! config_messages {
 config_messages! {
     CreateConfigRequest = NewConfig { name = name, labels = labels, stack = stack, digest = digest }
     DeliveredConfig = DeliveredConfig { file = id, name = name }
-}
-
-/// A config or secret for display. It never contains the content of a secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigView {
-    pub id: ConfigId,
-    pub version: Version,
-    pub created: Stamp,
-    pub updated: Stamp,
-    pub kind: ConfigKind,
-    pub name: Name,
-    pub labels: BTreeMap<String, String>,
-    pub stack: Option<Name>,
-    pub digest: Digest,
-    /// The content is only sent for configs, and only on request.
-    pub content: Option<Blob>,
-}
-
-impl ConfigView {
-    pub fn without_content(config: &ConfigObject) -> ConfigView {
-        ConfigView {
-            id: config.id,
-            version: config.version,
-            created: config.created,
-            updated: config.updated,
-            kind: config.kind(),
-            name: config.name.clone(),
-            labels: config.labels.clone(),
-            stack: config.stack.clone(),
-            digest: config.digest,
-            content: None,
-        }
-    }
-
-    /// Includes the content of configs, but never of secrets, not even encrypted.
-    pub fn with_content(config: &ConfigObject) -> ConfigView {
-        let content = match &config.content {
-            ConfigContent::Config(blob) => Some(blob.clone()),
-            ConfigContent::Secret(_) | ConfigContent::Files(_) | ConfigContent::InitialData(_) => {
-                None
-            }
-        };
-        ConfigView {
-            content,
-            ..ConfigView::without_content(config)
-        }
-    }
 }
 
 impl TryFrom<v1::Configs> for ConfigSet {

@@ -1,11 +1,11 @@
 //! Tests of the conversion of configs and secrets.
 
-use super::ConfigView;
 use crate::v1;
 use common::config::{
     ConfigContent, ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Digest, Extent, NewConfig,
 };
 use common::secret::Secret;
+use common::status::config::ConfigView;
 use common::{ConfigId, Stamp, Timestamp, Version, WallTime};
 use prost::Message;
 use std::fmt::Debug;

@@ -38,6 +38,7 @@ use common::backup::{Location, SnapshotId};
 use common::config::{Blob, Digest};
 use common::domains::{AllowedClients, DnsProvider, DomainName, ForwardAuth, RoutePath};
 use common::image::ImageRef;
+use common::image::registry::Registry;
 use common::network::{PublicKey, Subnet};
 use common::secret::Secret;
 use common::service::constraint::Constraint;
@@ -75,7 +76,7 @@ macro_rules! same {
     )*};
 }
 
-same! { bool, i64, u32, u64, String }
+same! { bool, f64, i64, u32, u64, String }
 
 /// Implements `Field` for newtypes around a number: `OURS as PROTOBUF`.
 macro_rules! numbers {
@@ -120,7 +121,7 @@ macro_rules! texts {
     )*};
 }
 
-texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, SnapshotId, Subnet }
+texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, Registry, SnapshotId, Subnet }
 texts! { AllowedClients, DnsProvider, DomainName, ForwardAuth, Ipv4Addr, RoutePath }
 
 impl Field<u64> for Duration {

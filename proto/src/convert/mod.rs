@@ -25,6 +25,7 @@ mod stack;
 mod status;
 mod task;
 mod task_frames;
+mod views;
 mod volume;
 
 #[cfg(test)]
@@ -36,7 +37,7 @@ mod network_round_trip;
 #[cfg(test)]
 mod round_trip;
 
-pub use config::{ConfigView, read_secrets_key};
+pub use config::read_secrets_key;
 pub use node::availability;
 
 use crate::v1;

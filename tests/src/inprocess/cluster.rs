@@ -269,7 +269,9 @@ fn is_healthy(nodes: &Listed<v1::NodeView>) -> bool {
         let is_settled = match view.manager_status() {
             ManagerStatus::None => role == Some(v1::Role::Worker),
             ManagerStatus::Leader | ManagerStatus::Reachable => role == Some(v1::Role::Manager),
-            ManagerStatus::Unreachable | ManagerStatus::Joining => false,
+            ManagerStatus::Unreachable | ManagerStatus::Joining | ManagerStatus::Unspecified => {
+                false
+            }
         };
         status == Some(State::Ready) && view.clock_offset_millis.is_some() && is_settled
     };

@@ -159,7 +159,8 @@ async fn each_kind_of_receiver_gets_its_format() {
                 names: vec![name.to_owned()],
             })
             .await;
-        tested.unwrap().into_inner().receivers.remove(0).failure
+        let receiver = tested.unwrap().into_inner().receivers.remove(0);
+        receiver.failure.unwrap_or_default()
     };
     for (kind, url, parts) in cases {
         let receiver = Receiver::add(&cluster, kind.as_str_name(), kind, url).await;

@@ -3,7 +3,8 @@
 
 use crate::state::State;
 use common::NodeId;
-use common::node::Role;
+use common::node::{Node, Role};
+use common::status::node::ManagerStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A learner becomes a voter if it lacks at most so many log entries: they are being replicated.
@@ -24,6 +25,21 @@ pub struct Voters {
 }
 
 impl Voters {
+    /// Returns a node's part in Raft. `leader` is given, because followers answer this too.
+    pub fn status_of(&self, node: &Node, leader: Option<NodeId>) -> ManagerStatus {
+        if leader == Some(node.id) {
+            ManagerStatus::Leader
+        } else if self.answering.contains(&node.id) {
+            ManagerStatus::Reachable
+        } else if self.voters.contains(&node.id) {
+            ManagerStatus::Unreachable
+        } else if self.learners.contains(&node.id) || node.spec.role == Role::Manager {
+            ManagerStatus::Joining
+        } else {
+            ManagerStatus::None
+        }
+    }
+
     /// Returns whether the other voters have a quorum without this one.
     pub fn has_majority_without(&self, voter: NodeId) -> bool {
         let others = self.voters.iter().filter(|it| **it != voter);

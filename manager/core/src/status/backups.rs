@@ -1,9 +1,60 @@
-//! What needs attention about the backups.
+//! The status of the backups, and what needs attention about them.
 
 use super::{ClusterView, causes};
-use crate::state::backups::BackupPart;
+use crate::requests::{self, RequestError};
+use crate::state::backups::{BackupFailure, BackupPart};
+use crate::state::{State, lookup};
+use common::WallTime;
+use common::backup::Snapshot;
 use common::status::RemedyAction;
+use common::status::backup::{BackupStatus, SnapshotView};
 use common::status::problem::{Problem, ProblemKind, Severity, Subject};
+
+/// How much a user may see of a failure. Its reason can contain the names of files, and the output
+/// of a container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailureDetail {
+    Summary,
+    WithReason,
+}
+
+/// Returns the answer to `skep backup ls`, or a refusal if no repository is set up.
+pub fn backup_status(
+    state: &State,
+    now: WallTime,
+    detail: FailureDetail,
+) -> Result<BackupStatus, RequestError> {
+    let backups = state.backups();
+    let settings = requests::backups::settings(state)?;
+    let zone = &settings.zone;
+
+    let schedule = settings.schedule.as_ref();
+    let next_run = schedule.and_then(|it| it.next(zone, now));
+
+    let failure = |(part, failure): (&BackupPart, &BackupFailure)| match detail {
+        FailureDetail::Summary => failure.summary(part),
+        FailureDetail::WithReason => format!("{}: {}", failure.summary(part), failure.text),
+    };
+    let snapshot = |snapshot: &Snapshot| SnapshotView {
+        id: snapshot.id.clone(),
+        time: snapshot.time,
+        volumes: snapshot.volumes.iter().cloned().collect(),
+        node_name: lookup::node_name(state, snapshot.node),
+        size_bytes: snapshot.size_bytes,
+    };
+
+    Ok(BackupStatus {
+        location: settings.repository.location.clone(),
+        schedule: schedule.map(|it| format!("{it} ({})", zone.name)),
+        next_run: next_run.map(|it| zone.display(it, now)),
+        retention: settings.retention.to_string(),
+        runs_ended: backups.run - u64::from(!backups.pending.is_empty()),
+        activity: backups.current_part().map(BackupPart::activity),
+        failures: backups.failures.iter().map(failure).collect(),
+        not_saved: state.not_saved_volumes().into_iter().collect(),
+        snapshots: backups.snapshots.iter().map(snapshot).collect(),
+    })
+}
 
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let backups = view.state.backups();

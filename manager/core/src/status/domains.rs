@@ -6,6 +6,7 @@ use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::State;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::obstacles;
+use common::WallTime;
 use common::domains::traffic::REPORT_EVERY;
 use common::domains::{Auth, DomainName, Route, TlsMode};
 use common::formats::text::quoted;
@@ -14,9 +15,9 @@ use common::network::Protocol;
 use common::node::Node;
 use common::node::load::PROXY_FAILURES_PERIOD;
 use common::service::Service;
+use common::status::domains::{CertificateView, DomainOverview, DomainView};
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::task::TaskState;
-use common::{Name, WallTime};
 use std::time::Duration;
 
 /// Users renew their own certificates by hand, which takes time.
@@ -31,16 +32,21 @@ const ERRORS_SHOWN_FOR: Duration = Duration::from_secs(240);
 const RENEWED_WITHIN: Duration = Duration::from_secs(3_600);
 const LIST_COMMAND: &str = "skep domain ls";
 
-/// A route, or a name that redirects to one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DomainView {
-    pub url: String,
-    /// `None` stands for the dashboard.
-    pub service: Option<Name>,
-    pub target: String,
-    /// Who has issued the certificate, and when it expires.
-    pub certificate: Option<(String, WallTime)>,
-    pub problem: Option<String>,
+pub fn domain_overview(view: ClusterView<'_>) -> DomainOverview {
+    let stored = view.state.domains();
+    let local_ca = stored.local_ca.as_ref();
+    let traffic = view.state.routes().map(|(service, _)| {
+        let recent = view.reported.recent_traffic(service.id, view.now.at);
+        (service.spec.name.clone(), recent)
+    });
+
+    DomainOverview {
+        domains: domains(view),
+        proxy: stored.proxy.clone(),
+        acme: stored.acme.clone(),
+        local_ca_pem: local_ca.map(|it| it.certificate_pem.clone()),
+        traffic: traffic.collect(),
+    }
 }
 
 pub fn domains(view: ClusterView<'_>) -> Vec<DomainView> {
@@ -67,11 +73,18 @@ fn of_dashboard(view: ClusterView<'_>) -> Option<DomainView> {
         url: format!("https://{name}"),
         service: None,
         target: "the dashboard".to_owned(),
-        certificate: certificate.map(|it| (it.issuer.to_string(), it.expires)),
+        certificate: certificate.map(certificate_view),
         problem: of_proxy_ports(view)
             .or_else(|| of_certificate(view, name))
             .or_else(|| of_proxies(view)),
     })
+}
+
+fn certificate_view(certificate: &Certificate) -> CertificateView {
+    CertificateView {
+        issuer: certificate.issuer.to_string(),
+        expires: certificate.expires,
+    }
 }
 
 fn of_proxy_ports(view: ClusterView<'_>) -> Option<String> {
@@ -294,7 +307,7 @@ fn of_name(
         url,
         service: Some(service.spec.name.clone()),
         target,
-        certificate: certificate.map(|it| (it.issuer.to_string(), it.expires)),
+        certificate: certificate.map(certificate_view),
         problem,
     }
 }

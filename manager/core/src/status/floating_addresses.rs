@@ -4,17 +4,10 @@ use super::ClusterView;
 use crate::state::State;
 use common::Name;
 use common::network::floating::FloatingAddress;
+use common::status::network::AddressView;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AddressView {
-    pub floating: FloatingAddress,
-    pub holders: Vec<Name>,
-    pub candidates: Vec<Name>,
-    pub problem: Option<&'static str>,
-}
 
 /// `undelivered` are the addresses that have not answered a probe.
 pub fn addresses(state: &State, undelivered: &BTreeSet<Ipv4Addr>) -> Vec<AddressView> {
@@ -72,6 +65,6 @@ fn view(state: &State, floating: FloatingAddress, undelivered: &BTreeSet<Ipv4Add
             .iter()
             .filter_map(|it| Some(state.node(*it)?.name.clone()))
             .collect(),
-        problem,
+        problem: problem.map(str::to_owned),
     }
 }

@@ -4,20 +4,71 @@ use super::ClusterView;
 use crate::planner::rebalance::{self, Obstacle};
 use crate::planner::scheduler::spread::Move;
 use crate::state::{State, lookup};
-use common::service::Service;
 use common::service::rebalancing::TaskMove;
+use common::service::{Mode, Service};
 use common::status::RemedyAction;
 use common::status::problem::{Problem, ProblemKind, Subject};
+use common::status::rebalancing::{MoveView, Rebalancing};
 use common::task::Task;
 use common::{ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The move of a task, with the names of its slot and of both nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MoveView {
-    pub task: String,
-    pub from: String,
-    pub to: String,
+/// Like [`rebalancing`], if the user has named no service. It lists why a service stays only if
+/// that has replicas to spread.
+pub fn rebalancing_of_all(view: ClusterView<'_>, services: Vec<&Service>) -> Vec<Rebalancing> {
+    let has_replicas = |it: &Service| matches!(it.spec.mode, Mode::Replicated { replicas: 2.. });
+    let (turned_off, others): (Vec<&Service>, Vec<&Service>) =
+        services.into_iter().partition(|it| it.spec.no_rebalance);
+
+    let mut listed = Vec::new();
+    for (service, rebalancing) in others.iter().zip(rebalancing(view, &others)) {
+        if has_replicas(service) || rebalancing.obstacle.is_none() {
+            listed.push(rebalancing);
+        }
+    }
+
+    for service in turned_off.into_iter().filter(|it| has_replicas(it)) {
+        let name = service.spec.name.clone();
+        let obstacle = format!("it has turned that off (`skep rebalance {name}` does it anyway)");
+        listed.push(Rebalancing {
+            service: name,
+            moves: Vec::new(),
+            obstacle: Some(obstacle),
+            is_requested: false,
+            current: None,
+            failure: None,
+        });
+    }
+    listed
+}
+
+/// Returns the planned moves of each service, and their progress.
+pub fn rebalancing(view: ClusterView<'_>, services: &[&Service]) -> Vec<Rebalancing> {
+    let planned = planned_moves(view, services);
+
+    let of_service = |service: &&Service| {
+        let rebalancing = &service.rebalancing;
+        let failure = rebalancing.failed_move.as_ref().map(|it| it.reason.clone());
+        let mut listed = Rebalancing {
+            service: service.spec.name.clone(),
+            moves: Vec::new(),
+            obstacle: None,
+            is_requested: rebalancing.is_requested,
+            current: current_move(view.state, service),
+            failure,
+        };
+        if rebalancing.task_move.is_some() {
+            return listed;
+        }
+
+        match planned.get(&service.id) {
+            Some(Ok(moves)) => listed.moves.clone_from(moves),
+            Some(Err(obstacle)) => listed.obstacle = Some(obstacle.to_string()),
+            None => {}
+        }
+        listed
+    };
+    services.iter().map(of_service).collect()
 }
 
 /// Returns the moves that a request to rebalance these services would cause.
@@ -50,7 +101,7 @@ pub fn planned_moves(
     })
 }
 
-pub fn current_move(state: &State, service: &Service) -> Option<MoveView> {
+fn current_move(state: &State, service: &Service) -> Option<MoveView> {
     let TaskMove { old, new } = service.rebalancing.task_move?;
     let node_of = |id: TaskId| Some(lookup::node_name(state, state.task(id)?.placement.node()?));
 

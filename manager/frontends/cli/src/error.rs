@@ -1,7 +1,6 @@
 //! Errors of commands, and their exit codes.
 
 use client::ErrorKind;
-use proto::convert::Malformed;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -36,12 +35,6 @@ pub(crate) enum CliError {
     OutputClosed,
     #[error("{0:#}")]
     Daemon(anyhow::Error),
-}
-
-impl From<Malformed> for CliError {
-    fn from(error: Malformed) -> CliError {
-        CliError::Client(error.into())
-    }
 }
 
 impl CliError {

@@ -2,14 +2,16 @@
 
 use crate::connection::Client;
 use crate::error::Error;
+use crate::views::convert_all;
 use common::network::floating::FloatingAddress;
+use common::status::network::AddressView;
 use proto::v1;
 use std::net::Ipv4Addr;
 
 impl Client {
-    pub async fn addresses(&self) -> Result<Vec<v1::AddressView>, Error> {
+    pub async fn addresses(&self) -> Result<Vec<AddressView>, Error> {
         let response = self.control().await?.list_addresses(v1::Empty {}).await?;
-        Ok(self.read(response).addresses)
+        Ok(convert_all(self.read(response).addresses)?)
     }
 
     pub async fn add_address(&self, floating: FloatingAddress) -> Result<(), Error> {

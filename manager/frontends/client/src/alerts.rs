@@ -2,13 +2,15 @@
 
 use crate::connection::Client;
 use crate::error::Error;
+use crate::views::convert_all;
 use common::cluster::alert::ReceiverKind;
+use common::status::alert::ReceiverView;
 use proto::v1;
 
 impl Client {
-    pub async fn receivers(&self) -> Result<Vec<v1::ReceiverView>, Error> {
+    pub async fn receivers(&self) -> Result<Vec<ReceiverView>, Error> {
         let response = self.control().await?.list_receivers(v1::Empty {}).await?;
-        Ok(self.read(response).receivers)
+        Ok(convert_all(self.read(response).receivers)?)
     }
 
     /// The URL may contain a password or a token, so the managers never return more than its host.
@@ -40,12 +42,12 @@ impl Client {
     }
 
     /// Sends a test message, and returns each receiver with its result. No names mean all of them.
-    pub async fn test_receivers(&self, names: &[String]) -> Result<Vec<v1::ReceiverView>, Error> {
+    pub async fn test_receivers(&self, names: &[String]) -> Result<Vec<ReceiverView>, Error> {
         let request = v1::ReceiverNames {
             names: names.to_vec(),
         };
         let response = self.control().await?.test_receivers(request).await?;
 
-        Ok(self.read(response).receivers)
+        Ok(convert_all(self.read(response).receivers)?)
     }
 }

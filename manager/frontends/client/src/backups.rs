@@ -3,6 +3,7 @@
 use crate::connection::{Client, Risks};
 use crate::error::Error;
 use common::backup::{BackupSettingsUpdate, SnapshotId};
+use common::status::backup::BackupStatus;
 use common::{Name, WallTime};
 use proto::v1;
 
@@ -39,11 +40,11 @@ impl Client {
         Ok(self.read(response).run)
     }
 
-    pub async fn backup_status(&self) -> Result<v1::BackupStatus, Error> {
+    pub async fn backup_status(&self) -> Result<BackupStatus, Error> {
         let mut control = self.control().await?;
         let response = control.get_backup_status(v1::Empty {}).await?;
 
-        Ok(self.read(response))
+        Ok(self.read(response).try_into()?)
     }
 
     /// Returns the IDs of the recorded snapshots that the repository does not have.

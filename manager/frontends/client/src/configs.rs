@@ -4,8 +4,9 @@
 use crate::connection::{Answer, Client};
 use crate::error::Error;
 use common::config::{ConfigKind, NewConfig};
+use common::status::config::ConfigView;
 use common::{ConfigId, Name};
-use proto::convert::{ConfigView, read_secrets_key};
+use proto::convert::read_secrets_key;
 use proto::v1;
 use runtime::sealing::SecretsKey;
 use std::collections::BTreeMap;

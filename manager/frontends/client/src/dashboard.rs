@@ -14,13 +14,24 @@ pub struct DashboardOptions {
     pub domain: Option<DomainName>,
 }
 
+/// Where the dashboard is, and how to log in once.
+#[expect(missing_debug_implementations, reason = "the path is a secret")]
+pub struct DashboardInvitation {
+    /// The beginnings of URLs, such as `https://skep.local`. The most stable one comes first.
+    pub origins: Vec<String>,
+    /// The rest of the URL, after any of the origins.
+    pub login_path: String,
+    /// The SHA-256 digest of the self-signed certificate. It is empty without TLS.
+    pub fingerprint: String,
+}
+
 impl Client {
     /// Starts the dashboard on all managers if necessary, and creates an invitation.
     pub async fn open_dashboard(
         &self,
         access: Access,
         options: &DashboardOptions,
-    ) -> Result<v1::OpenDashboardResponse, Error> {
+    ) -> Result<DashboardInvitation, Error> {
         let request = v1::OpenDashboardRequest {
             is_read_only: access == Access::ReadOnly,
             listen: options.listen.map(|it| it.to_string()),
@@ -28,7 +39,12 @@ impl Client {
         };
         let response = self.control().await?.open_dashboard(request).await?;
 
-        Ok(self.read(response))
+        let opened = self.read(response);
+        Ok(DashboardInvitation {
+            origins: opened.origins,
+            login_path: opened.login_path,
+            fingerprint: opened.fingerprint,
+        })
     }
 
     /// Uses up an invitation, and returns the token of a session.

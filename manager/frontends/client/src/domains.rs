@@ -2,8 +2,10 @@
 
 use crate::connection::Client;
 use crate::error::Error;
+use common::Name;
 use common::domains::traffic::{LoggedRequest, Traffic};
 use common::domains::{DomainName, DomainSettingsUpdate};
+use common::status::domains::DomainOverview;
 use proto::v1;
 use std::collections::BTreeMap;
 
@@ -27,10 +29,8 @@ pub struct ServedRequest {
 
 impl Client {
     /// Returns the traffic of the last minute, by the name of each service with a domain.
-    pub async fn traffic(&self) -> Result<BTreeMap<String, Traffic>, Error> {
-        let all = self.domains().await?.traffic.into_iter();
-        all.map(|(service, it)| Ok((service, it.try_into()?)))
-            .collect()
+    pub async fn traffic(&self) -> Result<BTreeMap<Name, Traffic>, Error> {
+        Ok(self.domains().await?.traffic)
     }
 
     pub async fn request_log(&self) -> Result<RequestLog, Error> {
@@ -67,9 +67,9 @@ impl Client {
         Ok(merged)
     }
 
-    pub async fn domains(&self) -> Result<v1::ListDomainsResponse, Error> {
+    pub async fn domains(&self) -> Result<DomainOverview, Error> {
         let response = self.control().await?.list_domains(v1::Empty {}).await?;
-        Ok(self.read(response))
+        Ok(self.read(response).try_into()?)
     }
 
     pub async fn configure_domains(&self, update: &DomainSettingsUpdate) -> Result<(), Error> {

@@ -4,7 +4,8 @@ pub(crate) mod push;
 
 use crate::connection::{Answer, Client, Force};
 use crate::error::Error;
-use crate::views::ImageView;
+use crate::views::{ImageView, convert_all};
+use common::status::image::{NewerImage, RemovedImages};
 use proto::v1;
 
 /// Which of the unused images are pruned.
@@ -29,13 +30,13 @@ impl Client {
     }
 
     /// Asks the registries for newer versions of the services' images.
-    pub async fn newer_images(&self) -> Result<Vec<v1::NewerImage>, Error> {
+    pub async fn newer_images(&self) -> Result<Vec<NewerImage>, Error> {
         let response = self
             .control()
             .await?
             .list_newer_images(v1::Empty {})
             .await?;
-        Ok(self.read(response).images)
+        Ok(convert_all(self.read(response).images)?)
     }
 
     /// Removes images from all nodes, and returns what each node has done or failed to do. Without
@@ -44,23 +45,23 @@ impl Client {
         &self,
         names: &[String],
         force: Force,
-    ) -> Result<Vec<v1::RemovedImages>, Error> {
+    ) -> Result<Vec<RemovedImages>, Error> {
         let request = v1::RemoveImagesRequest {
             images: names.to_vec(),
             force: force == Force::Yes,
         };
         let response = self.control().await?.remove_images(request).await?;
 
-        Ok(self.read(response).nodes)
+        Ok(convert_all(self.read(response).nodes)?)
     }
 
     /// Removes unused images from all nodes, and returns what each node has done or failed to do.
-    pub async fn prune_images(&self, which: PrunedImages) -> Result<Vec<v1::RemovedImages>, Error> {
+    pub async fn prune_images(&self, which: PrunedImages) -> Result<Vec<RemovedImages>, Error> {
         let request = v1::PruneImagesRequest {
             all: which == PrunedImages::All,
         };
         let response = self.control().await?.prune_images(request).await?;
 
-        Ok(self.read(response).nodes)
+        Ok(convert_all(self.read(response).nodes)?)
     }
 }

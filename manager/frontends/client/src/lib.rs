@@ -30,9 +30,8 @@
 //! }
 //! ```
 //!
-//! Each call is a method of the client, so callers need no gRPC. Arguments are types of `common` or
-//! of this crate. So are results, except for plain records of the managers, such as the rows of
-//! some lists, which remain messages of `proto::v1`.
+//! Each call is a method of the client, so callers need no gRPC. Arguments and results are types of
+//! `common` or of this crate.
 
 pub mod access;
 mod addresses;
@@ -75,7 +74,7 @@ pub use connection::operator::OperatorFile;
 pub use connection::passwords::{AskPassword, PasswordQuestion};
 pub use connection::ssh;
 pub use connection::{Answer, Calls, Client, Force, Risks};
-pub use dashboard::DashboardOptions;
+pub use dashboard::{DashboardInvitation, DashboardOptions};
 pub use domains::{RequestLog, ServedRequest};
 pub use error::{Error, ErrorKind};
 pub use event::Event;

@@ -4,20 +4,21 @@ mod docker_config;
 
 pub use docker_config::docker_login;
 
-use crate::connection::Client;
 use crate::connection::address::Address;
+use crate::connection::{Answer, Client};
 use crate::error::Error;
 use crate::event::Event;
 use common::image::ImageRef;
 use common::image::registry::{Registry, RegistryCredentials};
+use common::status::access::LoginView;
 use proto::v1;
 use std::collections::BTreeSet;
 
 impl Client {
     /// Lists the logins of the cluster, without their passwords.
-    pub async fn logins(&self) -> Result<v1::ListLoginsResponse, Error> {
+    pub async fn logins(&self) -> Result<Answer<Vec<LoginView>>, Error> {
         let response = self.control().await?.list_logins(v1::Empty {}).await?;
-        Ok(self.read(response))
+        self.read_list(response, |it| (it.logins, it.now))
     }
 
     /// Lets the daemon ask the registry whether the credentials are valid.
@@ -103,8 +104,8 @@ impl Client {
         registry: Registry,
         new: &RegistryCredentials,
     ) -> Result<(), Error> {
-        let logins = self.silent().logins().await?.logins;
-        let old = logins.iter().find(|it| it.registry == registry.to_string());
+        let logins = self.silent().logins().await?.value;
+        let old = logins.iter().find(|it| it.registry == registry);
 
         let objection = match old {
             None => None,

@@ -6,6 +6,7 @@
 use crate::connection::{Client, Force};
 use crate::error::Error;
 use common::node::{Availability, Role};
+use common::status::node::OfflineStatus;
 use common::{Name, NodeId};
 use proto::v1;
 use std::fmt;
@@ -57,7 +58,7 @@ pub struct DaemonStatus {
     /// This is empty outside a cluster.
     pub node_name: String,
     /// It is `Some` while the node has no leader, and keeps its tasks running by itself.
-    pub offline: Option<v1::OfflineStatus>,
+    pub offline: Option<OfflineStatus>,
 }
 
 /// What stays on a machine that has left its cluster.
@@ -157,7 +158,7 @@ impl Client {
             program_version: answer.program_version,
             is_locked: answer.locked,
             node_name: answer.name,
-            offline: answer.offline,
+            offline: answer.offline.map(TryInto::try_into).transpose()?,
         })
     }
 }

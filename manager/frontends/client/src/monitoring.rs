@@ -10,6 +10,7 @@ use common::doctor::{Depth, MachineReport};
 use common::node::load::{HistoryPeriod, Load, Measurement};
 use common::status::Diagnosis;
 use common::status::problem::ClusterStatus;
+use common::status::usage::NodeUsage;
 use proto::v1::{self, read_load_history_request::Of};
 use tokio::time::Instant;
 
@@ -106,13 +107,13 @@ impl Client {
     }
 
     /// Measures what the nodes use at the moment.
-    pub async fn usage(&self, measure: Measure) -> Result<Vec<v1::NodeUsage>, Error> {
+    pub async fn usage(&self, measure: Measure) -> Result<Vec<NodeUsage>, Error> {
         let request = v1::ReadUsageRequest {
             with_tasks: measure == Measure::Everything,
         };
         let response = self.control().await?.read_usage(request).await?;
 
-        Ok(response.into_inner().nodes)
+        Ok(convert_all(response.into_inner().nodes)?)
     }
 
     /// Returns what a node has measured before the managers last lost contact with it, the newest

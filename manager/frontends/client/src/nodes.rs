@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::views::NodeView;
 use crate::watch::Watched;
 use common::node::{Availability, Role};
+use common::status::node::RebootStatus;
 use common::time::millis;
 use proto::v1;
 use std::collections::BTreeMap;
@@ -39,13 +40,13 @@ impl Client {
         Ok(())
     }
 
-    pub async fn reboot_status(&self) -> Result<v1::RebootStatus, Error> {
+    pub async fn reboot_status(&self) -> Result<RebootStatus, Error> {
         let response = self
             .control()
             .await?
             .get_reboot_status(v1::Empty {})
             .await?;
-        Ok(self.read(response))
+        Ok(self.read(response).try_into()?)
     }
 
     /// Lists nodes. No names mean all nodes.

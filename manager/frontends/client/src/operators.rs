@@ -3,7 +3,9 @@
 use crate::connection::Client;
 use crate::connection::operator::OperatorFile;
 use crate::error::Error;
+use crate::views::convert_all;
 use common::Name;
+use common::status::access::OperatorView;
 use proto::v1;
 
 /// What an operator, or a login to the dashboard, may do.
@@ -14,9 +16,9 @@ pub enum Access {
 }
 
 impl Client {
-    pub async fn operators(&self) -> Result<Vec<v1::OperatorView>, Error> {
+    pub async fn operators(&self) -> Result<Vec<OperatorView>, Error> {
         let response = self.control().await?.list_operators(v1::Empty {}).await?;
-        Ok(self.read(response).operators)
+        Ok(convert_all(self.read(response).operators)?)
     }
 
     /// Returns the credentials of a new operator. The client creates their private key, so it

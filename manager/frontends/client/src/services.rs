@@ -2,12 +2,13 @@
 
 use crate::connection::{Answer, Client, Risks};
 use crate::error::Error;
-use crate::views::ServiceView;
+use crate::views::{ServiceView, convert_all};
 use crate::watch::Watched;
 use common::ServiceId;
 use common::image::ResolveImage;
 use common::service::{Service, ServiceSpec};
 use common::status::TaskView;
+use common::status::rebalancing::Rebalancing;
 use proto::v1;
 use std::sync::Arc;
 
@@ -196,13 +197,13 @@ impl Client {
 
     /// Returns which tasks of services a rebalancing would move, or is moving. No names mean all
     /// services with several replicas.
-    pub async fn rebalancing(&self, services: &[String]) -> Result<Vec<v1::Rebalancing>, Error> {
+    pub async fn rebalancing(&self, services: &[String]) -> Result<Vec<Rebalancing>, Error> {
         let request = v1::ListRebalancingRequest {
             services: services.to_vec(),
         };
         let response = self.control().await?.list_rebalancing(request).await?;
 
-        Ok(self.read(response).services)
+        Ok(convert_all(self.read(response).services)?)
     }
 
     /// Runs a scheduled job now, and returns the number of the run.

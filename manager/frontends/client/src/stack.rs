@@ -22,17 +22,18 @@ pub use deployment::Deployment;
 pub use pasted::PastedFile;
 pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 
-use crate::connection::{Client, Risks};
+use crate::connection::{Answer, Client, Risks};
 use crate::error::Error;
-use crate::views::{NodeView, ServiceView};
+use crate::views::{NodeView, ServiceView, convert_all};
 use crate::watch::Watched;
 use common::Name;
+use common::status::stack::{StackFile, StackVersionView, StackView};
 use proto::v1;
 
 impl Client {
-    pub async fn stacks(&self) -> Result<Vec<v1::StackView>, Error> {
+    pub async fn stacks(&self) -> Result<Vec<StackView>, Error> {
         let response = self.control().await?.list_stacks(v1::Empty {}).await?;
-        Ok(self.read(response).stacks)
+        Ok(convert_all(self.read(response).stacks)?)
     }
 
     /// Returns the services of a stack, sorted by name. Without services, the stack does not exist.
@@ -82,21 +83,21 @@ impl Client {
     pub async fn stack_versions(
         &self,
         stack: &Name,
-    ) -> Result<v1::ListStackVersionsResponse, Error> {
+    ) -> Result<Answer<Vec<StackVersionView>>, Error> {
         let request = v1::ListStackVersionsRequest {
             stack: stack.to_string(),
         };
         let response = self.control().await?.list_stack_versions(request).await?;
 
-        Ok(self.read(response))
+        self.read_list(response, |it| (it.versions, it.now))
     }
 
     /// Returns the Compose file of the stack's current version.
-    pub async fn stack_file(&self, stack: &Name) -> Result<v1::StackFile, Error> {
+    pub async fn stack_file(&self, stack: &Name) -> Result<StackFile, Error> {
         let request = deployment::request(stack);
         let response = self.control().await?.read_stack_file(request).await?;
 
-        Ok(self.read(response))
+        Ok(self.read(response).try_into()?)
     }
 
     /// Restores a version of a stack. `None` means the previous version.

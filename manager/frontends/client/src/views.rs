@@ -2,14 +2,15 @@
 
 use common::image::{NodeImage, display_image};
 use common::network::{Network, Subnet};
+use common::node::load::NodeLoad;
 use common::node::{NodeDescription, NodeKind, NodeSpec};
 use common::service::Service;
+use common::status::network::AttachedTask;
+use common::status::node::{Liveness, ManagerStatus};
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::{NodeId, Stamp};
 use proto::convert::Malformed;
 use proto::v1;
-use proto::v1::node_status::State;
-use proto::v1::node_view::ManagerStatus;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -59,7 +60,7 @@ pub struct NetworkView {
     pub services: Vec<String>,
     /// The subnet and its gateway. `None` before the managers have allocated it.
     pub allocated: Option<(Subnet, IpAddr)>,
-    pub attached_tasks: Vec<v1::network_view::AttachedTask>,
+    pub attached_tasks: Vec<AttachedTask>,
 }
 
 /// One version of an image on all nodes.
@@ -117,7 +118,7 @@ pub struct NodeView {
     pub spec: NodeSpec,
     pub kind: NodeKind,
     pub description: NodeDescription,
-    pub state: State,
+    pub state: Liveness,
     /// Why the node is down.
     pub reason: String,
     pub since: Stamp,
@@ -129,7 +130,7 @@ pub struct NodeView {
     /// Conflicts on the node with the cluster's networks and ports.
     pub obstacles: Vec<String>,
     /// `None` means that the node is down, or has not reported its load yet.
-    pub load: Option<v1::NodeLoad>,
+    pub load: Option<NodeLoad>,
     /// What is slow, if the node is up but overloaded.
     pub overload: Option<String>,
 }
@@ -184,7 +185,7 @@ impl TryFrom<v1::NetworkView> for NetworkView {
             network,
             services: view.services,
             allocated,
-            attached_tasks: view.attached_tasks,
+            attached_tasks: convert_all(view.attached_tasks)?,
         })
     }
 }
@@ -213,7 +214,7 @@ impl TryFrom<v1::NodeView> for NodeView {
     type Error = Malformed;
 
     fn try_from(view: v1::NodeView) -> Result<NodeView, Malformed> {
-        let manager = view.manager_status();
+        let manager = view.manager_status().try_into()?;
         let node = view.node.ok_or_else(|| missing("node"))?;
         let kind = node.kind().try_into()?;
         let status = node.status.ok_or_else(|| missing("node.status"))?;
@@ -232,7 +233,7 @@ impl TryFrom<v1::NodeView> for NodeView {
                 .description
                 .ok_or_else(|| missing("node.description"))?
                 .try_into()?,
-            state: status.state(),
+            state: status.state().try_into()?,
             reason: status.reason,
             since: stamp(status.since),
             manager,
@@ -241,7 +242,7 @@ impl TryFrom<v1::NodeView> for NodeView {
             clock_offset_millis: view.clock_offset_millis,
             images: view.images,
             obstacles: view.obstacles,
-            load: view.load,
+            load: view.load.map(TryInto::try_into).transpose()?,
             overload: view.overload,
         })
     }

@@ -220,9 +220,9 @@ async fn prune_images(client: &Client) -> Result<Next, PageError> {
 async fn test_receivers(client: &Client, names: &[String]) -> Result<Next, PageError> {
     let tested = client.test_receivers(names).await?;
 
-    let lines = tested.iter().map(|it| match it.failure.as_str() {
-        "" => format!("{} has accepted the message.", it.host),
-        failure => format!("{} has not got the message: {failure}", it.host),
+    let lines = tested.iter().map(|it| match &it.failure {
+        None => format!("{} has accepted the message.", it.host),
+        Some(failure) => format!("{} has not got the message: {failure}", it.host),
     });
     Ok(Next::Report {
         title: "Test",

@@ -7,9 +7,9 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use client::configs::ConfigHeader;
 use client::{Client, docker_json};
 use common::config::ConfigKind;
+use common::status::config::ConfigView;
 use docker_socket::Call;
 use http::StatusCode;
-use proto::convert::ConfigView;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 

@@ -6,6 +6,7 @@ use crate::cluster::{ClusterError, ClusterHandle};
 use common::Name;
 use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
 use common::secret::Secret;
+use common::status::alert::ReceiverView;
 use futures_util::future::join_all;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::change::Change;
@@ -20,29 +21,6 @@ pub(crate) enum ReceiverError {
     NotFound { name: String },
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-}
-
-/// A receiver as users may see it, which is without its URL.
-#[derive(Debug)]
-pub(crate) struct ReceiverStatus {
-    pub(crate) name: Name,
-    pub(crate) kind: ReceiverKind,
-    pub(crate) host: String,
-    /// The number of notifications that wait for this receiver.
-    pub(crate) pending: usize,
-    pub(crate) failure: Option<String>,
-}
-
-impl ReceiverStatus {
-    fn of(name: &Name, receiver: &Receiver) -> ReceiverStatus {
-        ReceiverStatus {
-            name: name.clone(),
-            kind: receiver.kind,
-            host: receiver.host.clone(),
-            pending: 0,
-            failure: None,
-        }
-    }
 }
 
 pub(crate) async fn add(
@@ -68,12 +46,13 @@ pub(crate) async fn remove(cluster: &ClusterHandle, names: Vec<Name>) -> Result<
         .await
 }
 
-pub(crate) fn list(view: ClusterView<'_>) -> Vec<ReceiverStatus> {
+pub(crate) fn list(view: ClusterView<'_>) -> Vec<ReceiverView> {
     let state = view.state;
     let mut listed = Vec::new();
     for (name, receiver) in &state.alerts().receivers {
-        let mut status = ReceiverStatus::of(name, receiver);
-        status.pending = state.alerts().pending(name).count();
+        let mut status = ReceiverView::of(name, receiver);
+        let pending = state.alerts().pending(name).count();
+        status.pending = u32::try_from(pending).unwrap_or(u32::MAX);
 
         let failure = view.reported.delivery_failure(state, name);
         status.failure = failure.map(|it| it.text.clone());
@@ -86,7 +65,7 @@ pub(crate) fn list(view: ClusterView<'_>) -> Vec<ReceiverStatus> {
 pub(crate) async fn test(
     cluster: &ClusterHandle,
     names: &[String],
-) -> Result<Vec<ReceiverStatus>, ReceiverError> {
+) -> Result<Vec<ReceiverView>, ReceiverError> {
     let state = cluster.state();
     let receivers = &state.alerts().receivers;
     for name in names {
@@ -112,7 +91,7 @@ pub(crate) async fn test(
     let is_named = |name: &Name| names.is_empty() || names.iter().any(|it| it == name.as_str());
     let named = receivers.iter().filter(|(name, _)| is_named(name));
     let tests = named.map(|(name, receiver)| async move {
-        let mut status = ReceiverStatus::of(name, receiver);
+        let mut status = ReceiverView::of(name, receiver);
         if let Err(error) = delivery::send(receiver, cluster_id, notification).await {
             status.failure = Some(error.to_string());
         }

@@ -1,10 +1,11 @@
 //! The calls about problems, and about the receivers of alerts.
 
 use super::convert::{read_name, read_names};
-use crate::features::alerts::receivers::{self, ReceiverStatus};
+use crate::features::alerts::receivers;
 use crate::grpc::context::Context;
 use crate::grpc::errors::Reply;
 use common::cluster::alert::ReceiverKind;
+use common::status::alert::ReceiverView;
 use manager_core::status;
 use proto::v1;
 
@@ -31,7 +32,7 @@ pub(crate) async fn remove(call: &Context, request: v1::ReceiverNames) -> Reply<
 
 pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListReceiversResponse> {
     let listed = call.cluster().read(receivers::list).await?;
-    Ok(write_receivers(listed))
+    Ok(write_receivers(&listed))
 }
 
 pub(crate) async fn test(
@@ -39,18 +40,11 @@ pub(crate) async fn test(
     request: v1::ReceiverNames,
 ) -> Reply<v1::ListReceiversResponse> {
     let tested = receivers::test(call.cluster(), &request.names).await?;
-    Ok(write_receivers(tested))
+    Ok(write_receivers(&tested))
 }
 
-fn write_receivers(receivers: Vec<ReceiverStatus>) -> v1::ListReceiversResponse {
-    let views = receivers.into_iter().map(|receiver| v1::ReceiverView {
-        name: receiver.name.to_string(),
-        kind: v1::ReceiverKind::from(receiver.kind).into(),
-        host: receiver.host,
-        pending: u32::try_from(receiver.pending).unwrap_or(u32::MAX),
-        failure: receiver.failure.unwrap_or_default(),
-    });
+fn write_receivers(receivers: &[ReceiverView]) -> v1::ListReceiversResponse {
     v1::ListReceiversResponse {
-        receivers: views.collect(),
+        receivers: receivers.iter().map(Into::into).collect(),
     }
 }

@@ -5,10 +5,8 @@ use crate::features::{backup_files, backups};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid, refused};
 use common::WallTime;
-use common::backup::Snapshot;
-use manager_core::requests::backups::{self as requests, VolumeRestore};
-use manager_core::state::backups::{BackupFailure, BackupPart};
-use manager_core::state::{State, lookup};
+use manager_core::requests::backups::VolumeRestore;
+use manager_core::status::{FailureDetail, backup_status};
 use proto::v1;
 use tonic::Status;
 
@@ -65,45 +63,13 @@ pub(crate) async fn restore_volume(
 }
 
 pub(crate) async fn status(call: &Context, _: v1::Empty) -> Reply<v1::BackupStatus> {
-    let state = call.cluster().state();
-    let now = call.cluster().now().wall;
-    let backups = state.backups();
-    let settings = requests::settings(&state).map_err(refused)?;
-    let zone = &settings.zone;
-
-    let schedule = settings.schedule.as_ref();
-    let next_run = schedule.and_then(|it| it.next(zone, now));
-
-    // The reason can contain the names of files, and the output of a container.
-    let failure = |(part, failure): (&BackupPart, &BackupFailure)| {
-        let summary = failure.summary(part);
-        if call.is_read_only() {
-            return summary;
-        }
-        format!("{summary}: {}", failure.text)
+    let cluster = call.cluster();
+    let detail = if call.is_read_only() {
+        FailureDetail::Summary
+    } else {
+        FailureDetail::WithReason
     };
-    let snapshots = backups.snapshots.iter();
-    let not_saved = state.not_saved_volumes();
 
-    Ok(v1::BackupStatus {
-        location: settings.repository.location.to_string(),
-        schedule: schedule.map_or(String::new(), |it| format!("{it} ({})", zone.name)),
-        next_run: next_run.map_or(String::new(), |it| zone.display(it, now)),
-        retention: settings.retention.to_string(),
-        runs_ended: backups.run - u64::from(!backups.pending.is_empty()),
-        activity: backups.current_part().map(BackupPart::activity),
-        failures: backups.failures.iter().map(failure).collect(),
-        not_saved: not_saved.iter().map(ToString::to_string).collect(),
-        snapshots: snapshots.map(|it| snapshot_view(&state, it)).collect(),
-    })
-}
-
-fn snapshot_view(state: &State, snapshot: &Snapshot) -> v1::SnapshotView {
-    v1::SnapshotView {
-        id: snapshot.id.to_string(),
-        time_millis: snapshot.time.0,
-        volumes: snapshot.volumes.iter().map(ToString::to_string).collect(),
-        node_name: lookup::node_name(state, snapshot.node),
-        size_bytes: snapshot.size_bytes,
-    }
+    let status = backup_status(&cluster.state(), cluster.now().wall, detail).map_err(refused)?;
+    Ok((&status).into())
 }

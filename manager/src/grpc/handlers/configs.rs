@@ -4,8 +4,8 @@ use crate::features::configs;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
 use common::config::{ConfigKind, NewConfig};
+use common::status::config::ConfigView;
 use manager_core::state::lookup;
-use proto::convert::ConfigView;
 use proto::v1;
 use std::collections::BTreeSet;
 

@@ -7,6 +7,7 @@ use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
 use common::WallTime;
 use common::service::Service;
+use common::status::image::NewerImage;
 use proto::v1;
 
 pub(crate) async fn list_newer(call: &Context, _: v1::Empty) -> Reply<v1::ListNewerImagesResponse> {
@@ -16,34 +17,32 @@ pub(crate) async fn list_newer(call: &Context, _: v1::Empty) -> Reply<v1::ListNe
 
     let mut images = Vec::new();
     for service in services {
-        let mut listed = v1::NewerImage {
-            service: service.spec.name.to_string(),
-            current: service.spec.task.container.image.to_string(),
-            ..v1::NewerImage::default()
+        let mut listed = NewerImage {
+            service: service.spec.name.clone(),
+            current: service.spec.task.container.image.clone(),
+            newest: None,
+            remark: None,
+            next_update: None,
         };
 
         match updates::find_newer(&mut resolver, &service).await {
             Ok(Some(newer)) => {
-                listed.newest = newer.image.to_string();
+                listed.newest = Some(newer.image);
                 match newer.obstacle {
-                    Some(obstacle) => listed.remark = obstacle.to_string(),
+                    Some(obstacle) => listed.remark = Some(obstacle.to_string()),
                     None => listed.next_update = next_update(&service, cluster.now().wall),
                 }
             }
             Ok(None) => continue,
-            Err(error) => listed.remark = error.to_string(),
+            Err(error) => listed.remark = Some(error.to_string()),
         }
-        images.push(listed);
+        images.push((&listed).into());
     }
     Ok(v1::ListNewerImagesResponse { images })
 }
 
-/// Returns an empty text if the service has no automatic updates.
-fn next_update(service: &Service, now: WallTime) -> String {
-    if let Some(policy) = &service.spec.auto_update
-        && let Some(next) = policy.at.next(&policy.zone, now)
-    {
-        return policy.zone.display(next, now);
-    }
-    String::new()
+fn next_update(service: &Service, now: WallTime) -> Option<String> {
+    let policy = service.spec.auto_update.as_ref()?;
+    let next = policy.at.next(&policy.zone, now)?;
+    Some(policy.zone.display(next, now))
 }

@@ -1,7 +1,6 @@
 //! The calls of `skep node`.
 
 use super::convert::{confirmation, service_ids};
-use crate::cluster::ClusterHandle;
 use crate::features::{nodes, reboots};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid, not_found};
@@ -124,10 +123,12 @@ fn view(call: &Context, node: &Node, status: NodeView) -> v1::NodeView {
     let cluster = call.cluster();
     // Only the leader has sessions.
     let leads = cluster.leader().is_some();
+    let voters = cluster.raft_node().voters();
+    let manager_status = voters.status_of(node, cluster.leader_node());
 
     v1::NodeView {
         node: Some(v1::Node::from(node)),
-        manager_status: manager_status(cluster, node).into(),
+        manager_status: ManagerStatus::from(manager_status).into(),
         is_self: call.contacted_node() == Some(node.id),
         is_connected: leads.then(|| cluster.streams().is_connected(node.id)),
         clock_offset_millis: status.clock_offset_millis,
@@ -135,21 +136,5 @@ fn view(call: &Context, node: &Node, status: NodeView) -> v1::NodeView {
         obstacles: status.obstacles,
         overload: status.overload,
         load: status.load.as_ref().map(v1::NodeLoad::from),
-    }
-}
-
-fn manager_status(cluster: &ClusterHandle, node: &Node) -> ManagerStatus {
-    let raft = cluster.raft_node().voters();
-
-    if cluster.leader_node() == Some(node.id) {
-        ManagerStatus::Leader
-    } else if raft.answering.contains(&node.id) {
-        ManagerStatus::Reachable
-    } else if raft.voters.contains(&node.id) {
-        ManagerStatus::Unreachable
-    } else if raft.learners.contains(&node.id) || node.spec.role == Role::Manager {
-        ManagerStatus::Joining
-    } else {
-        ManagerStatus::None
     }
 }

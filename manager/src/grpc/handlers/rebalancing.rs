@@ -3,8 +3,8 @@
 use crate::features::{rebalancing, services};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
-use common::service::{Mode, Service};
-use manager_core::status::{self, ClusterView, MoveView};
+use common::service::Service;
+use manager_core::status;
 use proto::v1;
 
 pub(crate) async fn request(call: &Context, request: v1::ServiceName) -> Reply<v1::Empty> {
@@ -24,72 +24,13 @@ pub(crate) async fn list(
         services.sort_by_key(|it| it.id);
 
         if request.services.is_empty() {
-            Ok(of_all_services(view, services))
+            Ok(status::rebalancing_of_all(view, services))
         } else {
-            Ok(of_services(view, &services))
+            Ok(status::rebalancing(view, &services))
         }
     });
 
-    let services = found.await?.map_err(not_found)?;
+    let listed = found.await?.map_err(not_found)?;
+    let services = listed.iter().map(Into::into).collect();
     Ok(v1::ListRebalancingResponse { services })
-}
-
-/// Lists why a service stays only if it has replicas to spread.
-fn of_all_services(view: ClusterView<'_>, services: Vec<&Service>) -> Vec<v1::Rebalancing> {
-    let has_replicas = |it: &Service| matches!(it.spec.mode, Mode::Replicated { replicas: 2.. });
-    let (turned_off, others): (Vec<&Service>, Vec<&Service>) =
-        services.into_iter().partition(|it| it.spec.no_rebalance);
-
-    let mut listed = Vec::new();
-    for (service, rebalancing) in others.iter().zip(of_services(view, &others)) {
-        if has_replicas(service) || rebalancing.obstacle.is_empty() {
-            listed.push(rebalancing);
-        }
-    }
-
-    for service in turned_off.into_iter().filter(|it| has_replicas(it)) {
-        let name = service.spec.name.to_string();
-        let obstacle = format!("it has turned that off (`skep rebalance {name}` does it anyway)");
-        listed.push(v1::Rebalancing {
-            service: name,
-            obstacle,
-            ..v1::Rebalancing::default()
-        });
-    }
-    listed
-}
-
-fn of_services(view: ClusterView<'_>, services: &[&Service]) -> Vec<v1::Rebalancing> {
-    let planned = status::planned_moves(view, services);
-
-    let of_service = |service: &&Service| {
-        let rebalancing = &service.rebalancing;
-        let failure = rebalancing.failed_move.as_ref().map(|it| it.reason.clone());
-        let mut listed = v1::Rebalancing {
-            service: service.spec.name.to_string(),
-            is_requested: rebalancing.is_requested,
-            current: status::current_move(view.state, service).map(planned_move),
-            failure: failure.unwrap_or_default(),
-            ..v1::Rebalancing::default()
-        };
-        if rebalancing.task_move.is_some() {
-            return listed;
-        }
-
-        match planned.get(&service.id) {
-            Some(Ok(moves)) => listed.moves = moves.iter().cloned().map(planned_move).collect(),
-            Some(Err(obstacle)) => listed.obstacle = obstacle.to_string(),
-            None => {}
-        }
-        listed
-    };
-    services.iter().map(of_service).collect()
-}
-
-fn planned_move(view: MoveView) -> v1::PlannedMove {
-    v1::PlannedMove {
-        task: view.task,
-        from: view.from,
-        to: view.to,
-    }
 }

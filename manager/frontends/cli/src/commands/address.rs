@@ -6,6 +6,7 @@ use crate::render::addresses;
 use crate::terminal::out;
 use clap::Subcommand;
 use client::Client;
+use common::formats::text::joined;
 use common::network::floating::FloatingAddress;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -66,30 +67,28 @@ pub(super) async fn add(client: &Client, floating: FloatingAddress) -> Result<()
     out::line(&format!("Checking that no device has {address}"))?;
 
     client.add_address(floating).await?;
-    wait_for_holder(client, &address.to_string()).await
+    wait_for_holder(client, address).await
 }
 
-async fn wait_for_holder(client: &Client, address: &str) -> Result<(), CliError> {
+async fn wait_for_holder(client: &Client, address: Ipv4Addr) -> Result<(), CliError> {
     let deadline = Instant::now() + HOLDER_LIMIT;
     let mut ready_since = None;
 
     loop {
         let listed = client.addresses().await?;
-        let Some(view) = listed.iter().find(|it| it.address == address) else {
+        let Some(view) = listed.iter().find(|it| it.floating.address == address) else {
             return Err(CliError::Failed(format!("{address} was removed again")));
         };
 
-        if view.problem.is_empty() {
-            if ready_since.get_or_insert_with(Instant::now).elapsed() >= STABLE_FOR {
-                return out::line(&format!("{} holds {address}", view.holders.join(", ")));
+        if let Some(problem) = &view.problem {
+            if Instant::now() >= deadline {
+                return Err(CliError::Failed(format!(
+                    "{address} was added, but {problem}"
+                )));
             }
-        } else if Instant::now() < deadline {
             ready_since = None;
-        } else {
-            return Err(CliError::Failed(format!(
-                "{address} was added, but {}",
-                view.problem
-            )));
+        } else if ready_since.get_or_insert_with(Instant::now).elapsed() >= STABLE_FOR {
+            return out::line(&format!("{} holds {address}", joined(&view.holders, ", ")));
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use client::Client;
 use common::Name;
 use common::cluster::alert::ReceiverKind;
-use proto::v1;
+use common::status::alert::ReceiverView;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AlertCommand {
@@ -77,7 +77,7 @@ pub(super) async fn run(client: &Client, command: AlertCommand) -> Result<(), Cl
     }
 }
 
-fn report(tested: &[v1::ReceiverView]) -> Result<(), CliError> {
+fn report(tested: &[ReceiverView]) -> Result<(), CliError> {
     if tested.is_empty() {
         return Err(CliError::failed(
             "there is no receiver: see `skep alert add --help`",
@@ -87,10 +87,9 @@ fn report(tested: &[v1::ReceiverView]) -> Result<(), CliError> {
     let mut failures = Vec::new();
     for receiver in tested {
         let name = &receiver.name;
-        if receiver.failure.is_empty() {
-            out::line(&format!("{name}: delivered to {}", receiver.host))?;
-        } else {
-            failures.push(format!("{name}: {}", receiver.failure));
+        match &receiver.failure {
+            None => out::line(&format!("{name}: delivered to {}", receiver.host))?,
+            Some(failure) => failures.push(format!("{name}: {failure}")),
         }
     }
 

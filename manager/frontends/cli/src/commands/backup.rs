@@ -15,8 +15,9 @@ use clap::{Args, Subcommand};
 use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT};
 use common::backup::{BackupSettingsUpdate, Location};
 use common::formats::units::{display_duration, parse_duration};
+use common::status::backup::BackupStatus;
 use common::time::cron::Cron;
-use proto::v1::BackupStatus;
+use common::volume::VolumeName;
 use std::path::PathBuf;
 use std::time::Duration;
 use target::SshFlags;
@@ -231,6 +232,7 @@ async fn list(
     let mut status = client.backup_status().await?;
     if let Some(volume) = volume {
         let volume = short_names::expand_volume(client, volume.trim_end_matches('/')).await?;
+        let volume = VolumeName::new(volume);
         status.snapshots.retain(|it| it.volumes.contains(&volume));
     }
     let doubt = hide_lost(client, &mut status).await;
@@ -251,7 +253,9 @@ async fn hide_lost(client: &Client, status: &mut BackupStatus) -> Option<String>
     match with_progress("reading the repository", client.lost_snapshots()).await {
         Ok(lost) if lost.is_empty() => None,
         Ok(lost) => {
-            status.snapshots.retain(|it| !lost.contains(&it.id));
+            status
+                .snapshots
+                .retain(|it| !lost.contains(&it.id.to_string()));
             Some(format!(
                 "the repository has lost {} of its snapshots: run `skep backup check`",
                 lost.len()

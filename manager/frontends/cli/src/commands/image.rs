@@ -9,7 +9,7 @@ use crate::terminal::progress::status_line;
 use clap::{Args, Subcommand};
 use client::{Client, Force, ImageArchive, PrunedImages, PushProgress};
 use common::image::platform::Platform;
-use proto::v1;
+use common::status::image::RemovedImages;
 use std::os::fd::AsFd as _;
 use std::path::Path;
 
@@ -169,7 +169,7 @@ fn progress_message(source: &str, progress: PushProgress) -> String {
     format!("pushing {source}: {sent} of {total} MB")
 }
 
-fn check_failures(nodes: &[v1::RemovedImages]) -> Result<(), CliError> {
+fn check_failures(nodes: &[RemovedImages]) -> Result<(), CliError> {
     let mut failures = Vec::new();
     for node in nodes {
         for failure in &node.failures {

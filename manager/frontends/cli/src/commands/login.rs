@@ -9,7 +9,6 @@ use clap::{ArgAction, Args};
 use client::Client;
 use client::configs::read_content;
 use client::logins::docker_login;
-use common::Stamp;
 use common::config::ConfigKind;
 use common::image::ImageRef;
 use common::image::registry::{Registry, RegistryCredentials};
@@ -74,8 +73,7 @@ impl RegistryAuthFlag {
 pub(super) async fn login(client: &Client, given: Login) -> Result<(), CliError> {
     if given.ls {
         let answer = client.logins().await?;
-        let now = answer.now.map(Stamp::from).unwrap_or_default();
-        return out::write(logins::list(&answer.logins, now).render(&given.format)?);
+        return out::write(logins::list(&answer.value, answer.now).render(&given.format)?);
     }
 
     let credentials = credentials(&given)?;

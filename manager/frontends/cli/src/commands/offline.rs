@@ -4,7 +4,7 @@ use crate::error::CliError;
 use crate::render::status;
 use crate::terminal::out;
 use client::{Address, Client};
-use proto::v1::{OfflineStatus, OfflineTask};
+use common::status::node::{OfflineStatus, OfflineTask};
 use tokio::process::Command;
 
 /// Returns the tasks on this machine with these names, or all of them without names. `None` means

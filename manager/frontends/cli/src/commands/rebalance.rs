@@ -8,7 +8,7 @@ use crate::terminal::out;
 use crate::terminal::progress::Verbosity;
 use clap::Args;
 use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT};
-use proto::v1;
+use common::status::rebalancing::Rebalancing;
 use tokio::time::Instant;
 
 #[derive(Debug, Args)]
@@ -34,17 +34,16 @@ pub(super) async fn run(client: &Client, given: Rebalance) -> Result<(), CliErro
     if !is_table || services.iter().any(|it| !it.moves.is_empty()) {
         out::write(rebalancing::moves(&services).render(&ListFormat::Plain(given.format))?)?;
     }
-    for skipped in services.iter().filter(|it| !it.obstacle.is_empty()) {
-        out::note(&format!(
-            "{} is not rebalanced: {}",
-            skipped.service, skipped.obstacle
-        ));
+    for listed in &services {
+        if let Some(obstacle) = &listed.obstacle {
+            out::note(&format!("{} is not rebalanced: {obstacle}", listed.service));
+        }
     }
 
     let uneven: Vec<String> = services
         .iter()
         .filter(|it| !it.moves.is_empty() || it.current.is_some())
-        .map(|it| it.service.clone())
+        .map(|it| it.service.to_string())
         .collect();
     if uneven.is_empty() {
         if is_table {
@@ -110,14 +109,13 @@ async fn wait(client: &Client, names: &[String], verbosity: Verbosity) -> Result
     }
 }
 
-fn check_result(service: &v1::Rebalancing) -> Result<(), CliError> {
+fn check_result(service: &Rebalancing) -> Result<(), CliError> {
     let name = &service.service;
 
-    if !service.failure.is_empty() {
-        return Err(CliError::Failed(format!("cannot move {}", service.failure)));
+    if let Some(failure) = &service.failure {
+        return Err(CliError::Failed(format!("cannot move {failure}")));
     }
-    if !service.obstacle.is_empty() {
-        let cause = &service.obstacle;
+    if let Some(cause) = &service.obstacle {
         return Err(CliError::Failed(format!(
             "{name} is not rebalanced: {cause} (see `skep why {name}`)"
         )));

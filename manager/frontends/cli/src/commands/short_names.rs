@@ -51,7 +51,8 @@ pub(super) async fn expand_volume(client: &Client, given: &str) -> Result<String
     let snapshots = client.backup_status().await.map(|it| it.snapshots);
 
     let mut names: Vec<String> = volumes.into_iter().map(|it| it.name).collect();
-    names.extend(snapshots.into_iter().flatten().flat_map(|it| it.volumes));
+    let saved = snapshots.into_iter().flatten().flat_map(|it| it.volumes);
+    names.extend(saved.map(|it| it.to_string()));
     let exists = |name: &str| names.iter().any(|it| it == name);
 
     if exists(&full) && !exists(given) {

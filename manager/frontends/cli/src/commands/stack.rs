@@ -184,7 +184,7 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         }
         StackCommand::History { format, stack } => {
             let versions = client.stack_versions(&stack.get(client)?).await?;
-            out::write(history::of_stack(&versions).render(&format)?)
+            out::write(history::of_stack(&versions.value, versions.now).render(&format)?)
         }
         StackCommand::Rollback {
             to,

@@ -7,7 +7,7 @@ use crate::terminal::out;
 use clap::Args;
 use client::{Client, Measure};
 use common::node::UnsupportedLimit;
-use proto::v1;
+use common::status::usage::{NodeUsage, TaskUsage};
 
 #[derive(Debug, Args)]
 pub(super) struct Stats {
@@ -36,12 +36,14 @@ pub(super) async fn run(client: &Client, given: Stats) -> Result<(), CliError> {
     out::write(usage::list(&rows, given.by).render(&given.format)?)
 }
 
-fn warn_about_missing_figures(nodes: &[v1::NodeUsage]) {
-    for node in nodes.iter().filter(|it| !it.failure.is_empty()) {
-        out::warning(&format!("no figures of {}: {}", node.name, node.failure));
+fn warn_about_missing_figures(nodes: &[NodeUsage]) {
+    for node in nodes {
+        if let Some(failure) = &node.failure {
+            out::warning(&format!("no figures of {}: {failure}", node.name));
+        }
     }
 
-    let lacks_memory = |task: &v1::TaskUsage| task.usage.is_some_and(|it| it.is_memory_unknown);
+    let lacks_memory = |task: &TaskUsage| task.usage.is_memory_unknown;
     for node in nodes.iter().filter(|it| it.tasks.iter().any(lacks_memory)) {
         let remedy = UnsupportedLimit::MemoryLimit;
         out::warning(&format!(

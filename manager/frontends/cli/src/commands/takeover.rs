@@ -12,8 +12,8 @@ use crate::terminal::out;
 use clap::Args;
 use client::{Client, Membership, POLL_INTERVAL, Recovery, RecoverySource, Risks};
 use common::node::{Availability, Role};
+use common::status::node::Liveness;
 use common::status::volume::VolumeView;
-use proto::v1::node_status::State;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -138,7 +138,7 @@ async fn wait_for_nodes(client: &Client) -> Result<(), CliError> {
     while Instant::now() < deadline {
         if let Ok(nodes) = client.nodes(&[]).await
             && nodes.value.iter().all(|it| {
-                let is_down = it.state == State::Down;
+                let is_down = it.state == Liveness::Down;
                 if it.is_self {
                     !is_down && it.is_connected == Some(true)
                 } else {

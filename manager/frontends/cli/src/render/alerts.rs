@@ -1,17 +1,16 @@
 //! The output of `alert`.
 
+use super::or_empty;
 use super::output::{Column, List};
-use common::cluster::alert::ReceiverKind;
-use proto::v1::ReceiverView;
+use common::status::alert::ReceiverView;
 
 pub(crate) fn receivers(receivers: &[ReceiverView]) -> List {
-    let kind = |it: &ReceiverView| ReceiverKind::try_from(it.kind()).map_or("", |it| it.as_str());
     let columns: &[Column<'_, ReceiverView>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
-        ("TYPE", "Type", &|it| kind(it).into()),
+        ("TYPE", "Type", &|it| it.kind.as_str().into()),
         ("HOST", "Host", &|it| it.host.as_str().into()),
         ("UNDELIVERED", "Undelivered", &|it| it.pending.into()),
-        ("ERROR", "Error", &|it| it.failure.as_str().into()),
+        ("ERROR", "Error", &|it| or_empty(it.failure.as_ref())),
     ];
     List::new(receivers, columns)
 }

@@ -1,17 +1,15 @@
 //! The output of `backup`.
 
 use super::output::{Column, List};
-use common::WallTime;
+use common::formats::text::joined;
 use common::formats::units::display_bytes;
+use common::status::backup::{BackupStatus, SnapshotView};
 use common::time::calendar::rfc3339;
-use proto::v1::{BackupStatus, SnapshotView};
 
 pub(crate) fn snapshots(snapshots: &[SnapshotView]) -> List {
     let columns: &[Column<'_, SnapshotView>] = &[
         ("SNAPSHOT", "ID", &|it| format!("{:.8}", it.id).into()),
-        ("TIME", "Time", &|it| {
-            rfc3339(WallTime(it.time_millis)).into()
-        }),
+        ("TIME", "Time", &|it| rfc3339(it.time).into()),
         ("NODE", "Node", &|it| it.node_name.as_str().into()),
         ("SIZE", "Size", &|it| {
             display_bytes(it.size_bytes).to_string().into()
@@ -25,15 +23,15 @@ fn content(snapshot: &SnapshotView) -> String {
     if snapshot.volumes.is_empty() {
         return "cluster state".to_owned();
     }
-    snapshot.volumes.join(", ")
+    joined(&snapshot.volumes, ", ")
 }
 
 pub(crate) fn settings(status: &BackupStatus) -> String {
-    let schedule = match status.schedule.as_str() {
-        "" => "off".to_owned(),
-        schedule => format!("{schedule}; next: {}", status.next_run),
+    let schedule = match (&status.schedule, &status.next_run) {
+        (None, _) => "off".to_owned(),
+        (Some(schedule), None) => schedule.clone(),
+        (Some(schedule), Some(next)) => format!("{schedule}; next: {next}"),
     };
-
     let BackupStatus {
         location,
         retention,
@@ -61,6 +59,6 @@ pub(crate) fn not_saved(status: &BackupStatus) -> Option<String> {
     Some(format!(
         "skep cannot back up {}: each node has its own data, or the volume has a driver or options \
          or shares its folder (`x-backup: false` hides this warning)",
-        status.not_saved.join(", ")
+        joined(&status.not_saved, ", ")
     ))
 }

@@ -6,9 +6,9 @@ use super::{ago, display_labels, label_lines};
 use crate::args::filter::{ConfigFilter, passes};
 use client::docker_json;
 use common::config::ConfigKind;
+use common::status::config::ConfigView;
 use common::time::calendar::rfc3339;
 use common::{ConfigId, Stamp, Version};
-use proto::convert::ConfigView;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn matches(config: &ConfigView, filters: &[ConfigFilter]) -> bool {

@@ -1,44 +1,45 @@
 //! The output of `domain`.
 
-use super::one_line;
 use super::output::{Column, List};
+use super::{one_line, or_empty};
 use crate::args::format::Format;
 use client::ServedRequest;
-use common::WallTime;
+use common::Name;
 use common::domains::traffic::Traffic;
+use common::formats::text::joined;
+use common::status::domains::{DomainOverview, DomainView};
 use common::time::calendar::rfc3339;
-use proto::v1::{AcmeSettings, DomainView, ListDomainsResponse, ProxySettings};
+use common::time::millis;
 use std::collections::BTreeMap;
 
 const DATE_LENGTH: usize = "2025-01-01".len();
 
 pub(crate) fn list(domains: &[DomainView]) -> List {
-    let expires = |it: &DomainView| it.expires_millis.map(|it| rfc3339(WallTime(it)));
-    let certificate = |it: &DomainView| match expires(it) {
-        Some(time) => format!("{}, until {time:.DATE_LENGTH$}", it.issuer),
-        None => String::new(),
-    };
-    let status = |it: &DomainView| match it.problem.as_str() {
-        "" => "ready".to_owned(),
-        problem => problem.to_owned(),
+    let issuer = |it: &DomainView| Some(it.certificate.as_ref()?.issuer.clone());
+    let expires = |it: &DomainView| Some(rfc3339(it.certificate.as_ref()?.expires));
+    let certificate = |domain: &DomainView| {
+        let time = expires(domain)?;
+        Some(format!("{}, until {time:.DATE_LENGTH$}", issuer(domain)?))
     };
 
     let columns: &[Column<'_, DomainView>] = &[
         ("URL", "URL", &|it| it.url.as_str().into()),
         ("TARGET", "Target", &|it| it.target.as_str().into()),
-        ("CERTIFICATE", "", &|it| certificate(it).into()),
-        ("STATUS", "Status", &|it| status(it).into()),
-        ("", "Service", &|it| it.service.as_str().into()),
-        ("", "Issuer", &|it| it.issuer.as_str().into()),
-        ("", "Expires", &|it| expires(it).unwrap_or_default().into()),
+        ("CERTIFICATE", "", &|it| or_empty(certificate(it))),
+        ("STATUS", "Status", &|it| {
+            it.problem.as_deref().unwrap_or("ready").into()
+        }),
+        ("", "Service", &|it| or_empty(it.service.as_ref())),
+        ("", "Issuer", &|it| or_empty(issuer(it))),
+        ("", "Expires", &|it| or_empty(expires(it))),
     ];
     List::new(domains, columns)
 }
 
 pub(crate) fn summary(domain: &DomainView) -> String {
-    match domain.problem.as_str() {
-        "" => format!("{} is ready", domain.url),
-        problem => format!(
+    match &domain.problem {
+        None => format!("{} is ready", domain.url),
+        Some(problem) => format!(
             "{}: {} (see `skep domain ls`)",
             domain.url,
             one_line(problem)
@@ -46,35 +47,30 @@ pub(crate) fn summary(domain: &DomainView) -> String {
     }
 }
 
-pub(crate) fn settings(listed: ListDomainsResponse) -> List {
-    let settings = (
-        listed.proxy.unwrap_or_default(),
-        listed.acme.unwrap_or_default(),
-    );
-
-    let columns: &[Column<'_, (ProxySettings, AcmeSettings)>] = &[
-        ("HTTP", "HttpPort", &|(it, _)| it.http_port.into()),
-        ("HTTPS", "HttpsPort", &|(it, _)| it.https_port.into()),
-        ("ACME", "AcmeUrl", &|(_, it)| {
-            it.directory_url.as_str().into()
+pub(crate) fn settings(listed: DomainOverview) -> List {
+    let columns: &[Column<'_, DomainOverview>] = &[
+        ("HTTP", "HttpPort", &|it| it.proxy.http_port.into()),
+        ("HTTPS", "HttpsPort", &|it| it.proxy.https_port.into()),
+        ("ACME", "AcmeUrl", &|it| {
+            it.acme.directory_url.as_str().into()
         }),
-        ("EMAIL", "Email", &|(_, it)| it.email().into()),
-        ("DNS", "Dns", &|(_, it)| it.dns_provider().into()),
-        ("", "DnsSecret", &|(_, it)| it.dns_secret().into()),
-        ("", "DnsDelayMillis", &|(_, it)| it.dns_delay_millis.into()),
-        ("TRUSTED PROXIES", "Trusted", &|(it, _)| {
-            it.trusted_proxies.join(",").into()
+        ("EMAIL", "Email", &|it| or_empty(it.acme.email.as_ref())),
+        ("DNS", "Dns", &|it| or_empty(it.acme.dns_provider.as_ref())),
+        ("", "DnsSecret", &|it| or_empty(it.acme.dns_secret.as_ref())),
+        ("", "DnsDelayMillis", &|it| millis(it.acme.dns_delay).into()),
+        ("TRUSTED PROXIES", "Trusted", &|it| {
+            joined(&it.proxy.trusted_proxies, ",").into()
         }),
     ];
-    List::new(&[settings], columns)
+    List::new(&[listed], columns)
 }
 
 /// The last minute of each service, the busiest first.
-pub(super) fn traffic(traffic: &BTreeMap<String, Traffic>) -> List {
-    let mut rows: Vec<(&String, &Traffic)> = traffic.iter().collect();
+pub(super) fn traffic(traffic: &BTreeMap<Name, Traffic>) -> List {
+    let mut rows: Vec<(&Name, &Traffic)> = traffic.iter().collect();
     rows.sort_by_key(|(_, it)| std::cmp::Reverse(it.answers.requests));
 
-    let columns: &[Column<'_, (&String, &Traffic)>] = &[
+    let columns: &[Column<'_, (&Name, &Traffic)>] = &[
         ("SERVICE", "", &|(name, _)| name.as_str().into()),
         ("REQUESTS/MIN", "", &|(_, it)| it.answers.requests.into()),
         ("5XX/MIN", "", &|(_, it)| it.answers.errors.into()),

@@ -2,11 +2,12 @@
 
 use super::output::{Column, List};
 use super::{ago, display_version};
-use common::Stamp;
+use common::formats::text::joined;
 use common::service::update::UpdateState;
 use common::service::{Service, ServiceSpec};
+use common::status::stack::StackVersionView;
 use common::time::calendar::rfc3339;
-use proto::v1;
+use common::{Name, Stamp};
 
 /// One version of a service.
 struct ServiceRow<'a> {
@@ -25,8 +26,8 @@ impl ServiceRow<'_> {
 
 /// One version of a stack.
 struct StackRow<'a> {
-    version: &'a v1::StackVersion,
-    previous: Option<&'a v1::StackVersion>,
+    version: &'a StackVersionView,
+    previous: Option<&'a StackVersionView>,
 }
 
 /// Lists the versions of a service, beginning with the current one.
@@ -80,21 +81,19 @@ fn note(service: &Service) -> String {
 }
 
 /// Lists the versions of a stack, beginning with the current one.
-pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
+pub(crate) fn of_stack(history: &[StackVersionView], now: Stamp) -> List {
     let mut rows = Vec::new();
     let mut previous = None;
-    for version in &history.versions {
+    for version in history {
         rows.push(StackRow { version, previous });
         previous = Some(version);
     }
     rows.reverse();
 
-    let now = history.now.map(Stamp::from).unwrap_or_default();
-    let since = |it: &StackRow<'_>| it.version.since.map(Stamp::from).unwrap_or_default();
     let columns: &[Column<'_, StackRow<'_>>] = &[
         ("VERSION", "Version", &|it| it.version.number.into()),
-        ("SINCE", "", &|it| ago(since(it).age(now)).into()),
-        ("", "Since", &|it| rfc3339(since(it).wall).into()),
+        ("SINCE", "", &|it| ago(it.version.since.age(now)).into()),
+        ("", "Since", &|it| rfc3339(it.version.since.wall).into()),
         ("USER", "User", &|it| it.version.author.as_str().into()),
         ("SERVICES", "Services", &|it| {
             it.version.services.len().into()
@@ -107,16 +106,16 @@ pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
     List::new(&rows, columns)
 }
 
-fn failure(version: &v1::StackVersion) -> String {
+fn failure(version: &StackVersionView) -> String {
     let failed = &version.failed_services;
     if failed.is_empty() {
         return String::new();
     }
-    format!("failed: {}", failed.join(", "))
+    format!("failed: {}", joined(failed, ", "))
 }
 
 /// Describes the changes with the signs of `stack plan`: `+shop_cache ~shop_web -shop_mail`.
-fn changes(version: &v1::StackVersion, previous: Option<&v1::StackVersion>) -> String {
+fn changes(version: &StackVersionView, previous: Option<&StackVersionView>) -> String {
     if let Some(number) = version.restored {
         return format!("rollback to version {number}");
     }
@@ -125,7 +124,7 @@ fn changes(version: &v1::StackVersion, previous: Option<&v1::StackVersion>) -> S
         None if version.number == 1 => &[],
         None => return String::new(),
     };
-    let is_in = |all: &[v1::ServiceSpec], name: &str| all.iter().any(|it| it.name == name);
+    let is_in = |all: &[ServiceSpec], name: &Name| all.iter().any(|it| it.name == *name);
 
     let mut changes = Vec::new();
     for service in version.services.iter().filter(|it| !old.contains(it)) {

@@ -1,20 +1,23 @@
 //! The output of `outdated`.
 
-use super::display_version;
 use super::output::{Column, List};
-use proto::v1::NewerImage;
+use super::{display_version, or_empty};
+use common::status::image::NewerImage;
 
 pub(crate) fn newer_images(images: &[NewerImage]) -> List {
+    let newest = |it: &NewerImage| Some(display_version(it.newest.as_ref()?.as_given()));
     let columns: &[Column<'_, NewerImage>] = &[
         ("SERVICE", "Service", &|it| it.service.as_str().into()),
-        ("CURRENT", "", &|it| display_version(&it.current).into()),
-        ("", "Current", &|it| it.current.as_str().into()),
-        ("NEWEST", "", &|it| display_version(&it.newest).into()),
-        ("", "Newest", &|it| it.newest.as_str().into()),
-        ("AUTOMATIC UPDATE", "NextUpdate", &|it| {
-            it.next_update.as_str().into()
+        ("CURRENT", "", &|it| {
+            display_version(it.current.as_given()).into()
         }),
-        ("NOTE", "Note", &|it| it.remark.as_str().into()),
+        ("", "Current", &|it| it.current.as_given().into()),
+        ("NEWEST", "", &|it| or_empty(newest(it))),
+        ("", "Newest", &|it| or_empty(it.newest.as_ref())),
+        ("AUTOMATIC UPDATE", "NextUpdate", &|it| {
+            or_empty(it.next_update.as_ref())
+        }),
+        ("NOTE", "Note", &|it| or_empty(it.remark.as_ref())),
     ];
     List::new(images, columns)
 }

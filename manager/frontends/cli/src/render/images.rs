@@ -6,8 +6,8 @@ use crate::args::filter::{ImageFilter, passes};
 use client::docker_json;
 use client::views::ImageView;
 use common::formats::units::display_bytes;
+use common::status::image::RemovedImages;
 use common::{Stamp, Timestamp};
-use proto::v1::RemovedImages;
 
 const VERSION_LENGTH: usize = 12;
 /// With more nodes, the list shows only their number.

@@ -3,14 +3,13 @@
 use super::ago;
 use super::output::{Column, List};
 use common::Stamp;
-use proto::v1::LoginView;
+use common::status::access::LoginView;
 
 pub(crate) fn list(logins: &[LoginView], now: Stamp) -> List {
-    let age = |it: &LoginView| it.since.map(Stamp::from).unwrap_or_default().age(now);
     let columns: &[Column<'_, LoginView>] = &[
-        ("REGISTRY", "Registry", &|it| it.registry.as_str().into()),
+        ("REGISTRY", "Registry", &|it| it.registry.to_string().into()),
         ("USER", "User", &|it| it.user.as_str().into()),
-        ("SINCE", "Since", &|it| ago(age(it)).into()),
+        ("SINCE", "Since", &|it| ago(it.since.age(now)).into()),
     ];
     List::new(logins, columns)
 }

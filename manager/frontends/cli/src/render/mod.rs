@@ -101,6 +101,11 @@ fn label_lines(labels: &BTreeMap<String, String>) -> String {
         .collect()
 }
 
+/// Returns the cell of an optional value. As in Docker, JSON has an empty text for a missing one.
+fn or_empty(value: Option<impl ToString>) -> Value {
+    value.map(|it| it.to_string()).unwrap_or_default().into()
+}
+
 /// Formats an age, such as `5 minutes ago`.
 fn ago(age: Duration) -> String {
     format!("{} ago", display_age(age))

@@ -52,9 +52,9 @@ pub(crate) fn inspect(networks: &[NetworkView]) -> Inspected {
 mod tests {
     use super::*;
     use common::network::{AddressPool, NetworkSpec};
-    use common::{NetworkId, Stamp, Version};
+    use common::status::network::AttachedTask;
+    use common::{NetworkId, Stamp, TaskId, Version};
     use expect_test::expect;
-    use proto::v1::network_view::AttachedTask;
     use std::collections::BTreeMap;
 
     fn sample() -> NetworkView {
@@ -80,9 +80,9 @@ mod tests {
             spec,
         };
         let subnet = "10.1.0.0/16".parse().expect("a subnet");
-        let task = 5;
+        let task = TaskId(5);
         let name = "web.1".to_owned();
-        let address = "10.1.0.7".to_owned();
+        let address = [10, 1, 0, 7].into();
         NetworkView {
             network,
             services: vec!["web".to_owned()],

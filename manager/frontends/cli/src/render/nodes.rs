@@ -10,9 +10,8 @@ use common::Stamp;
 use common::formats::units::{display_age, display_bytes, display_duration};
 use common::node::resources::display_cpus;
 use common::node::{NodeDescription, Role};
+use common::status::node::{Liveness, ManagerStatus};
 use common::time::calendar::rfc3339;
-use proto::v1::node_status::State;
-use proto::v1::node_view::ManagerStatus;
 
 pub(crate) fn matches(node: &NodeView, filters: &[NodeFilter]) -> bool {
     passes(filters, |filter| match filter {
@@ -130,7 +129,7 @@ fn warnings(node: &NodeView) -> String {
 
 fn status(node: &NodeView, now: Stamp) -> String {
     let age = display_age(node.since.age(now)).to_lowercase();
-    let message = (node.state == State::Down).then_some(node.reason.as_str());
+    let message = (node.state == Liveness::Down).then_some(node.reason.as_str());
     let down_after = node
         .spec
         .down_after

@@ -15,11 +15,10 @@ use common::node::{
 };
 use common::service::update::{Ratio, UpdateOrder};
 use common::service::{Mode, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec};
+use common::status::node::{Liveness, ManagerStatus};
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::task::{DesiredState, Slot, TaskState};
 use common::{NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTime};
-use proto::v1::node_status::State;
-use proto::v1::node_view::ManagerStatus;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -374,7 +373,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
             program_version: "0.1.0".to_owned(),
             public_key: None,
         },
-        state: State::Ready,
+        state: Liveness::Ready,
         reason: String::new(),
         since: at(500),
         manager: ManagerStatus::None,
@@ -397,7 +396,7 @@ pub(crate) fn nodes() -> Vec<NodeView> {
     leader.images = words("docker.io/library/redis:7");
     leader.obstacles = vec!["port 80/tcp is in use by another program on rasp1".to_owned()];
     let mut down = node(2, "rasp2");
-    down.state = State::Down;
+    down.state = Liveness::Down;
     down.reason = "its heartbeats stopped (noticed after 2.0 s)".to_owned();
     down.spec.availability = Availability::Drain;
     vec![leader, down]

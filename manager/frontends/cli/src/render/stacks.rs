@@ -10,15 +10,17 @@ use common::image::ImageRef;
 use common::network::PortMode;
 use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan};
 use common::status::Progress;
-use proto::v1;
+use common::status::stack::StackView;
 use serde_json::{Value, json};
 
-pub(crate) fn list(stacks: &[v1::StackView], services: &[ServiceView]) -> List {
-    let columns: &[Column<'_, v1::StackView>] = &[
+pub(crate) fn list(stacks: &[StackView], services: &[ServiceView]) -> List {
+    let columns: &[Column<'_, StackView>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
         // Docker prints the number as a string.
         ("SERVICES", "Services", &|it| it.services.to_string().into()),
-        ("STATUS", "Status", &|it| status(&it.name, services).into()),
+        ("STATUS", "Status", &|it| {
+            status(it.name.as_str(), services).into()
+        }),
     ];
     List::new(stacks, columns)
 }
@@ -527,8 +529,8 @@ mod tests {
 
     #[test]
     fn stacks() {
-        let stacks = [v1::StackView {
-            name: "shop".to_owned(),
+        let stacks = [StackView {
+            name: "shop".parse().expect("a name"),
             services: 5,
         }];
         expect![[r#"

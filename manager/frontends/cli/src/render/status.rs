@@ -5,9 +5,9 @@ use super::{table, wrapped};
 use crate::args::format::Format;
 use common::forecast::Forecast;
 use common::formats::units::display_duration;
+use common::status::node::{OfflineStatus, OfflineTask};
 use common::status::problem::{ClusterStatus, Entry, HealthCount, Problem, ProblemId, entries};
 use common::volume::VolumeName;
-use proto::v1::{OfflineStatus, OfflineTask};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ pub(crate) fn offline_page(
 }
 
 pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
-    let time = display_duration(Duration::from_secs(offline.duration_millis / 1_000));
+    let time = display_duration(Duration::from_secs(offline.duration.as_secs()));
     format!(
         "This node has had no leader for at least {time}. It restarts its own tasks, but nothing \
          can be deployed or moved until a majority of the managers is back."
@@ -72,7 +72,7 @@ fn offline_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
 fn offline_as_json(offline: &OfflineStatus) -> Value {
     let task = |it: &OfflineTask| json!({ "Container": it.container, "State": it.state });
     json!({
-        "Seconds": offline.duration_millis / 1_000,
+        "Seconds": offline.duration.as_secs(),
         "Tasks": offline.tasks.iter().map(task).collect::<Vec<_>>(),
     })
 }

@@ -3,7 +3,8 @@
 use super::usage::{self, Level, Row};
 use super::{domains, one_line};
 use common::domains::traffic::Traffic;
-use proto::v1::{NodeUsage, Usage};
+use common::status::usage::{NodeUsage, Usage};
+use common::{Name, TaskId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -47,9 +48,9 @@ pub(crate) struct Screen {
     /// The latest figures. They have bytes per second in place of the totals of network and disk.
     nodes: Vec<NodeUsage>,
     /// The last totals, by task.
-    totals: BTreeMap<u64, Usage>,
+    totals: BTreeMap<TaskId, Usage>,
     /// The services with domains.
-    pub(crate) traffic: BTreeMap<String, Traffic>,
+    pub(crate) traffic: BTreeMap<Name, Traffic>,
     /// Replaces the summary in the first line, such as why the figures are old.
     pub(crate) notice: Option<String>,
     level: Level,
@@ -79,9 +80,7 @@ impl Screen {
     pub(crate) fn update(&mut self, mut nodes: Vec<NodeUsage>, elapsed: Duration) {
         let previous = std::mem::take(&mut self.totals);
         for task in nodes.iter_mut().flat_map(|it| &mut it.tasks) {
-            let Some(usage) = &mut task.usage else {
-                continue;
-            };
+            let usage = &mut task.usage;
             self.totals.insert(task.task, *usage);
 
             let before = previous.get(&task.task).copied().unwrap_or(*usage);
@@ -231,10 +230,8 @@ impl Screen {
 
     /// Returns the nodes that have failed, and the table of nodes unless that is the main table.
     fn node_lines(&self, width: usize) -> Vec<String> {
-        let failed = self.nodes.iter().filter(|it| !it.failure.is_empty());
-        let mut lines: Vec<String> = failed
-            .map(|it| format!("{}: {}", it.name, it.failure))
-            .collect();
+        let failure = |it: &NodeUsage| Some(format!("{}: {}", it.name, it.failure.as_ref()?));
+        let mut lines: Vec<String> = self.nodes.iter().filter_map(failure).collect();
 
         if self.level != Level::Node {
             let rows = usage::rows(&self.nodes, Level::Node);
@@ -253,7 +250,7 @@ impl Screen {
     }
 
     fn summary(&self) -> String {
-        let up = self.nodes.iter().filter(|it| it.failure.is_empty()).count();
+        let up = self.nodes.iter().filter(|it| it.failure.is_none()).count();
         let tasks: usize = self.nodes.iter().map(|it| it.tasks.len()).sum();
         let order = format!("{:?}", self.order).to_lowercase();
         let filter = if self.filter.is_empty() {
@@ -277,19 +274,19 @@ fn fitted_table(rows: &[Row], level: Level, width: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::status::usage::TaskUsage;
     use common::task::Slot;
-    use proto::v1::TaskUsage;
 
     fn screen() -> Screen {
         let task = |number: u32| TaskUsage {
-            task: number.into(),
+            task: TaskId(number.into()),
             service_name: if number > 30 { "db" } else { "web" }.to_owned(),
-            slot: Some((&Slot::Replica(number)).into()),
-            usage: Some(Usage {
+            slot: Slot::Replica(number),
+            usage: Usage {
                 cpu_percent: number.into(),
                 memory_bytes: (100 - u64::from(number)) << 20,
                 ..Usage::default()
-            }),
+            },
         };
         let name = "rasp1".to_owned();
         let tasks = (1..=31).map(task).collect();
@@ -332,10 +329,10 @@ mod tests {
         let mut nodes = screen().nodes;
         let mut screen = Screen::new();
         for sent_bytes in [1 << 30, (1 << 30) + 600] {
-            nodes[0].tasks[0].usage = Some(Usage {
+            nodes[0].tasks[0].usage = Usage {
                 sent_bytes,
                 ..Usage::default()
-            });
+            };
             screen.update(nodes.clone(), Duration::from_secs(2));
         }
         screen.press(Key::Char('n'));

@@ -2,9 +2,8 @@
 
 use super::output::{Column, List};
 use clap::ValueEnum;
-use common::TaskId;
+use common::status::usage::{NodeUsage, TaskUsage, Usage};
 use common::task::Slot;
-use proto::v1::{NodeUsage, TaskUsage, Usage};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -29,7 +28,7 @@ pub(crate) struct Row {
 
 impl Row {
     fn add(&mut self, task: &TaskUsage) {
-        let added = task.usage.unwrap_or_default();
+        let added = task.usage;
         let sum = &mut self.usage;
 
         sum.cpu_percent += added.cpu_percent;
@@ -59,7 +58,7 @@ pub(crate) fn rows(nodes: &[NodeUsage], level: Level) -> Vec<Row> {
 }
 
 fn with_figures(nodes: &[NodeUsage]) -> impl Iterator<Item = &NodeUsage> {
-    nodes.iter().filter(|it| it.failure.is_empty())
+    nodes.iter().filter(|it| it.failure.is_none())
 }
 
 fn task_rows(nodes: &[NodeUsage]) -> Vec<Row> {
@@ -67,21 +66,20 @@ fn task_rows(nodes: &[NodeUsage]) -> Vec<Row> {
     for node in with_figures(nodes) {
         for task in &node.tasks {
             let service = &task.service_name;
-            let slot: Option<Slot> = task.slot.and_then(|it| it.try_into().ok());
-            let name = if let Some(Slot::Replica(number)) = slot {
+            let name = if let Slot::Replica(number) = task.slot {
                 format!("{service}.{number}")
             } else {
                 format!("{service}.{}", node.name)
             };
             let empty = Row {
                 name,
-                target: TaskId(task.task).to_string(),
+                target: task.task.to_string(),
                 node: node.name.clone(),
                 ..Row::default()
             };
 
             // The key sorts slots by their numbers, so that `web.10` comes after `web.9`.
-            let key = (service, slot, task.task);
+            let key = (service, task.slot, task.task);
             rows.entry(key).or_insert(empty).add(task);
         }
     }
@@ -116,8 +114,7 @@ fn memory_of_nodes(nodes: &[NodeUsage], service: &str) -> u64 {
     nodes
         .iter()
         .filter(|node| node.tasks.iter().any(|task| task.service_name == service))
-        .filter_map(|node| node.usage)
-        .map(|usage| usage.memory_limit_bytes)
+        .map(|node| node.usage.memory_limit_bytes)
         .fold(0, u64::saturating_add)
 }
 
@@ -141,7 +138,7 @@ fn of_node(node: &NodeUsage) -> Row {
         row.add(task);
     }
 
-    let machine = node.usage.unwrap_or_default();
+    let machine = node.usage;
     row.usage.cpu_percent = machine.cpu_percent;
     row.usage.memory_bytes = machine.memory_bytes;
     row.usage.memory_limit_bytes = machine.memory_limit_bytes;

@@ -3,8 +3,8 @@
 use super::service::version;
 use super::value::{Object, object};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use common::status::config::ConfigView;
 use common::time::calendar::rfc3339;
-use proto::convert::ConfigView;
 
 pub fn config(config: &ConfigView) -> Object {
     let data = config

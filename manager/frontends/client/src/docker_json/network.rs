@@ -2,10 +2,9 @@
 
 use super::value::{Object, object};
 use crate::views::NetworkView;
-use common::TaskId;
 use common::network::{AddressPool, INGRESS, Network};
+use common::status::network::AttachedTask;
 use common::time::calendar::rfc3339;
-use proto::v1::network_view::AttachedTask;
 use std::collections::BTreeMap;
 
 /// Docker's scope for networks that span all nodes.
@@ -25,7 +24,7 @@ pub fn network(view: &NetworkView) -> Object {
     let containers: BTreeMap<_, _> = view
         .attached_tasks
         .iter()
-        .map(|it| (TaskId(it.task).to_string(), container(view, it)))
+        .map(|it| (it.task.to_string(), container(view, it)))
         .collect();
     let ipam = object(&[("Driver", &"default"), ("Config", &Some(pools(view)))]);
 

@@ -4,9 +4,8 @@ use super::service::{resources, version};
 use super::value::{Object, object, unless_default};
 use crate::views::NodeView;
 use common::node::NodeDescription;
+use common::status::node::{Liveness, ManagerStatus};
 use common::time::calendar::rfc3339;
-use proto::v1::node_status::State;
-use proto::v1::node_view::ManagerStatus;
 
 pub fn node(node: &NodeView) -> Object {
     let spec = object(&[
@@ -18,9 +17,9 @@ pub fn node(node: &NodeView) -> Object {
     ]);
 
     let state = match node.state {
-        State::Joining | State::Unspecified => "unknown",
-        State::Ready => "ready",
-        State::Down => "down",
+        Liveness::Joining => "unknown",
+        Liveness::Ready => "ready",
+        Liveness::Down => "down",
     };
     let message = unless_default(node.reason.as_str());
     let host = node

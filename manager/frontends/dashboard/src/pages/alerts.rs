@@ -7,8 +7,8 @@ use crate::actions::Action;
 use crate::session::Session;
 use common::cluster::alert::ReceiverKind;
 use common::cluster::event::ObjectKind;
+use common::status::alert::ReceiverView;
 use maud::{Markup, html};
-use proto::v1::ReceiverView;
 
 const HEADS: [&str; 4] = ["Receiver", "~Host", "State", ""];
 
@@ -45,8 +45,8 @@ pub(super) async fn sections(session: &Session) -> Sections {
 }
 
 fn row(session: &Session, receiver: &ReceiverView) -> Markup {
-    let name = &receiver.name;
-    let kind = ReceiverKind::try_from(receiver.kind()).map_or("", ReceiverKind::as_str);
+    let name = receiver.name.as_str();
+    let kind = receiver.kind.as_str();
     let remove =
         Button::new(Action::RemoveReceiver, name, "Remove").question(format!("Remove {name}?"));
 
@@ -55,7 +55,7 @@ fn row(session: &Session, receiver: &ReceiverView) -> Markup {
             td.name { (name) @if name != kind { " " span.muted { (kind) } } }
             td.wide.muted { (receiver.host) }
             td {
-                @if !receiver.failure.is_empty() { (badge(Tone::Bad, "failing")) }
+                @if receiver.failure.is_some() { (badge(Tone::Bad, "failing")) }
                 @else if receiver.pending > 0 {
                     (badge(Tone::Busy, &format!("{} undelivered", receiver.pending)))
                 }
@@ -67,7 +67,7 @@ fn row(session: &Session, receiver: &ReceiverView) -> Markup {
                 }
             }
         }
-        (widgets::remark(&HEADS, &receiver.failure))
+        (widgets::remark(&HEADS, receiver.failure.as_deref().unwrap_or_default()))
     }
 }
 

@@ -5,7 +5,8 @@ use client::LastLines;
 use common::TaskId;
 use common::forecast::Forecast;
 use common::node::load::Load;
-use proto::v1;
+use common::status::network::AddressView;
+use common::status::usage::NodeUsage;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -20,8 +21,8 @@ const FIRST_PAINT_LIMIT: Duration = Duration::from_millis(30);
 pub(crate) struct Cache {
     pub(super) forecast: Cached<Forecast>,
     pub(super) loads: Cached<Vec<Load>>,
-    pub(super) usage: Cached<Vec<v1::NodeUsage>>,
-    pub(super) addresses: Cached<Vec<v1::AddressView>>,
+    pub(super) usage: Cached<Vec<NodeUsage>>,
+    pub(super) addresses: Cached<Vec<AddressView>>,
     /// The lines are those of these tasks.
     pub(super) last_lines: (Vec<TaskId>, Cached<LastLines>),
 }

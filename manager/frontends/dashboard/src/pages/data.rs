@@ -6,9 +6,10 @@ use super::widgets::{self, ROWS_MAX, Tone, badge, counted, prose};
 use crate::actions::Action;
 use crate::session::Session;
 use client::{ErrorKind, volume_summary as summary};
+use common::formats::text::joined;
+use common::status::backup::BackupStatus;
 use common::status::volume::{CopyHealth, CopyView, VolumeAction, VolumeView};
 use maud::{Markup, html};
-use proto::v1::BackupStatus;
 
 const HEADS: [&str; 6] = ["Volume", "Home", "Standby", "~Backup", "~Size>", ""];
 
@@ -143,13 +144,12 @@ fn backups(session: &Session, status: Option<&BackupStatus>) -> Markup {
                 dt { "Next" }
                 dd {
                     @if let Some(it) = &status.activity { (badge(Tone::Busy, "running")) " " (it) }
-                    @else if status.next_run.is_empty() { "not scheduled" }
-                    @else { (status.next_run) }
+                    @else { (status.next_run.as_deref().unwrap_or("not scheduled")) }
                 }
                 dt { "Keeps" } dd { (status.retention) }
                 @for it in &status.failures { dt.bad { "Failed" } dd { (prose(it)) } }
                 @if !status.not_saved.is_empty() {
-                    dt { "Not saved" } dd { (status.not_saved.join(", ")) }
+                    dt { "Not saved" } dd { (joined(&status.not_saved, ", ")) }
                 }
             }
         }

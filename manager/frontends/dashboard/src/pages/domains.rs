@@ -4,10 +4,12 @@ use super::widgets::{self, ROWS_MAX, Tone, badge, link};
 use super::{Page, Sections};
 use crate::session::Session;
 use common::domains::traffic::Traffic;
+use common::formats::text::joined;
 use common::service::Service;
+use common::status::domains::{DomainOverview, DomainView};
+use common::status::network::AddressView;
 use common::{Stamp, WallTime};
 use maud::{Markup, html};
-use proto::v1::{AddressView, DomainView, ListDomainsResponse};
 
 const HEADS: [&str; 5] = [
     "Address",
@@ -37,47 +39,51 @@ pub(super) async fn sections(page: &mut Page<'_>) -> Sections {
 }
 
 pub(super) async fn of_service(session: &Session, service: &Service, now: Stamp) -> Markup {
-    let mut listed = if service.spec.domains.is_empty() {
-        Default::default()
-    } else {
-        // The rest of the page is useful without it.
-        session.client.domains().await.unwrap_or_default()
-    };
-    listed
-        .domains
-        .retain(|it| it.service == service.spec.name.as_str());
+    let listed = domains_of(session, service).await;
 
     html! {
         section #domains {
-            @if !listed.domains.is_empty() { h2 { "Domains" } (table(&listed, now.wall)) }
+            @if let Some(listed) = listed { h2 { "Domains" } (table(&listed, now.wall)) }
         }
     }
 }
 
-fn table(listed: &ListDomainsResponse, now: WallTime) -> Markup {
-    let traffic =
-        |domain: &DomainView| Traffic::try_from(listed.traffic.get(&domain.service)?.clone()).ok();
+/// Returns `None` also after a failure, because the rest of the page is useful without them.
+async fn domains_of(session: &Session, service: &Service) -> Option<DomainOverview> {
+    if service.spec.domains.is_empty() {
+        return None;
+    }
+
+    let mut listed = session.client.domains().await.ok()?;
+    let own = Some(&service.spec.name);
+    listed.domains.retain(|it| it.service.as_ref() == own);
+    (!listed.domains.is_empty()).then_some(listed)
+}
+
+fn table(listed: &DomainOverview, now: WallTime) -> Markup {
+    let traffic = |domain: &DomainView| listed.traffic.get(domain.service.as_ref()?);
 
     let rows = html! {
         @for domain in listed.domains.iter().take(ROWS_MAX) {
             tr {
                 td.name { a.external href=(domain.url) { (domain.url) } }
                 td {
-                    @if domain.problem.is_empty() { (badge(Tone::Good, "ready")) }
+                    @if domain.problem.is_none() { (badge(Tone::Good, "ready")) }
                     @else { (badge(Tone::Bad, "problem")) }
                 }
                 td.wide {
-                    @if domain.service.is_empty() { (domain.target) }
-                    @else { (link("services", &domain.service)) }
+                    @if let Some(it) = &domain.service { (link("services", it)) }
+                    @else { (domain.target) }
                 }
                 td.wide.muted {
-                    @if let Some(it) = domain.expires_millis {
-                        (domain.issuer) ", " (it.saturating_sub(now.0) / DAY_MILLIS) " days left"
+                    @if let Some(it) = &domain.certificate {
+                        @let days = it.expires.0.saturating_sub(now.0) / DAY_MILLIS;
+                        (it.issuer) ", " (days) " days left"
                     }
                 }
-                td.wide.muted { @if let Some(it) = traffic(domain) { (describe(&it)) } }
+                td.wide.muted { @if let Some(it) = traffic(domain) { (describe(it)) } }
             }
-            (widgets::remark(&HEADS, &domain.problem))
+            (widgets::remark(&HEADS, domain.problem.as_deref().unwrap_or_default()))
         }
     };
     html! { (widgets::table(&HEADS, &rows)) (widgets::more(listed.domains.len(), ROWS_MAX)) }
@@ -101,11 +107,11 @@ fn floating(addresses: &[AddressView]) -> Markup {
     let rows = html! {
         @for it in addresses {
             tr {
-                td.name { (it.address) }
+                td.name { (it.floating.address) }
                 td { (widgets::links("nodes", &it.holders)) }
-                td.text.muted { (it.candidates.join(", ")) }
+                td.text.muted { (joined(&it.candidates, ", ")) }
             }
-            (widgets::remark(&heads, &it.problem))
+            (widgets::remark(&heads, it.problem.as_deref().unwrap_or_default()))
         }
     };
 

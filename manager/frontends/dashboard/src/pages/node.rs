@@ -11,11 +11,10 @@ use client::views::NodeView;
 use common::Name;
 use common::node::Availability;
 use common::status::TaskView;
+use common::status::node::{Liveness, ManagerStatus};
 use common::status::problem::{Subject, entries};
 use common::task::Slot;
 use maud::{Markup, html};
-use proto::v1::node_status::State;
-use proto::v1::node_view::ManagerStatus;
 
 pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
     let session = page.session;
@@ -125,12 +124,12 @@ fn maintenance(session: &Session, node: &NodeView, all: &[TaskView]) -> Markup {
 
 pub(super) fn badges(node: &NodeView) -> Markup {
     let state = match (node.state, node.spec.availability) {
-        (State::Down, _) => badge(Tone::Bad, "down"),
+        (Liveness::Down, _) => badge(Tone::Bad, "down"),
         (_, Availability::Active) if node.overload.is_some() => badge(Tone::Busy, "overloaded"),
         (_, Availability::Drain) => badge(Tone::Busy, "drain"),
         (_, Availability::Pause) => badge(Tone::Busy, "pause"),
-        (State::Ready, Availability::Active) => badge(Tone::Good, "ready"),
-        (State::Joining | State::Unspecified, Availability::Active) => badge(Tone::Busy, "joining"),
+        (Liveness::Ready, Availability::Active) => badge(Tone::Good, "ready"),
+        (Liveness::Joining, Availability::Active) => badge(Tone::Busy, "joining"),
     };
     let role = match node.manager {
         ManagerStatus::None => "worker",

@@ -11,9 +11,9 @@ use common::domains::TlsMode;
 use common::network::Protocol;
 use common::service::Service;
 use common::status::Progress;
+use common::status::usage::{NodeUsage, Usage};
 use common::{Name, Stamp};
 use maud::{Markup, html};
-use proto::v1;
 
 const HEADS: [&str; 6] = [
     "Service",
@@ -66,7 +66,7 @@ pub(super) async fn of_stack(page: &mut Page<'_>, all: &[ServiceView], now: Stam
 }
 
 /// A large cluster must not measure all its tasks for each open page.
-async fn usage<'a>(page: &'a mut Page<'_>, services: &[ServiceView]) -> &'a [v1::NodeUsage] {
+async fn usage<'a>(page: &'a mut Page<'_>, services: &[ServiceView]) -> &'a [NodeUsage] {
     if services.is_empty() || services.len() > ROWS_MAX {
         return &[];
     }
@@ -88,16 +88,16 @@ fn group_head(session: &Session, stack: Option<&Name>, services: &[&ServiceView]
     }
 }
 
-fn row(session: &Session, view: &ServiceView, usage: &[v1::NodeUsage], now: Stamp) -> Markup {
+fn row(session: &Session, view: &ServiceView, usage: &[NodeUsage], now: Stamp) -> Markup {
     let spec = &view.service.spec;
     let name = spec.name.as_str();
     let prefix = spec.stack.as_ref().map(|it| format!("{it}_"));
     let short_name = prefix.and_then(|it| name.strip_prefix(&it)).unwrap_or(name);
 
     let tasks = usage.iter().flat_map(|it| &it.tasks);
-    let measured: Vec<v1::Usage> = tasks
+    let measured: Vec<Usage> = tasks
         .filter(|it| it.service_name == name)
-        .filter_map(|it| it.usage)
+        .map(|it| it.usage)
         .collect();
     let cpu_percent: f64 = measured.iter().map(|it| it.cpu_percent).sum();
     let memory_bytes: u64 = measured.iter().map(|it| it.memory_bytes).sum();

@@ -42,7 +42,7 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
         services::of_stack(page, &services.value, now).await,
         tasks::section(session, &tasks.value, now),
         data::of_services(session, &volumes),
-        versions::of_stack(session, name, &history.versions, now),
+        versions::of_stack(session, name, &history.value, now),
     ])
 }
 

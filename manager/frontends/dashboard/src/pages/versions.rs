@@ -7,9 +7,9 @@ use crate::session::Session;
 use client::spec_diff::differences;
 use common::image::short_digest;
 use common::service::{Service, ServiceSpec};
+use common::status::stack::StackVersionView;
 use common::{Name, Stamp};
 use maud::{Markup, html};
-use proto::v1;
 
 const CHANGES_MAX: usize = 12;
 /// A read-only visitor sees the values of these keys. Others may contain passwords.
@@ -68,21 +68,21 @@ pub(super) fn of_service(session: &Session, service: &Service, now: Stamp) -> Ma
 pub(super) fn of_stack(
     session: &Session,
     stack: &Name,
-    history: &[v1::StackVersion],
+    history: &[StackVersionView],
     now: Stamp,
 ) -> Markup {
     let mut versions = Vec::new();
     let mut previous = None;
 
     for it in history {
-        let before = previous.map_or(&[][..], |it: &v1::StackVersion| &it.services);
+        let before = previous.map_or(&[][..], |it: &StackVersionView| &it.services);
         let changes = html! {
             @if let Some(number) = it.restored { p.muted { "restores version " (number) } }
             (stack_changes(session, before, &it.services))
         };
         versions.push(Version {
             number: it.number,
-            since: it.since.map(Stamp::from).unwrap_or_default(),
+            since: it.since,
             author: it.author.clone(),
             has_failed: !it.failed_services.is_empty(),
             changes,
@@ -134,18 +134,17 @@ fn list(
     }
 }
 
-fn stack_changes(session: &Session, old: &[v1::ServiceSpec], new: &[v1::ServiceSpec]) -> Markup {
-    let find = |all: &[v1::ServiceSpec], name: &str| all.iter().position(|it| it.name == name);
-    let read = |spec: &v1::ServiceSpec| ServiceSpec::try_from(spec.clone()).ok();
+fn stack_changes(session: &Session, old: &[ServiceSpec], new: &[ServiceSpec]) -> Markup {
+    let is_kept = |spec: &ServiceSpec| new.iter().any(|it| it.name == spec.name);
 
     html! {
-        @for spec in new.iter().filter(|it| !old.contains(it)).filter_map(read) {
-            @match find(old, spec.name.as_str()).and_then(|it| read(&old[it])) {
-                Some(before) => (changed(session, &before, &spec)),
-                None => (added(&spec)),
+        @for spec in new.iter().filter(|it| !old.contains(it)) {
+            @match old.iter().find(|it| it.name == spec.name) {
+                Some(before) => (changed(session, before, spec)),
+                None => (added(spec)),
             }
         }
-        @for spec in old.iter().filter(|it| find(new, &it.name).is_none()) {
+        @for spec in old.iter().filter(|it| !is_kept(it)) {
             p.removed { "− " (spec.name) }
         }
     }

@@ -39,7 +39,7 @@ pub(super) fn link(folder: &str, name: impl Display) -> Markup {
     html! { a href={ (folder) "/" (name) } { (name) } }
 }
 
-pub(super) fn links(folder: &str, names: &[String]) -> Markup {
+pub(super) fn links(folder: &str, names: &[impl Display]) -> Markup {
     html! {
         @for (position, name) in names.iter().enumerate() {
             @if position > 0 { ", " }

@@ -19,7 +19,7 @@ use client::views::NodeView;
 use client::{Client, Destination, Invitation};
 use common::doctor::MachineReport;
 use common::node::Role;
-use proto::v1::node_status::State;
+use common::status::node::Liveness;
 use runtime::doctor::{Offer, WITHOUT_SUDO, offer_to_open_firewall};
 use std::net::Ipv4Addr;
 
@@ -214,7 +214,7 @@ async fn plan(client: &Client, given: &Add, nodes: &[NodeView]) -> Result<Vec<St
         if !given.yes {
             replaces = nodes
                 .iter()
-                .find(|it| it.name == name && it.state == State::Down && may_have(it.spec.role))
+                .find(|it| it.name == name && it.state == Liveness::Down && may_have(it.spec.role))
                 .cloned();
         }
 

@@ -5,8 +5,7 @@ use crate::terminal::out;
 use client::views::NodeView;
 use client::{Client, POLL_INTERVAL};
 use common::node::Role;
-use proto::v1::node_status::State;
-use proto::v1::node_view::ManagerStatus;
+use common::status::node::{Liveness, ManagerStatus};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -37,7 +36,7 @@ pub(super) fn fault(node: &NodeView) -> Option<String> {
             "{name} is not reachable as a manager (with autolock, run `skep unlock` there)"
         ));
     }
-    if node.state != State::Ready || node.is_connected == Some(false) {
+    if node.state != Liveness::Ready || node.is_connected == Some(false) {
         return Some(format!("{name} is not ready"));
     }
     None

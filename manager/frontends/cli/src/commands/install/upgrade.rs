@@ -12,7 +12,7 @@ use clap::Args;
 use client::views::NodeView;
 use client::{Address, Client, Destination};
 use common::node::Role;
-use proto::v1::node_view::ManagerStatus;
+use common::status::node::ManagerStatus;
 use std::cmp::Ordering;
 use std::net::SocketAddr;
 

@@ -254,7 +254,8 @@ async fn confirm_existing_stack(
     confirm: ConfirmFlag,
 ) -> Result<(), CliError> {
     let name = &loaded.project.name;
-    if client.stacks().await?.iter().all(|it| it.name != *name) {
+    let stacks = client.stacks().await?;
+    if stacks.iter().all(|it| it.name.as_str() != name) {
         return Ok(());
     }
 
@@ -306,7 +307,7 @@ async fn print_domains(client: &Client, plan: &StackPlan) -> Result<(), CliError
         if plan
             .services
             .iter()
-            .any(|it| it.name.as_str() == domain.service)
+            .any(|it| Some(&it.name) == domain.service.as_ref())
         {
             out::line(&domains::summary(&domain))?;
         }

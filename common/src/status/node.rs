@@ -1,0 +1,48 @@
+//! The states of nodes, as shown to users.
+
+use std::time::Duration;
+
+/// A [`NodeState`](crate::node::NodeState) without its reason, which clients get in words.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Liveness {
+    Joining,
+    Ready,
+    Down,
+}
+
+/// A node's part in Raft.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ManagerStatus {
+    /// The node is a worker.
+    None,
+    Leader,
+    Reachable,
+    Unreachable,
+    /// The node is promoted, but is not a voter yet.
+    Joining,
+}
+
+/// The progress of `skep node reboot`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RebootStatus {
+    /// What happens now, while reboots are under way.
+    pub activity: Option<String>,
+    /// Why the last reboots were stopped.
+    pub failure: Option<String>,
+}
+
+/// A node that has no leader, and keeps its tasks running by itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OfflineStatus {
+    /// The time without a leader. It begins with the start of the daemon at the earliest.
+    pub duration: Duration,
+    pub tasks: Vec<OfflineTask>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OfflineTask {
+    /// The name of the task's container.
+    pub container: String,
+    /// Whether it runs, and if not, why.
+    pub state: String,
+}

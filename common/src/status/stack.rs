@@ -1,0 +1,31 @@
+//! Stacks and their versions, as shown to users.
+
+use crate::service::ServiceSpec;
+use crate::{Name, Stamp};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StackView {
+    pub name: Name,
+    pub services: u32,
+}
+
+/// A deployment or a rollback in the history of a stack.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StackVersionView {
+    pub number: u32,
+    pub since: Stamp,
+    pub author: String,
+    /// The number of the version that a rollback has restored.
+    pub restored: Option<u32>,
+    pub services: Vec<ServiceSpec>,
+    /// The services whose tasks have failed in this version.
+    pub failed_services: Vec<Name>,
+}
+
+/// The Compose file of a stack's current version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StackFile {
+    pub text: String,
+    /// A user has changed a service since the deployment.
+    pub is_outdated: bool,
+}

@@ -1,0 +1,52 @@
+//! The rows of lists, and other answers that front ends only display.
+
+use super::field::{enums, messages, same_messages};
+use crate::v1;
+use common::status::access::{LoginView, OperatorView};
+use common::status::alert::ReceiverView;
+use common::status::backup::{BackupStatus, SnapshotView};
+use common::status::domains::{CertificateView, DomainOverview, DomainView};
+use common::status::image::{NewerImage, RemovedImages};
+use common::status::network::{AddressView, AttachedTask};
+use common::status::node::{Liveness, ManagerStatus, OfflineStatus, OfflineTask, RebootStatus};
+use common::status::rebalancing::{MoveView, Rebalancing};
+use common::status::stack::{StackFile, StackVersionView, StackView};
+use common::status::usage::{NodeUsage, TaskUsage, Usage};
+
+same_messages! {
+    "address": AddressView;
+    "backups": BackupStatus;
+    "certificate": CertificateView;
+    "domain": DomainView;
+    "login": LoginView;
+    "newer_image": NewerImage;
+    "node_usage": NodeUsage;
+    "offline": OfflineStatus;
+    "offline.task": OfflineTask;
+    "operator": OperatorView;
+    "rebalancing": Rebalancing;
+    "reboots": RebootStatus;
+    "receiver": ReceiverView;
+    "removed_images": RemovedImages;
+    "snapshot": SnapshotView;
+    "stack": StackView;
+    "stack_file": StackFile;
+    "task_usage": TaskUsage;
+    default "usage": Usage;
+}
+
+messages! {
+    "attached_task": v1::network_view::AttachedTask = AttachedTask { task name address }
+    "domains": v1::ListDomainsResponse = DomainOverview { domains proxy acme local_ca_pem traffic }
+    "move": v1::PlannedMove = MoveView { task from to }
+    "stack_version": v1::StackVersion = StackVersionView {
+        number since author restored services failed_services
+    }
+}
+
+enums! {
+    "node.state": v1::node_status::State = Liveness { Joining Ready Down }
+    "manager_status": v1::node_view::ManagerStatus = ManagerStatus {
+        None Leader Reachable Unreachable Joining
+    }
+}
