@@ -18,7 +18,7 @@ const NAMES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "sled::",
-        &["common/runtime/src/store/"],
+        &["manager/src/store/"],
         "other modules use `Store`",
     ),
     (
@@ -93,6 +93,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "manager/src/",
         &[
+            &["store"],
             &["raft"],
             &["cluster"],
             &["features"],

@@ -5,7 +5,7 @@
 //! An encrypted value is bound to its database key, so that values cannot be swapped.
 
 use crate::autolock::KeyFiles;
-use crate::store::REMEDY;
+use crate::manager_files::REMEDY;
 use crate::{clock, files};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! Runtime helpers for both daemons: async tasks, clocks, TLS, connections and storage.
+//! Runtime helpers for both daemons: async tasks, clocks, TLS, connections and key files.
 
 pub mod autolock;
 pub mod backup_file;
@@ -14,7 +14,6 @@ pub mod net;
 pub mod oom_killer;
 pub mod restic;
 pub mod sealing;
-pub mod store;
 pub mod supervisor;
 pub mod telemetry;
 pub mod threads;

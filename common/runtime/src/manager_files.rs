@@ -6,6 +6,10 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// What a user can do about a database that cannot be used any more.
+pub const REMEDY: &str = "run `skep rejoin --replace-state` to copy the state from other managers, \
+                          or else `skep restore` with a file from `backups` in the data directory";
+
 #[derive(Debug)]
 pub struct ManagerFiles {
     data_dir: PathBuf,

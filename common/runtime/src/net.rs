@@ -3,7 +3,6 @@
 pub mod discovery;
 mod error;
 pub mod http;
-pub mod link;
 mod listen;
 pub mod quota;
 pub mod relay;

@@ -1,10 +1,10 @@
 //! The data directory of a full node: its lock, and the database with its reserve of disk space.
 
+use manager::store::{Store, StoreError, WriterThread};
 use nix::sys::statvfs::statvfs;
 use runtime::autolock::KeyFiles;
 use runtime::files::if_exists;
 use runtime::manager_files::ManagerFiles;
-use runtime::store::{Store, StoreError, WriterThread};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -2,13 +2,13 @@
 //! out the decisions.
 
 use super::leader::Message;
+use super::link::Link;
 use crate::raft::{Committed, ProposeError, RaftNode};
 use common::{IdGen, NodeId};
 use futures_util::future::BoxFuture;
 use manager_core::leader::{AgentCommand, Input, Leader, Output, SessionId, Uplink};
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Event;
-use runtime::net::link::Link;
 use runtime::threads::run_blocking;
 use std::collections::BTreeMap;
 use std::future::pending;

@@ -6,6 +6,7 @@ mod handle;
 pub mod leader;
 mod leader_loop;
 mod leadership;
+mod link;
 pub(crate) mod node_streams;
 mod start;
 pub(crate) mod voters;

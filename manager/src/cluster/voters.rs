@@ -5,6 +5,7 @@
 
 use super::error::ClusterError;
 use super::handle::ClusterHandle;
+use super::link::Link;
 use crate::raft::channel_pool::CallError;
 use crate::raft::{Leadership, MembershipError, RaftId};
 use common::NodeId;
@@ -13,7 +14,6 @@ use common::node::Node;
 use futures_util::future::join_all;
 use manager_core::leader::membership::{self, MembershipChange};
 use proto::v1::{self, raft_client::RaftClient};
-use runtime::net::link::Link;
 use runtime::tls::Member;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

@@ -17,12 +17,12 @@
 use super::raft_node::{RaftNode, RaftNodeError};
 use super::recovery;
 use super::types::Metrics;
+use crate::store::{Store, StoreError, Tree};
 use common::cluster::MembershipVersion;
 use common::id::StoreId;
 use common::node::NodeKind;
 use common::{IdGen, NodeId};
 use openraft::async_runtime::WatchReceiver as _;
-use runtime::store::{Store, StoreError, Tree};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;

@@ -11,13 +11,13 @@ mod recovery;
 
 use super::log_cache::{Located, LogCache};
 use super::types::{Entry, LogId, TypeConfig, Vote};
+use crate::store::{Store, StoreError, Tree, Write, WriteCallback};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogIdOptionExt as _, LogState, OptionalSend, RaftLogReader};
 pub use records::Defect;
 use records::{BOUNDS_KEY, Bounds, ScannedEntry, VOTE_KEY};
 use runtime::codec::CodecError;
-use runtime::store::REMEDY;
-use runtime::store::{Store, StoreError, Tree, Write, WriteCallback};
+use runtime::manager_files::REMEDY;
 use runtime::threads::run_blocking;
 use std::fmt::Debug;
 use std::io;

@@ -1,6 +1,6 @@
 //! Reads a range of the store page by page, so that a long one needs little memory.
 
-use runtime::store::{KeyRange, Record, Store, StoreError, Tree};
+use crate::store::{KeyRange, Record, Store, StoreError, Tree};
 
 /// Reads records in key order, and at most `page_records` at once.
 pub(super) fn scan(

@@ -5,11 +5,11 @@
 
 use super::scan::scan;
 use super::types::{LogId, SnapshotMeta};
-use runtime::codec::{self, CodecError, SealContext};
-use runtime::store::REMEDY;
-use runtime::store::{
+use crate::store::{
     KeyRange, Record, SEAL_BYTES, Store, StoreError, Tree, VALUE_BYTES_MAX, Write, WriteCallback,
 };
+use runtime::codec::{self, CodecError, SealContext};
+use runtime::manager_files::REMEDY;
 use runtime::threads::run_blocking;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

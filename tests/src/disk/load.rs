@@ -9,10 +9,10 @@ use manager::raft::RaftId;
 use manager::raft::log_store::{LogError, LogStore};
 use manager::raft::snapshot_store::{SnapshotError, SnapshotStore};
 use manager::raft::types::{Command, Entry, LeaderId, LogId, SnapshotMeta, Vote};
+use manager::store::{Store, StoreError, Tree};
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{EntryPayload, RaftLogReader as _};
 use runtime::autolock::KeyFiles;
-use runtime::store::{Store, StoreError, Tree};
 use std::path::{Path, PathBuf};
 use tokio::sync::watch;
 

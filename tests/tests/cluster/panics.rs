@@ -4,11 +4,11 @@ use manager::cluster::ClusterHandle;
 use manager::cluster::leader::LeaderHandle;
 use manager::raft::log_store::LogStore;
 use manager::raft::types::{Command, Entry, LogId};
+use manager::store::Store;
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use proto::v1;
 use runtime::autolock::KeyFiles;
-use runtime::store::Store;
 use tests::inprocess::{Cluster, Node, init_request};
 
 async fn leader_loop(cluster: &mut Cluster) -> LeaderHandle {

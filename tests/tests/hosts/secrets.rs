@@ -5,9 +5,9 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use manager::raft::snapshot_store::SnapshotStore;
+use manager::store::{KeyRange, Record, Store, Tree};
 use runtime::autolock::KeyFiles;
 use runtime::codec::SealContext;
-use runtime::store::{KeyRange, Record, Store, Tree};
 use serde_json::Value;
 use tempfile::TempDir;
 use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, leader, rows, text, wait_running};

@@ -3,9 +3,9 @@
 
 use crate::raft::scan::scan;
 use crate::raft::types::{Entry, LogId};
+use crate::store::{KeyRange, Record, Store, StoreError, Tree, VALUE_BYTES_MAX, Write};
 use openraft::EntryPayload;
 use runtime::codec::{CodecError, SealContext};
-use runtime::store::{KeyRange, Record, Store, StoreError, Tree, VALUE_BYTES_MAX, Write};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 

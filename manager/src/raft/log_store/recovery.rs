@@ -4,8 +4,8 @@ use super::records::{self, BOUNDS_KEY, Bounds, Defect, ScannedEntry, StoredEntry
 use super::{LogError, LogReader, LogStore, VoteWrite};
 use crate::raft::log_cache::LogCache;
 use crate::raft::types::LogId;
+use crate::store::{Store, Tree};
 use runtime::codec::CodecError;
-use runtime::store::{Store, Tree};
 use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, RwLock};

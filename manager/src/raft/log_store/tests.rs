@@ -8,10 +8,10 @@ mod suite;
 use super::*;
 use crate::raft::RaftId;
 use crate::raft::types::{Command, LeaderId};
+use crate::store::{Disk as _, FakeDisk, Fault, KeyRange, Loss, Record, WriterThread};
 use openraft::EntryPayload;
 use openraft::storage::RaftLogStorageExt as _;
 use runtime::codec::SealKey;
-use runtime::store::{Disk as _, FakeDisk, Fault, KeyRange, Loss, Record, WriterThread};
 
 fn key() -> SealKey {
     SealKey::from_bytes(&[3; 32])

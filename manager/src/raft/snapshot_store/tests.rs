@@ -3,8 +3,8 @@
 use super::*;
 use crate::raft::RaftId;
 use crate::raft::types::{LeaderId, Peer};
+use crate::store::{Disk as _, FakeDisk, Fault, Loss, WriterThread};
 use runtime::codec::SealKey;
-use runtime::store::{Disk as _, FakeDisk, Fault, Loss, WriterThread};
 
 fn open(disk: &FakeDisk) -> (SnapshotStore, WriterThread) {
     let key = SealKey::from_bytes(&[3; 32]);

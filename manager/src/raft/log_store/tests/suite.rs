@@ -3,11 +3,11 @@
 use super::*;
 use crate::raft::snapshot_store::SnapshotStore;
 use crate::raft::types::{ApplyResult, Snapshot, SnapshotMeta, StoredMembership};
+use crate::store::{Disk, SledDisk};
 use futures_util::{Stream, TryStreamExt as _};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
-use runtime::store::{Disk, SledDisk};
 
 /// A state machine whose only state is the ID of the last applied entry.
 #[derive(Clone)]

@@ -10,8 +10,8 @@
 //! - On 32-bit systems, sled damages files larger than 4 GiB, so growth stops at 2 GiB.
 
 use super::{Disk, KeyRange, Record, StoreError, Tree, VALUE_BYTES_MAX, Write};
-use crate::files::sync_folder_of;
-use crate::supervisor::panic_text;
+use runtime::files::sync_folder_of;
+use runtime::supervisor::panic_text;
 use std::collections::BTreeMap;
 use std::ffi::c_ulong;
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! The node's database: encrypted values on disk, with one writer thread.
+//! A manager's database: encrypted values on disk, with one writer thread.
 //!
 //! Only this module uses sled.
 
@@ -10,9 +10,9 @@ pub use fake::{Counts, FakeDisk, Fault, Loss};
 pub use sled_disk::SledDisk;
 pub use writer::{WriteCallback, Writer, WriterThread};
 
-use crate::autolock::KeyFiles;
-use crate::codec::{CodecError, SealContext, SealKey};
-use crate::manager_files::ManagerFiles;
+use runtime::autolock::KeyFiles;
+use runtime::codec::{CodecError, SealContext, SealKey};
+use runtime::manager_files::{ManagerFiles, REMEDY};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
@@ -25,9 +25,6 @@ use std::sync::Arc;
 pub const VALUE_BYTES_MAX: usize = 4_096;
 /// Encryption adds this many bytes to a value: a header, a nonce and a tag.
 pub const SEAL_BYTES: usize = 30;
-/// What a user can do about a database that cannot be used any more.
-pub const REMEDY: &str = "run `skep rejoin --replace-state` to copy the state from other managers, \
-                          or else `skep restore` with a file from `backups` in the data directory";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tree {

@@ -5,8 +5,8 @@
 #![expect(clippy::unwrap_used, reason = "an error in any step fails the test")]
 
 use common::IdGen;
+use manager::store::{KeyRange, Store, Tree, VALUE_BYTES_MAX, Write};
 use runtime::autolock::KeyFiles;
-use runtime::store::{KeyRange, Store, Tree, VALUE_BYTES_MAX, Write};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

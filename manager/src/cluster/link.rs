@@ -12,15 +12,15 @@ const PROBE_PORT: u16 = 53;
 const PROBE_LIMIT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
-pub struct Link {
+pub(super) struct Link {
     interface: String,
-    pub has_carrier: bool,
+    pub(super) has_carrier: bool,
 }
 
 impl Link {
     /// Returns `None` if no interface has the address, as after the loss of a DHCP lease, or behind
     /// NAT.
-    pub fn with_address(address: IpAddr) -> Option<Link> {
+    pub(super) fn with_address(address: IpAddr) -> Option<Link> {
         let found = nix::ifaddrs::getifaddrs().ok()?.find(|interface| {
             let own = interface
                 .address
@@ -36,7 +36,7 @@ impl Link {
     }
 
     /// Whether the gateway accepts or refuses a connection. False if the link has no default route.
-    pub async fn gateway_answers(&self) -> bool {
+    pub(super) async fn gateway_answers(&self) -> bool {
         let routes = std::fs::read_to_string(ROUTES).unwrap_or_default();
         let Some(gateway) = default_gateway(&routes, &self.interface) else {
             return false;

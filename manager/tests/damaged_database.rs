@@ -4,7 +4,7 @@
 //! share.
 
 use common::IdGen;
-use runtime::store::{Disk, SledDisk, StoreError, Tree, Write};
+use manager::store::{Disk, SledDisk, StoreError, Tree, Write};
 use std::fs;
 use std::path::Path;
 
