@@ -6,12 +6,12 @@ use agent::node::manager_lifecycle::{
 };
 use agent::node::{NodeOptions, purge};
 use clap::{Parser, Subcommand};
+use command_line::ExportOptions;
+use command_line::doctor::{DoctorOptions, Examination, Offer};
+use command_line::{DaemonOptions, PurgeOptions, RejoinOptions};
 use common::doctor::{Depth, MachineReport, judge_links};
 use common::{node::NodeKind, secret::Secret};
 use proto::v1;
-use runtime::command_line::ExportOptions;
-use runtime::command_line::{DaemonOptions, PurgeOptions, RejoinOptions};
-use runtime::doctor::{DoctorOptions, Examination, Offer};
 use runtime::net::ConnectError;
 use runtime::{autolock::KeyFiles, manager_files::ManagerFiles};
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
@@ -90,7 +90,7 @@ fn main() -> ExitCode {
         return code;
     }
 
-    let arguments: Arguments = match runtime::command_line::parse() {
+    let arguments: Arguments = match command_line::parse() {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
@@ -155,11 +155,13 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                     let report = examine(client, Depth::Machine).await;
                     report.map(of_this_machine)
                 };
-                Box::pin(runtime::doctor::warn(examination, Offer::OnTerminal)).await;
+                Box::pin(command_line::doctor::warn(examination, Offer::OnTerminal)).await;
             }
             Ok(())
         }
-        Command::Doctor(options) => runtime::doctor::run(&options, || examination(&socket)).await,
+        Command::Doctor(options) => {
+            command_line::doctor::run(&options, || examination(&socket)).await
+        }
         Command::Rejoin(given) => {
             let request = v1::LocalJoinRequest {
                 token: given.token.unwrap_or_default(),

@@ -114,7 +114,7 @@ impl Replications {
         home: watch::Sender<HomeReport>,
     ) -> Replications {
         let listed = watch::Sender::default();
-        let links = context.data_dir.join(runtime::command_line::COPY_LINKS);
+        let links = context.data_dir.join(command_line::COPY_LINKS);
         let search = unlisted::report(links, listed.subscribe(), reports.clone());
         scope.spawn_until_cancelled("unlisted copies", OnFailure::Log, search);
 

@@ -2,10 +2,10 @@
 
 use crate::network::UnresponsivePeers;
 use crate::usage::Usage;
+use command_line::ImageOptions;
 use common::Timestamp;
 use common::cluster::MembershipVersion;
 use common::{ClusterId, NodeId, node::NodeKind};
-use runtime::command_line::ImageOptions;
 use std::{net::SocketAddr, path::PathBuf};
 
 #[derive(Debug, Clone)]

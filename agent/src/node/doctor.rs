@@ -7,10 +7,10 @@ use crate::node::manager_lifecycle::ManagerLifecycle;
 use crate::node::member::{self, MemberFile};
 use crate::node::{LocalNode, Reply};
 use agent_core::doctor::facts::Daemon;
+use command_line::{DEFAULT_DATA_DIR, DEFAULT_DOCKER};
 use common::doctor::{Depth, MachineReport};
 use common::node::NodeKind;
 use proto::v1;
-use runtime::command_line::{DEFAULT_DATA_DIR, DEFAULT_DOCKER};
 use runtime::supervisor::OnFailure;
 use std::path::Path;
 

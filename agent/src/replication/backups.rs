@@ -26,7 +26,7 @@ use copier::{InstallError, ReplicaError, SendError};
 use futures_util::StreamExt as _;
 use nix::sys::signal::Signal;
 use proto::v1::{self, frame, task_frame, task_request::Exec};
-use runtime::restic::{Restic, ResticError};
+use restic::{Restic, ResticError};
 use runtime::supervisor::{OnFailure, Scope};
 use staging::{Disk, Places, StagedVolume, Staging};
 use std::collections::{BTreeMap, BTreeSet};

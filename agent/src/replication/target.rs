@@ -88,7 +88,7 @@ enum TargetError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error(transparent)]
-    Restic(#[from] runtime::restic::ResticError),
+    Restic(#[from] restic::ResticError),
     #[error("cannot use {}", path.display())]
     Disk {
         path: PathBuf,

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use agent::engine::fake::FakeEngine;
 use agent::node::{NodeEnvironment, ShutdownReason};
+use command_line::DaemonOptions;
 use common::NodeId;
 use manager::cluster::ClusterHandle;
 use manager::grpc::local_role::LocalRole;
 use runtime::autolock::KeyFiles;
-use runtime::command_line::DaemonOptions;
 use runtime::identity::IdentityFolder;
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -48,7 +48,7 @@ impl Storage {
             id,
             link: context
                 .data_dir
-                .join(runtime::command_line::COPY_LINKS)
+                .join(command_line::COPY_LINKS)
                 .join(id.to_string()),
         }
     }

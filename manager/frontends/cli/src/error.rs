@@ -27,7 +27,7 @@ pub(crate) enum CliError {
     #[error("the cluster needs attention")]
     NeedsAttention,
     #[error(transparent)]
-    Doctor(#[from] runtime::doctor::DoctorError),
+    Doctor(#[from] command_line::doctor::DoctorError),
     #[error(transparent)]
     Client(#[from] client::Error),
     /// The reader closed the pipe, as `head` does. This is not a failure.

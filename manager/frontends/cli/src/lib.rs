@@ -17,9 +17,9 @@ mod error;
 mod render;
 mod terminal;
 
+use command_line::{DaemonOptions, parse_command};
 use common::doctor::MachineReport;
 use error::CliError;
-use runtime::command_line::{DaemonOptions, parse_command};
 use std::process::ExitCode;
 use terminal::out;
 

@@ -1,14 +1,14 @@
 //! `skep doctor`: gets the reports from the best source that answers. That is the leader for all
-//! nodes, the daemon for its machine, or else this process. `runtime::doctor` does the rest.
+//! nodes, the daemon for its machine, or else this process. `command_line::doctor` does the rest.
 
 use super::bug_report;
 use crate::error::CliError;
 use crate::render::open_ports::open_ports;
 use clap::Args;
 use client::{Address, Client};
+use command_line::doctor::{DoctorOptions, Examination, Offer};
 use common::doctor::{Depth, MachineReport, judge_links};
 use common::node::Role;
-use runtime::doctor::{DoctorOptions, Examination, Offer};
 use runtime::net::ConnectError;
 
 const ON_WORKER: &str = "This node is a worker. On a manager, `skep doctor` checks all nodes.";
@@ -33,7 +33,7 @@ pub(super) async fn run(
         return Box::pin(bug_report::write(client, machines)).await;
     }
 
-    runtime::doctor::run(&given.options, || {
+    command_line::doctor::run(&given.options, || {
         Box::pin(examine(client, &without_daemon))
     })
     .await
@@ -45,12 +45,12 @@ pub(super) async fn warn_about_machine(client: &Client) {
         let report = client.examine_machine(Depth::Machine).await;
         report.map(|it| of_machine(client, it, None))
     };
-    Box::pin(runtime::doctor::warn(examination, Offer::OnTerminal)).await;
+    Box::pin(command_line::doctor::warn(examination, Offer::OnTerminal)).await;
 }
 
 /// Prints the faults of all nodes, if they have any, and returns the reports.
 pub(super) async fn warn_about_cluster(client: &Client, offer: Offer) -> Vec<MachineReport> {
-    Box::pin(runtime::doctor::warn(of_cluster(client), offer)).await
+    Box::pin(command_line::doctor::warn(of_cluster(client), offer)).await
 }
 
 async fn examine(

@@ -52,10 +52,10 @@ use crate::terminal::events::print as print_event;
 use crate::terminal::password;
 use clap::{CommandFactory, Parser, Subcommand};
 use client::{Address, Client};
+use command_line::{DaemonOptions, PurgeOptions};
 use common::config::ConfigKind;
 use common::doctor::MachineReport;
 use common::image::registry::Registry;
-use runtime::command_line::{DaemonOptions, PurgeOptions};
 
 /// Run containers on a cluster of small machines
 #[derive(Debug, Parser)]

@@ -15,9 +15,9 @@ use crate::render::{measurements, node_json, nodes};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Client, Force, NodeChange};
+use command_line::RejoinOptions;
 use common::formats::units::parse_duration;
 use common::node::{Availability, Role};
-use runtime::command_line::RejoinOptions;
 use std::slice;
 use std::time::Duration;
 

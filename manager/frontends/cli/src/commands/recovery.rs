@@ -7,12 +7,12 @@ use crate::error::CliError;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Backup, Client, Recovery, RecoverySource, Rejoin};
+use command_line::RejoinOptions;
 use common::backup::{Location, SnapshotId};
 use common::formats::units::display_bytes;
 use common::secret::Secret;
 use console::Term;
 use runtime::backup_file;
-use runtime::command_line::RejoinOptions;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 

@@ -218,12 +218,9 @@ fn usage_errors_are_one_line() {
     for (line, expected) in cases {
         let words = ["skep"].into_iter().chain(line.split_whitespace());
         let mut error = command().try_get_matches_from(words).expect_err(line);
-        assert_eq!(
-            runtime::command_line::in_one_line(&mut error).expect(line),
-            expected
-        );
+        assert_eq!(command_line::in_one_line(&mut error).expect(line), expected);
     }
     let help = command().try_get_matches_from(["skep", "--help"]);
     let mut help = help.expect_err("clap returns the help text as an error");
-    assert_eq!(runtime::command_line::in_one_line(&mut help), None);
+    assert_eq!(command_line::in_one_line(&mut help), None);
 }

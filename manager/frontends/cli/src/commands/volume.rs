@@ -15,13 +15,13 @@ use crate::render::volumes;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Client, NewVolume, POLL_INTERVAL, Risks, VolumeRemoval};
+use command_line::ExportOptions;
 use common::Name;
 use common::WallTime;
 use common::status::volume::{HolderState, HolderView, VolumeView};
 use common::time::calendar::rfc3339;
 use common::volume::standby::FailoverMode;
 use common::volume::{VolumeKind, VolumeName};
-use runtime::command_line::ExportOptions;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -8,8 +8,8 @@ use common::backup::{
     SshAccess,
 };
 use common::secret::Secret;
+use restic::Restic;
 use runtime::backup_file;
-use runtime::restic::Restic;
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};

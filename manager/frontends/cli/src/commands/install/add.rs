@@ -17,10 +17,10 @@ use crate::terminal::out;
 use clap::Args;
 use client::views::NodeView;
 use client::{Client, Destination, Invitation};
+use command_line::doctor::{Offer, WITHOUT_SUDO, offer_to_open_firewall};
 use common::doctor::MachineReport;
 use common::node::Role;
 use common::status::node::Liveness;
-use runtime::doctor::{Offer, WITHOUT_SUDO, offer_to_open_firewall};
 use std::net::Ipv4Addr;
 
 #[derive(Debug, Args)]

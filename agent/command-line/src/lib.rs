@@ -1,5 +1,7 @@
-//! Command-line parsing for `skep` and `skep-agent`: the daemon's options, and usage errors in one
-//! line.
+//! What the command lines of `skep` and `skep-agent` share: the daemon's options, the command
+//! `doctor`, and usage errors in one line.
+
+pub mod doctor;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, FromArgMatches, Parser};

@@ -86,7 +86,7 @@ impl ListedSnapshot {
 impl Restic {
     /// `run_dir` should be on a tmpfs.
     pub fn new(repository: BackupRepository, run_dir: &Path, spawn: Spawn) -> io::Result<Restic> {
-        let folder = run_dir.join(format!("restic-{:016x}", crate::clock::seed()));
+        let folder = run_dir.join(format!("restic-{:016x}", runtime::clock::seed()));
         fs::DirBuilder::new().mode(0o700).create(&folder)?;
         let restic = Restic {
             repository,
@@ -330,7 +330,7 @@ impl Restic {
         })?;
 
         if let Some(pid) = child.id() {
-            crate::oom_killer::prefer(pid);
+            runtime::oom_killer::prefer(pid);
         }
 
         let mut stdin = child.stdin.take().expect("it is piped");
