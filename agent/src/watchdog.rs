@@ -19,10 +19,11 @@ use agent_core::leased_state::LeasedState;
 use agent_core::worker::Worker;
 use common::{NodeId, Version};
 use register::Register;
+use runtime::child_process;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 /// Contains a register for each membership.
@@ -129,12 +130,8 @@ impl WatchdogHandle {
             }
         }
 
-        // This path works even if an upgrade has replaced the executable file.
-        let mut program = Command::new("/proc/self/exe");
-        program
-            .arg(process::SUBCOMMAND)
-            .arg(self.register.folder())
-            .arg(engine);
+        let mut program = child_process::command(process::SUBCOMMAND);
+        program.arg(self.register.folder()).arg(engine);
         // The kernel closes this pipe when the agent exits. The watchdog waits for that.
         program.stdin(Stdio::piped()).stdout(Stdio::null());
         self.watchdog = Some(program.spawn()?);

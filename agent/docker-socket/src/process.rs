@@ -3,6 +3,7 @@
 use crate::routes::ClusterHandler;
 use crate::server;
 use crate::settings::Settings;
+use runtime::child_process;
 use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixListener;
@@ -15,11 +16,8 @@ const NICENESS: i32 = 10;
 
 /// Returns the command that serves the socket until it is idle.
 pub fn command(settings: &Settings, listener: &UnixListener) -> io::Result<Command> {
-    // This path works even if an upgrade has replaced the executable file.
-    let mut command = Command::new("/proc/self/exe");
-    command
-        .arg(SUBCOMMAND)
-        .arg(serde_json::to_string(settings)?);
+    let mut command = child_process::command(SUBCOMMAND);
+    command.arg(serde_json::to_string(settings)?);
     command.stdin(listener.as_fd().try_clone_to_owned()?);
     Ok(command)
 }
@@ -27,10 +25,7 @@ pub fn command(settings: &Settings, listener: &UnixListener) -> io::Result<Comma
 /// Serves a socket if the program was started for that. A program without a manager has no
 /// `cluster`.
 pub fn run_if_requested(cluster: Option<ClusterHandler>) -> Option<ExitCode> {
-    let mut arguments = std::env::args_os().skip(1);
-    if arguments.next()? != SUBCOMMAND {
-        return None;
-    }
+    let mut arguments = child_process::arguments(SUBCOMMAND)?;
     let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
 
     runtime::telemetry::init("info");

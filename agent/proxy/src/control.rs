@@ -5,6 +5,7 @@
 
 use agent_core::proxy::ProxyTable;
 use common::domains::traffic::{LoggedRequest, TrafficReport};
+use runtime::child_process::{OWN_PROGRAM, json_line};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -70,7 +71,7 @@ pub fn socket_path(run_dir: &Path) -> PathBuf {
 impl Identity {
     /// The file tells builds apart that have the same version number.
     pub fn of_this_program(ports: [u16; 2]) -> io::Result<Identity> {
-        let file = std::fs::metadata("/proc/self/exe")?;
+        let file = std::fs::metadata(OWN_PROGRAM)?;
         let version = env!("CARGO_PKG_VERSION");
         let program = format!("{version} {} {} {}", file.ino(), file.size(), file.mtime());
         Ok(Identity { program, ports })
@@ -88,7 +89,7 @@ impl Link {
     }
 
     pub async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
-        self.stream().write_all(&line(message)?).await
+        self.stream().write_all(&json_line(message)?).await
     }
 
     /// A closed connection is an error. The call can be cancelled without losing a message.
@@ -111,10 +112,4 @@ impl Link {
     pub(crate) fn stream(&mut self) -> &mut UnixStream {
         self.lines.get_mut().get_mut()
     }
-}
-
-pub(crate) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    Ok(line)
 }

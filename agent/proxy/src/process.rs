@@ -7,6 +7,7 @@ use crate::control::{self, Identity, Instruction, Link, Started};
 use crate::server::Server;
 use listeners::Listeners;
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use runtime::child_process;
 use runtime::supervisor::Scope;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{self, Permissions};
@@ -47,19 +48,15 @@ struct Sockets {
 
 /// Returns the command that starts a proxy. It writes [`Started`] to its standard output.
 pub fn command(run_dir: &Path, ports: [u16; 2]) -> Command {
-    // This path works even if an upgrade has replaced the executable file.
-    let mut command = Command::new("/proc/self/exe");
-    command.arg(SUBCOMMAND).arg(run_dir);
+    let mut command = child_process::command(SUBCOMMAND);
+    command.arg(run_dir);
     command.args(ports.map(|it| it.to_string()));
     command
 }
 
 /// Runs the proxy if the program was started as it.
 pub fn run_if_requested() -> Option<ExitCode> {
-    let mut arguments = std::env::args_os().skip(1);
-    if arguments.next()? != SUBCOMMAND {
-        return None;
-    }
+    let mut arguments = child_process::arguments(SUBCOMMAND)?;
     let run_dir = PathBuf::from(arguments.next()?);
     let mut port = || arguments.next()?.to_str()?.parse().ok();
     let ports = [port()?, port()?];
@@ -84,7 +81,7 @@ pub fn run_if_requested() -> Option<ExitCode> {
 
 fn report(started: Started) {
     // The agent may have ended. The next one finds the socket.
-    drop(control::line(&started).and_then(|it| io::stdout().write_all(&it)));
+    drop(child_process::json_line(&started).and_then(|it| io::stdout().write_all(&it)));
 }
 
 fn open(run_dir: &Path, ports: [u16; 2]) -> Result<Sockets, StartError> {

@@ -25,6 +25,7 @@ use common::{ReplicationId, Version};
 use proto::v1::volume_source_server::{VolumeSource, VolumeSourceServer};
 use proto::v1::{self, from_volume_source, to_volume_source};
 use protocol::{FromProcess, Setup, SourceVolume, ToProcess};
+use runtime::child_process;
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
@@ -422,7 +423,7 @@ impl Connection {
     }
 
     async fn instruct(&self, instruction: &ToProcess) -> io::Result<()> {
-        let line = protocol::line(instruction)?;
+        let line = child_process::json_line(instruction)?;
         self.to_process.lock().await.write_all(&line).await
     }
 }
@@ -514,9 +515,7 @@ fn start_process(child: &mut Option<Child>) -> io::Result<(UnixStream, UnixStrea
         io::Result::Ok(OwnedFd::from(socket))
     };
 
-    // This path works even if an upgrade has replaced the executable file.
-    let mut program = Command::new("/proc/self/exe");
-    program.arg(process::SUBCOMMAND);
+    let mut program = Command::from(child_process::command(process::SUBCOMMAND));
     program
         .stdin(blocking(its_control)?)
         .stdout(blocking(its_content)?);

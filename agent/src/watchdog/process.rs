@@ -14,6 +14,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::{sys::signalfd::SignalFd, sys::time::TimeSpec};
+use runtime::child_process;
 use std::io::{self, Write as _};
 use std::{
     collections::BTreeSet, os::fd::AsFd as _, path::PathBuf, process::ExitCode, time::Duration,
@@ -32,10 +33,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(4);
 
 /// Runs the watchdog if the program was started as one.
 pub(crate) fn run_if_requested() -> Option<ExitCode> {
-    let mut arguments = std::env::args_os().skip(1);
-    if arguments.next()? != SUBCOMMAND {
-        return None;
-    }
+    let mut arguments = child_process::arguments(SUBCOMMAND)?;
     let folder = PathBuf::from(arguments.next()?);
     let socket = PathBuf::from(arguments.next()?);
 

@@ -2,6 +2,7 @@
 
 pub mod autolock;
 pub mod backup_file;
+pub mod child_process;
 pub mod clock;
 pub mod codec;
 pub mod file_tree;

@@ -1,7 +1,8 @@
 //! The listening sockets. Each proxy passes them to the next, so an upgrade refuses no connection.
 
 use super::StartError;
-use crate::control::{self, Identity, Instruction};
+use crate::control::{Identity, Instruction};
+use runtime::child_process::json_line;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
@@ -73,7 +74,7 @@ impl Listeners {
 fn instruct(previous: &Path, instruction: &Instruction) -> io::Result<UnixStream> {
     let mut stream = UnixStream::connect(previous)?;
     stream.set_read_timeout(Some(HAND_OVER_LIMIT))?;
-    stream.write_all(&control::line(instruction)?)?;
+    stream.write_all(&json_line(instruction)?)?;
     Ok(stream)
 }
 

@@ -1,11 +1,12 @@
 //! Copies volumes to replicas on their own node, with the process that also serves targets.
 
-use super::protocol::{self, FromProcess, Setup, SourceVolume, ToProcess};
+use super::protocol::{FromProcess, Setup, SourceVolume, ToProcess};
 use super::{SourceError, start_process, thaw_after_crash};
 use crate::replication::{Context, FREE_BYTES_MIN, free_bytes, on_host_thread};
 use agent_core::replication::too_busy::TooBusy;
 use common::volume::VolumeName;
 use copier::{InPlace, Replica};
+use runtime::child_process::json_line;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -93,7 +94,7 @@ async fn sync(
     loop {
         for instruction in instructions.drain(..) {
             // If this fails, the process has ended, and its last message has the reason.
-            drop(to_process.write_all(&protocol::line(&instruction)?).await);
+            drop(to_process.write_all(&json_line(&instruction)?).await);
         }
 
         let line = lines.next_line().await?;

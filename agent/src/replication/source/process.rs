@@ -3,13 +3,14 @@
 //! Its standard input is a socket for the messages of [`protocol`](super::protocol), and its
 //! standard output is one for the copier's stream. It ends when the agent closes them.
 
-use super::protocol::{self, FromProcess, Setup, SourceVolume, ToProcess};
+use super::protocol::{FromProcess, Setup, SourceVolume, ToProcess};
 use crate::engine::docker::Writer;
 use crate::engine::mount_namespace::in_host_namespace;
 use crate::replication::{describe, name_in_copy};
 use agent_core::usage::CgroupPath;
 use common::volume::replication::{CopyProgress, Loss};
 use copier::{CgroupFreezer, Options, Outcome, Pause, PauseError, Progress, SendError, Sender};
+use runtime::child_process::json_line;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::fd::AsFd;
@@ -176,7 +177,7 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
             total_bytes: progress.total_bytes,
         });
         // Without the agent, the copy fails too.
-        drop(protocol::line(&message).and_then(|it| agent.write_all(&it)));
+        drop(json_line(&message).and_then(|it| agent.write_all(&it)));
     }
 }
 
@@ -218,7 +219,7 @@ impl Agent {
     }
 
     fn send(&mut self, message: &FromProcess) -> io::Result<()> {
-        self.messages.get_mut().write_all(&protocol::line(message)?)
+        self.messages.get_mut().write_all(&json_line(message)?)
     }
 
     fn writers(&mut self) -> io::Result<Vec<Writer>> {

@@ -5,7 +5,6 @@ use common::volume::VolumeName;
 use common::volume::replication::{CopyProgress, Loss};
 use copier::InPlace;
 use serde::{Deserialize, Serialize};
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -56,10 +55,4 @@ pub(super) enum FromProcess {
     Failure(String),
     /// Like a failure, but the copy has data that the volumes have lost.
     Loss(Loss),
-}
-
-pub(super) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    Ok(line)
 }
