@@ -3,16 +3,13 @@
 use common::NodeId;
 use common::network::map::NetworkMap;
 use runtime::net::http::{accept_on, listen_in_advance};
+use runtime::net::reconfigure::serve_latest;
 use runtime::net::relay::Relay;
 use runtime::supervisor::Scope;
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-
-/// After a demotion, the node's own manager still has the port for a moment.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, PartialEq, Eq)]
 struct Addresses {
@@ -20,31 +17,16 @@ struct Addresses {
     managers: Vec<SocketAddr>,
 }
 
-pub(super) async fn run(scope: Scope, own: NodeId, mut map: watch::Receiver<NetworkMap>) {
-    loop {
-        let wanted = Addresses::of(&map.borrow_and_update(), own);
-        let serving = scope.child("dashboard relay");
-        let started = wanted.as_ref().map_or(Ok(()), |it| it.start(&serving));
-        if let Err(error) = &started {
-            tracing::warn!(%error, "cannot offer the dashboard at the floating address");
-        }
-
-        let has_changed = async {
-            map.wait_for(|it| Addresses::of(it, own) != wanted)
-                .await
-                .is_ok()
-        };
-        let goes_on = tokio::select! {
-            is_open = has_changed => is_open,
-            () = tokio::time::sleep(RETRY_AFTER), if started.is_err() => true,
-        };
-
-        // Its tasks have nothing to clean up.
-        drop(serving.stop(RETRY_AFTER).await);
-        if !goes_on {
-            return;
-        }
-    }
+pub(super) async fn run(scope: Scope, own: NodeId, map: watch::Receiver<NetworkMap>) {
+    let addresses_of = |it: &NetworkMap| Addresses::of(it, own);
+    serve_latest(
+        &scope,
+        "dashboard relay",
+        map,
+        addresses_of,
+        Addresses::start,
+    )
+    .await;
 }
 
 impl Addresses {

@@ -5,6 +5,7 @@ mod error;
 pub mod http;
 mod listen;
 pub mod quota;
+pub mod reconfigure;
 pub mod relay;
 mod users;
 

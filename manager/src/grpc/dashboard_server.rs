@@ -11,16 +11,14 @@ use http::Request;
 use manager_core::requests::dashboard::listen_addresses;
 use manager_core::state::State;
 use runtime::net::Client;
+use runtime::net::reconfigure::serve_latest;
+use runtime::supervisor::Scope;
 use runtime::tls::Caller;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{Layer as _, ServiceExt as _};
-
-/// After a promotion, the node's own agent still has the port for a moment.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct LocalManager {
@@ -30,8 +28,8 @@ struct LocalManager {
 
 pub(crate) async fn run(backend: Backend) {
     let cluster = backend.cluster.clone();
-    let mut states = cluster.states();
-    let site_of = |state: &State| {
+    let states = cluster.states();
+    let site_of = |state: &Arc<State>| {
         let dashboard = state.dashboard()?;
         let own = state.node(cluster.node())?.address.ip();
 
@@ -42,28 +40,10 @@ pub(crate) async fn run(backend: Backend) {
         })
     };
 
-    loop {
-        let site = site_of(&cluster.state());
-        let scope = cluster.scope().child("dashboard");
-        let started = site.as_ref().map_or(Ok(()), |site| {
-            dashboard::serve(&scope, site, Arc::new(LocalManager::new(backend.clone())))
-        });
-        if let Err(error) = &started {
-            tracing::warn!(%error, "cannot serve the dashboard");
-        }
-
-        let has_changed = async { states.wait_for(|it| site_of(it) != site).await.is_ok() };
-        let goes_on = tokio::select! {
-            is_open = has_changed => is_open,
-            () = tokio::time::sleep(RETRY_AFTER), if started.is_err() => true,
-        };
-
-        // Its tasks have nothing to clean up.
-        drop(scope.stop(RETRY_AFTER).await);
-        if !goes_on {
-            return;
-        }
-    }
+    let start = |site: &Site, scope: &Scope| {
+        dashboard::serve(scope, site, Arc::new(LocalManager::new(backend.clone())))
+    };
+    serve_latest(cluster.scope(), "dashboard", states, site_of, start).await;
 }
 
 impl LocalManager {
