@@ -63,6 +63,13 @@ pub struct NetworkView {
     pub attached_tasks: Vec<AttachedTask>,
 }
 
+impl NetworkView {
+    /// Returns the length of its subnet's prefix, or that of a single address without a subnet.
+    pub fn prefix_bits(&self) -> u8 {
+        self.allocated.map_or(32, |(it, _)| it.prefix_bits())
+    }
+}
+
 /// One version of an image on all nodes.
 #[derive(Debug, Clone)]
 pub struct ImageView {

@@ -311,7 +311,7 @@ impl Remote<'_> {
                 let endpoint = json!({
                     "NetworkID": id.to_string(),
                     "IPAddress": address,
-                    "IPPrefixLen": render::prefix_bits(view),
+                    "IPPrefixLen": view.prefix_bits(),
                 });
                 endpoints.insert(view.network.spec.name.to_string(), endpoint);
             }

@@ -2,73 +2,18 @@
 //! names where the API has IDs.
 
 use crate::error::value;
-use crate::spec::privileges;
-use client::docker_json;
+use client::docker_json::{self, Audience, with_prefix};
 use client::views::{NetworkView, ServiceView};
 use common::NetworkId;
 use common::network::{INGRESS, Port};
-use common::service::{Service, TaskSpec};
+use common::service::Service;
 use common::status::TaskView;
 use common::task::{Failure, Slot, TaskState, assignment};
 use common::time::calendar::rfc3339;
 use serde_json::{Value, json};
-use std::net::IpAddr;
 
 pub(crate) fn service(view: &ServiceView, networks: &[NetworkView]) -> Value {
-    let service = &view.service;
-    let mut document = value(docker_json::service(view));
-
-    document["Spec"]["TaskTemplate"] = task_spec(&service.spec.task);
-    if let Some(previous) = service.history.last() {
-        document["PreviousSpec"]["TaskTemplate"] = task_spec(&previous.spec.task);
-    }
-
-    let virtual_ip = |(id, address): (&NetworkId, &IpAddr)| json!({ "NetworkID": id.to_string(), "Addr": with_prefix(networks, *id, *address) });
-    let virtual_ips = service.endpoint.virtual_ips.iter().map(virtual_ip);
-    document["Endpoint"]["VirtualIPs"] = virtual_ips.collect();
-
-    if service.spec.mode.is_job() {
-        document["JobStatus"] = json!({
-            "JobIteration": { "Index": service.template },
-            "LastExecution": rfc3339(service.renewed.wall),
-        });
-    }
-    if !has_current_update(service) {
-        remove(&mut document, "UpdateStatus");
-    }
-    document
-}
-
-/// Swarm drops the status with each change. Clients take any status for that of their own change,
-/// so `docker service scale` would end at once with the result of an earlier update.
-fn has_current_update(service: &Service) -> bool {
-    let Some(update) = &service.update else {
-        return false;
-    };
-
-    let is_current = update.state.is_under_way() || update.since.at >= service.updated.at;
-    is_current && !service.spec.mode.is_job()
-}
-
-pub(crate) fn task_spec(spec: &TaskSpec) -> Value {
-    let mut document = value(docker_json::task_spec(spec));
-
-    if let Some(privileges) = privileges::render(&spec.container.kernel.security_options) {
-        document["ContainerSpec"]["Privileges"] = privileges;
-    }
-
-    if let Some(Value::Array(attachments)) = document.get_mut("Networks") {
-        // Users do not ask for the ingress network, so it is no part of their spec.
-        attachments.retain(|it| it["Target"] != INGRESS);
-
-        for attachment in attachments {
-            let name = attachment["Target"].as_str().unwrap_or_default();
-            if let Some(id) = spec.networks.get(name).and_then(|it| it.network) {
-                attachment["Target"] = id.to_string().into();
-            }
-        }
-    }
-    document
+    value(docker_json::service(view, Audience::Programs(networks)))
 }
 
 /// `container` is the ID of the task's container, if it is on this node.
@@ -85,13 +30,14 @@ pub(crate) fn task(
         }))
     });
 
+    let spec = service.task_spec(task.template);
     let mut document = json!({
         "ID": task.id.to_string(),
         "Version": { "Index": task.since.at },
         "CreatedAt": rfc3339(task.created.wall),
         "UpdatedAt": rfc3339(task.since.wall),
         "Labels": {},
-        "Spec": task_spec(service.task_spec(task.template)),
+        "Spec": docker_json::task_spec(spec, Audience::Programs(networks)),
         "ServiceID": task.service.to_string(),
         "Status": status(task, container),
         "DesiredState": desired_state(task),
@@ -200,15 +146,6 @@ fn network(view: &NetworkView) -> Value {
 
 pub(crate) fn find(networks: &[NetworkView], id: NetworkId) -> Option<&NetworkView> {
     networks.iter().find(|it| it.network.id == id)
-}
-
-pub(crate) fn prefix_bits(network: &NetworkView) -> u8 {
-    network.allocated.map_or(32, |(it, _)| it.prefix_bits())
-}
-
-fn with_prefix(networks: &[NetworkView], network: NetworkId, address: IpAddr) -> String {
-    let bits = find(networks, network).map_or(32, prefix_bits);
-    format!("{address}/{bits}")
 }
 
 pub(crate) fn remove(document: &mut Value, key: &str) {

@@ -5,7 +5,7 @@
 
 mod container;
 mod mounts;
-pub(crate) mod privileges;
+mod privileges;
 #[cfg(test)]
 mod tests;
 

@@ -1,14 +1,14 @@
 //! Output of `service inspect`, in Docker's JSON format.
 
 use super::output::Inspected;
-use client::docker_json;
+use client::docker_json::{self, Audience};
 use client::views::ServiceView;
 
 pub(crate) fn inspect(services: &[ServiceView]) -> Inspected {
     Inspected::new(
         &services
             .iter()
-            .map(docker_json::service)
+            .map(|it| docker_json::service(it, Audience::People))
             .collect::<Vec<_>>(),
     )
 }

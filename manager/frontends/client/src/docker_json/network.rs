@@ -2,10 +2,12 @@
 
 use super::value::{Object, object};
 use crate::views::NetworkView;
+use common::NetworkId;
 use common::network::{AddressPool, INGRESS, Network};
 use common::status::network::AttachedTask;
 use common::time::calendar::rfc3339;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// Docker's scope for networks that span all nodes.
 pub const NETWORK_SCOPE: &str = "swarm";
@@ -47,6 +49,12 @@ pub fn network(view: &NetworkView) -> Object {
     ])
 }
 
+/// Returns an address with the prefix length of its network, as in `10.0.1.7/24`.
+pub fn with_prefix(networks: &[NetworkView], network: NetworkId, address: IpAddr) -> String {
+    let found = networks.iter().find(|it| it.network.id == network);
+    format!("{address}/{}", found.map_or(32, NetworkView::prefix_bits))
+}
+
 /// Lists the requested subnets, and the allocated one.
 fn pools(view: &NetworkView) -> Vec<Object> {
     let mut pools = view.network.spec.pools.clone();
@@ -79,10 +87,7 @@ fn address_pool(pool: &AddressPool) -> Object {
 
 /// Converts a task on the network. As in Docker, its address ends with the prefix length.
 fn container(view: &NetworkView, task: &AttachedTask) -> Object {
-    let prefix_bits = match view.allocated {
-        Some((subnet, _gateway)) => subnet.prefix_bits(),
-        None => 32,
-    };
+    let prefix_bits = view.prefix_bits();
     let address = format!("{}/{prefix_bits}", task.address);
 
     object(&[("Name", &task.name), ("IPv4Address", &address)])

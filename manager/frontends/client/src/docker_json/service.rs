@@ -1,22 +1,39 @@
 //! A service as `docker service inspect` prints it.
 
 use super::container::container;
+use super::network::with_prefix;
+use super::privileges::privileges;
 use super::settings::{auto_update, autoscale, schedule};
-use super::value::{Object, object, unless_default};
-use crate::views::ServiceView;
+use super::value::{Json, Object, object, unless_default};
+use crate::views::{NetworkView, ServiceView};
 use common::container::ContainerNetwork;
-use common::network::{Attachment, Port};
+use common::network::{Attachment, INGRESS, Port};
 use common::node::resources::{GenericResources, Resources};
 use common::service::update::{Update, UpdatePolicy, UpdateState};
 use common::service::{Mode, RestartPolicy, Service, ServiceSpec, TaskSpec};
 use common::time::calendar::rfc3339;
 use std::collections::BTreeMap;
 
+/// Who reads the JSON of a service.
+#[derive(Debug, Clone, Copy)]
+pub enum Audience<'a> {
+    /// Users of `skep service inspect`, who get names instead of IDs.
+    People,
+    /// Clients of Docker's API, which expect what Swarm sends. That needs the cluster's networks.
+    Programs(&'a [NetworkView]),
+}
+
+impl Audience<'_> {
+    fn expects_swarm(self) -> bool {
+        matches!(self, Audience::Programs(_))
+    }
+}
+
 pub(super) fn version(index: u64) -> Object {
     object(&[("Index", &index)])
 }
 
-pub fn service(view: &ServiceView) -> Object {
+pub fn service(view: &ServiceView, audience: Audience<'_>) -> Object {
     let service = &view.service;
     let completed = service.spec.mode.is_job().then_some(view.status.completed);
     let status = object(&[
@@ -24,22 +41,46 @@ pub fn service(view: &ServiceView) -> Object {
         ("DesiredTasks", &view.status.desired),
         ("CompletedTasks", &completed),
     ]);
-    let update = service
+    let mut update = service
         .update
         .as_ref()
         .map(|it| update_status(it, view.update_problem()));
-    let previous = service.history.last().map(|it| spec(&it.spec));
+    let previous = service.history.last().map(|it| spec(&it.spec, audience));
+
+    if audience.expects_swarm() && !has_current_update(service) {
+        update = None;
+    }
+    let has_job_status = audience.expects_swarm() && service.spec.mode.is_job();
 
     object(&[
         ("ID", &service.id.to_string()),
         ("Version", &version(service.version.0)),
         ("CreatedAt", &rfc3339(service.created.wall)),
         ("UpdatedAt", &rfc3339(service.updated.wall)),
-        ("Spec", &spec(&service.spec)),
+        ("Spec", &spec(&service.spec, audience)),
         ("PreviousSpec", &previous),
-        ("Endpoint", &endpoint(service)),
+        ("Endpoint", &endpoint(service, audience)),
         ("UpdateStatus", &update),
         ("ServiceStatus", &status),
+        ("JobStatus", &has_job_status.then(|| job_status(service))),
+    ])
+}
+
+/// Swarm drops the status with each change. Clients take any status for that of their own change,
+/// so `docker service scale` would end at once with the result of an earlier update.
+fn has_current_update(service: &Service) -> bool {
+    let Some(update) = &service.update else {
+        return false;
+    };
+
+    let is_current = update.state.is_under_way() || update.since.at >= service.updated.at;
+    is_current && !service.spec.mode.is_job()
+}
+
+fn job_status(service: &Service) -> Object {
+    object(&[
+        ("JobIteration", &version(service.template.0)),
+        ("LastExecution", &rfc3339(service.renewed.wall)),
     ])
 }
 
@@ -68,7 +109,7 @@ fn message(state: UpdateState) -> &'static str {
     }
 }
 
-fn spec(spec: &ServiceSpec) -> Object {
+fn spec(spec: &ServiceSpec, audience: Audience<'_>) -> Object {
     let autoscale = spec.autoscale.as_ref().map(|it| autoscale(it, object));
     let schedule = spec.schedule.as_ref().map(|it| schedule(it, object));
     let auto_update = spec.auto_update.as_ref().map(|it| auto_update(it, object));
@@ -76,7 +117,7 @@ fn spec(spec: &ServiceSpec) -> Object {
     object(&[
         ("Name", &spec.name.as_str()),
         ("Labels", &Some(spec.labels.clone())),
-        ("TaskTemplate", &task_spec(&spec.task)),
+        ("TaskTemplate", &task_spec(&spec.task, audience)),
         ("Mode", &mode(spec.mode)),
         ("UpdateConfig", &update_policy(&spec.update)),
         ("RollbackConfig", &update_policy(&spec.rollback)),
@@ -113,19 +154,26 @@ fn mode(mode: Mode) -> Object {
     object(&[(name, &Some(settings))])
 }
 
-pub fn task_spec(task: &TaskSpec) -> Object {
+pub fn task_spec(task: &TaskSpec, audience: Audience<'_>) -> Object {
     let limits = resources(task.limits, &GenericResources::new(), task.pids_max);
     let reservations = resources(task.reservations, &task.generic, None);
     let resources = object(&[("Limits", &limits), ("Reservations", &reservations)]);
     let logging = task.container.logging.as_ref();
     let log_driver = logging.map(|it| object(&[("Name", &it.driver), ("Options", &it.options)]));
 
+    let mut container = container(&task.container);
+    if audience.expects_swarm()
+        && let Some(privileges) = privileges(&task.container.kernel.security_options)
+    {
+        container.0.push(("Privileges", Json::Value(privileges)));
+    }
+
     object(&[
-        ("ContainerSpec", &container(&task.container)),
+        ("ContainerSpec", &container),
         ("Resources", &Some(resources)),
         ("RestartPolicy", &restart_policy(&task.restart)),
         ("Placement", &Some(placement(task))),
-        ("Networks", &networks(task)),
+        ("Networks", &networks(task, audience)),
         ("LogDriver", &log_driver),
         ("ForceUpdate", &task.force),
         ("AtMostOne", &task.at_most_one),
@@ -181,19 +229,26 @@ fn restart_policy(policy: &RestartPolicy) -> Object {
 }
 
 /// Converts the ports and addresses that the cluster has allocated.
-fn endpoint(service: &Service) -> Object {
+fn endpoint(service: &Service, audience: Audience<'_>) -> Object {
     let ports: Vec<Object> = service.ports().iter().map(port).collect();
-    let virtual_ips: Vec<Object> = service
-        .endpoint
-        .virtual_ips
-        .iter()
-        .map(|(network, address)| object(&[("NetworkID", &network.to_string()), ("Addr", address)]))
-        .collect();
+
+    let mut virtual_ips = Vec::new();
+    for (network, ip) in &service.endpoint.virtual_ips {
+        let address = match audience {
+            Audience::People => ip.to_string(),
+            Audience::Programs(networks) => with_prefix(networks, *network, *ip),
+        };
+        virtual_ips.push(object(&[
+            ("NetworkID", &network.to_string()),
+            ("Addr", &address),
+        ]));
+    }
+    let is_listed = audience.expects_swarm() || !virtual_ips.is_empty();
 
     object(&[
         ("Spec", &endpoint_spec(&service.spec)),
         ("Ports", &ports),
-        ("VirtualIPs", &virtual_ips),
+        ("VirtualIPs", &is_listed.then_some(virtual_ips)),
     ])
 }
 
@@ -208,17 +263,26 @@ fn port(port: &Port) -> Object {
     ])
 }
 
-fn networks(task: &TaskSpec) -> Vec<Object> {
-    match &task.container.network {
-        ContainerNetwork::Engine => task
-            .networks
-            .iter()
-            .map(|(network, it)| attachment(network, it))
-            .collect(),
-        mode @ (ContainerNetwork::Host | ContainerNetwork::None | ContainerNetwork::Service(_)) => {
-            vec![object(&[("Target", &mode.to_string())])]
-        }
+fn networks(task: &TaskSpec, audience: Audience<'_>) -> Option<Vec<Object>> {
+    let mode = &task.container.network;
+    if *mode != ContainerNetwork::Engine {
+        return Some(vec![object(&[("Target", &mode.to_string())])]);
     }
+    if task.networks.is_empty() {
+        return None;
+    }
+
+    let mut attachments = Vec::new();
+    for (name, attached) in &task.networks {
+        let target = match (audience, attached.network) {
+            // Users do not ask for the ingress network, so it is no part of their spec.
+            (Audience::Programs(_), _) if name == INGRESS => continue,
+            (Audience::Programs(_), Some(id)) => id.to_string(),
+            (Audience::Programs(_), None) | (Audience::People, _) => name.clone(),
+        };
+        attachments.push(attachment(&target, attached));
+    }
+    Some(attachments)
 }
 
 /// The keys for addresses and links are skep's own.

@@ -2,16 +2,14 @@
 
 use crate::fields::{Fields, Read, invalid};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use serde_json::{Value, json};
-
-const SELINUX_FIELDS: [&str; 4] = ["User", "Role", "Type", "Level"];
+use client::docker_json::{SELINUX_FIELDS, privileges};
 
 /// Replaces the options that `Privileges` can express, unless they have the same meaning.
 pub(super) fn read(given: Fields<'_>, options: &mut Vec<String>) -> Read<()> {
     given.refuse("CredentialSpec", "it only applies to Windows containers")?;
 
     let is_known_to_client = |option: &String| {
-        let is_expressible = render(std::slice::from_ref(option)).is_some();
+        let is_expressible = privileges(std::slice::from_ref(option)).is_some();
         let has_all_fields = ["NoNewPrivileges", "AppArmor", "Seccomp"]
             .iter()
             .any(|it| given.can_have(it, 44));
@@ -22,7 +20,7 @@ pub(super) fn read(given: Fields<'_>, options: &mut Vec<String>) -> Read<()> {
     updated.retain(|it| !is_known_to_client(it));
     updated.extend(options_of(given)?);
 
-    if render(&updated) != render(options) {
+    if privileges(&updated) != privileges(options) {
         *options = updated;
     }
     Ok(())
@@ -59,33 +57,4 @@ fn options_of(given: Fields<'_>) -> Read<Vec<String>> {
         _ => {}
     }
     Ok(options)
-}
-
-/// Returns `None` if no option has a form in `Privileges`.
-pub(crate) fn render(options: &[String]) -> Option<Value> {
-    let mut privileges = Value::Null;
-
-    for option in options {
-        match option.split_once(['=', ':']).unwrap_or((option, "")) {
-            ("no-new-privileges", "" | "true") => privileges["NoNewPrivileges"] = true.into(),
-            ("apparmor", "unconfined") => privileges["AppArmor"] = json!({ "Mode": "disabled" }),
-            ("seccomp", "unconfined") => privileges["Seccomp"] = json!({ "Mode": "unconfined" }),
-            ("seccomp", profile) if profile.trim_start().starts_with('{') => {
-                let profile = BASE64_STANDARD.encode(profile);
-                privileges["Seccomp"] = json!({ "Mode": "custom", "Profile": profile });
-            }
-            ("label", "disable") => privileges["SELinuxContext"]["Disable"] = true.into(),
-            ("label", label) => {
-                let (name, value) = label.split_once(':').unwrap_or_default();
-                if let Some(key) = SELINUX_FIELDS
-                    .iter()
-                    .find(|it| it.eq_ignore_ascii_case(name))
-                {
-                    privileges["SELinuxContext"][key] = value.into();
-                }
-            }
-            _ => {}
-        }
-    }
-    (!privileges.is_null()).then_some(privileges)
 }
