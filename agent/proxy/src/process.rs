@@ -46,6 +46,19 @@ struct Sockets {
     control: StdUnixListener,
 }
 
+/// The process that is connected to the control socket: an agent, or a newer proxy.
+struct Caller {
+    link: Link,
+    /// Only the caller that has sent the table expects more than its answers.
+    wants_reports: bool,
+}
+
+enum ControlEvent {
+    Instruction(Instruction),
+    NewCaller(Caller),
+    CallerLost,
+}
+
 /// Returns the command that starts a proxy. It writes [`Started`] to its standard output.
 pub fn command(run_dir: &Path, ports: [u16; 2]) -> Command {
     let mut command = child_process::command(SUBCOMMAND);
@@ -148,43 +161,31 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
         control,
     } = sockets;
     let control = UnixListener::from_std(control)?;
-    let mut link: Option<Link> = None;
+    let mut current = None;
     let mut is_accepting = false;
-    // Other callers expect nothing but their answers.
-    let mut wants_reports = false;
 
     loop {
-        let receive = async { link.as_mut()?.receive::<Instruction>().await.into() };
-        let received: Option<io::Result<Instruction>> = tokio::select! {
-            // The instructions of the previous caller come first.
-            biased;
-            Some(received) = receive => Some(received),
-            accepted = control.accept() => {
-                link = accepted.ok().map(|(stream, _)| Link::new(stream));
-                wants_reports = false;
-                continue;
-            }
-            report = server.next_report(), if wants_reports => {
-                if let Some(caller) = &mut link
-                    && !matches!(timeout(REPORT_LIMIT, caller.send(&report)).await, Ok(Ok(())))
-                {
-                    link = None;
-                    wants_reports = false;
-                }
-                continue;
-            }
-        };
-        let (Some(Ok(instruction)), Some(caller)) = (received, &mut link) else {
-            link = None;
-            wants_reports = false;
+        let Some(caller) = &mut current else {
+            current = accept(&control).await;
             continue;
+        };
+        let instruction = match next_event(caller, &control, server).await {
+            ControlEvent::Instruction(instruction) => instruction,
+            ControlEvent::NewCaller(next) => {
+                current = Some(next);
+                continue;
+            }
+            ControlEvent::CallerLost => {
+                current = None;
+                continue;
+            }
         };
 
         match instruction {
-            Instruction::Identify => drop(caller.send(&identity).await),
+            Instruction::Identify => drop(caller.link.send(&identity).await),
             Instruction::Table(table) => {
                 server.set_table(table);
-                wants_reports = true;
+                caller.wants_reports = true;
 
                 // Until now, the kernel has queued the connections.
                 if !std::mem::replace(&mut is_accepting, true) {
@@ -192,14 +193,45 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
                 }
             }
             Instruction::Ping => {
-                drop(timeout(REPORT_LIMIT, caller.send(&control::Report::default())).await)
+                let answer = control::Report::default();
+                drop(timeout(REPORT_LIMIT, caller.link.send(&answer)).await);
             }
             Instruction::Release(address) => server.release(address),
-            Instruction::HandOver => match listeners.send(caller.stream()) {
+            Instruction::HandOver => match listeners.send(caller.link.stream()) {
                 Ok(()) => return Ok(()),
                 Err(error) => tracing::warn!(%error, "cannot hand the ports over to a new proxy"),
             },
             Instruction::Stop => return Ok(()),
+        }
+    }
+}
+
+async fn accept(control: &UnixListener) -> Option<Caller> {
+    let (stream, _) = control.accept().await.ok()?;
+    Some(Caller {
+        link: Link::new(stream),
+        wants_reports: false,
+    })
+}
+
+/// Sends the reports to the caller until something else happens.
+async fn next_event(caller: &mut Caller, control: &UnixListener, server: &Server) -> ControlEvent {
+    loop {
+        let report = tokio::select! {
+            // The instructions of the previous caller come first.
+            biased;
+            received = caller.link.receive() => {
+                return received.map_or(ControlEvent::CallerLost, ControlEvent::Instruction);
+            }
+            accepted = accept(control) => {
+                return accepted.map_or(ControlEvent::CallerLost, ControlEvent::NewCaller);
+            }
+            report = server.next_report(), if caller.wants_reports => report,
+        };
+
+        let sent = timeout(REPORT_LIMIT, caller.link.send(&report)).await;
+        if !matches!(sent, Ok(Ok(()))) {
+            return ControlEvent::CallerLost;
         }
     }
 }
