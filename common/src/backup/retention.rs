@@ -2,7 +2,7 @@
 
 use super::{Snapshot, SnapshotId};
 use crate::WallTime;
-use crate::time::calendar::rfc3339;
+use crate::time::calendar::month;
 use crate::volume::VolumeName;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,10 +83,6 @@ fn day(time: WallTime) -> u64 {
 
 fn week(time: WallTime) -> u64 {
     (day(time) + DAYS_SINCE_MONDAY) / 7
-}
-
-fn month(time: WallTime) -> String {
-    rfc3339(time).chars().take("2026-01".len()).collect()
 }
 
 impl Default for Retention {

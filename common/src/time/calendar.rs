@@ -8,13 +8,22 @@ use std::str::FromStr;
 
 /// Formats a time, as in `2026-03-01T12:00:00.123Z`.
 pub fn rfc3339(time: WallTime) -> String {
-    let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
-    let utc = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
-
+    let utc = utc(time);
     let date = utc.date();
     let (hour, minute, second) = utc.as_hms();
     let millis = time.0 % 1000;
     format!("{date}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
+}
+
+/// Returns the year and the month in UTC.
+pub(crate) fn month(time: WallTime) -> (i32, Month) {
+    let utc = utc(time);
+    (utc.year(), utc.month())
+}
+
+fn utc(time: WallTime) -> UtcDateTime {
+    let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
+    UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX)
 }
 
 /// Returns seconds since 1970. The time of day, its seconds and the zone are optional.

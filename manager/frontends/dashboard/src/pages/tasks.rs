@@ -16,11 +16,15 @@ pub(super) fn is_current(task: &TaskView) -> bool {
     task.desired <= DesiredState::Running && !task.state.is_terminal()
 }
 
+fn has_failed(task: &TaskView) -> bool {
+    matches!(task.state, TaskState::Failed | TaskState::Rejected)
+}
+
 pub(super) fn tone(task: &TaskView) -> Tone {
     match task.state {
         _ if task.node_is_down && is_current(task) => Tone::Bad,
         TaskState::Running if is_current(task) => Tone::Good,
-        TaskState::Failed | TaskState::Rejected => Tone::Bad,
+        _ if has_failed(task) => Tone::Bad,
         _ if is_current(task) => Tone::Busy,
         _ => Tone::Idle,
     }
@@ -38,7 +42,7 @@ pub(super) fn name(task: &TaskView) -> String {
 pub(super) fn section(session: &Session, all: &[TaskView], now: Stamp) -> Markup {
     let (mut current, mut failed): (Vec<_>, Vec<_>) = all.iter().partition(|it| is_current(it));
     current.sort_by_key(|it| (&it.service_name, it.slot));
-    failed.retain(|it| tone(it) == Tone::Bad);
+    failed.retain(|it| has_failed(it));
     failed.sort_by_key(|it| std::cmp::Reverse(it.since));
     failed.truncate(FAILED_TASKS_MAX);
 
