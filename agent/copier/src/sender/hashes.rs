@@ -23,7 +23,7 @@ pub(super) struct Hashes {
     free: BTreeMap<u64, Vec<u64>>,
 }
 
-/// Both numbers count hashes.
+/// The place of one file's hashes in the scratch file. Both numbers count hashes, not bytes.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Region {
     start: u64,

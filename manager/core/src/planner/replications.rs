@@ -26,7 +26,8 @@ use common::volume::kept::KeptReason;
 use common::volume::replication::{Installation, Replication, ReplicationStep, Rescue};
 use common::{NodeId, ReplicationId, Timestamp, Version};
 
-/// Makes sure that clusters without these features spend no time on them.
+/// The part of the planner for moves, standbys and failovers. It stores when it is due, so that
+/// clusters without them spend no time on it.
 #[derive(Debug, Default)]
 pub(super) struct Replicator {
     is_due: bool,
