@@ -21,6 +21,7 @@
 pub mod dockerfile;
 pub mod dockerignore;
 mod environment;
+mod inline_secrets;
 mod load;
 pub mod model;
 mod passes;
@@ -33,6 +34,7 @@ mod source;
 pub mod spec;
 mod yaml;
 
+pub use inline_secrets::may_reveal_secret;
 pub use load::{Loaded, Merged, ProjectName, load, merge_only, project_name};
 pub use problem::{Problem, Problems};
 pub use request::{FileError, FileReader, Request, STANDARD_INPUT, Strictness};

@@ -65,9 +65,7 @@ impl Client {
         let mut prepared = self.prepare_stack(&loaded, options, purpose).await?;
 
         // The user's own text has comments and the short syntax, but must not reveal a secret.
-        // That includes one which no service uses, and which the loader has dropped.
-        let may_have_secret = file.text.contains("secrets") && file.text.contains("content");
-        if !may_have_secret {
+        if !compose::may_reveal_secret(&file.text) {
             prepared.spec.file.clone_from(&file.text);
         }
         Ok(prepared)
