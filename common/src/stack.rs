@@ -28,8 +28,17 @@ pub struct StackSpec {
     /// The node that has the files to which relative paths refer, or `None` if they are on a
     /// machine outside the cluster.
     pub node: Option<NodeId>,
-    /// The Compose file, without the content of secrets. The managers only keep it for users.
-    pub file: String,
+    pub file: ComposeFile,
+}
+
+/// The Compose file of a stack, without the content of secrets. The managers only keep it for
+/// users.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ComposeFile {
+    pub text: String,
+    /// The values of the variables in the text. They are apart from it, so that an editor can
+    /// deploy the file again without showing a password.
+    pub variables: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +110,18 @@ pub struct ServiceRevision {
     pub number: u32,
     /// Whether an update to this spec is in progress.
     pub is_under_way: bool,
+}
+
+impl ComposeFile {
+    pub fn is_empty(&self) -> bool {
+        self.text.is_empty()
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        let variables = self.variables.iter();
+        let sizes = variables.map(|(name, value)| name.len() + value.len());
+        self.text.len() + sizes.sum::<usize>()
+    }
 }
 
 impl PlannedAction {

@@ -2,6 +2,7 @@
 
 use crate::service::ServiceSpec;
 use crate::{Name, Stamp};
+use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StackView {
@@ -28,4 +29,6 @@ pub struct StackFile {
     pub text: String,
     /// A user has changed a service since the deployment.
     pub is_outdated: bool,
+    /// The values of the variables in the text.
+    pub variables: BTreeMap<String, String>,
 }

@@ -113,7 +113,10 @@ fn stacks() {
         migrations: Default::default(),
         prune: true,
         is_partial: true,
-        file: String::new(),
+        file: common::stack::ComposeFile {
+            text: "name: $A".to_owned(),
+            variables: [("A".to_owned(), "a".to_owned())].into(),
+        },
         node: Some(common::NodeId(3)),
     });
 }

@@ -4,12 +4,13 @@ use super::field::{enums, oneofs, same_messages};
 use crate::v1::{self, Empty, network_plan, service_plan, service_plan::Tasks};
 use common::image::ResolveImage;
 use common::stack::{
-    NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, ServiceRevision,
-    StackSpec,
+    ComposeFile, NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan,
+    ServiceRevision, StackSpec,
 };
 
 same_messages! {
     "stack": StackSpec;
+    default "stack.file": ComposeFile;
     "plan": ServicePlan;
     "plan": NetworkPlan;
     "plan.task": ReplacedTask;

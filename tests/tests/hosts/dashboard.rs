@@ -40,7 +40,12 @@ volumes:
 ";
 const STACK_WITH_FILES: &str = "
 services:
-  web: {image: box:1, command: graceful, secrets: [key], volumes: [./data:/data, ./page:/page:ro]}
+  web:
+    image: box:1
+    command: graceful
+    environment: [PASSWORD=$PASSWORD]
+    secrets: [key]
+    volumes: [./data:/data, ./page:/page:ro]
 secrets:
   key: {environment: KEY}
 ";
@@ -211,23 +216,31 @@ impl Visit<'_> {
         assert_eq!(manager.shell("skep stack config shop").stdout, STACK);
     }
 
-    /// The editor has neither the files nor the variables of the first deployment.
+    /// The editor lacks the files of the first deployment, and does not show its variables.
     fn edit_a_stack_of_the_command_line(&self, manager: &Host) {
         manager.write_file("/root/compose.yml", STACK_WITH_FILES.as_bytes());
-        let deploy = "echo hi >page; KEY=swordfish skep stack deploy -q notes";
+        let deploy = "echo hi >page; KEY=swordfish PASSWORD=hunter2 skep stack deploy -q notes";
         manager.shell(deploy).ok();
 
         self.open("/deploy/notes");
         let file = self
             .browser
             .evaluate("document.querySelector('textarea').value");
-        let file = format!("# Edited\n{}", file.as_str().expect("a file"));
+        assert_eq!(file, STACK_WITH_FILES);
+
+        self.plan(&STACK_WITH_FILES.replace("$PASSWORD", "$TYPO"));
+        self.browser
+            .wait_for_text("#review", "no value of the variable");
+
+        let file = format!("# Edited\n{STACK_WITH_FILES}");
         self.plan(&file);
         self.browser.wait_for_text("#review", "= notes_web");
         self.browser.click("#deploy");
         self.browser.wait_for_text("#versions", "Version 1");
 
-        assert_eq!(manager.shell("skep stack config notes").stdout, file);
+        let deployed = manager.shell("skep stack config notes").ok();
+        assert!(deployed.starts_with("# Edited"), "{deployed}");
+        assert!(deployed.contains("PASSWORD: hunter2"), "{deployed}");
         assert_eq!(rows(manager, &["stack", "history", "notes"]).len(), 1);
         manager.shell("skep stack rm --yes notes").ok();
     }

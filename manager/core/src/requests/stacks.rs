@@ -14,6 +14,7 @@ use crate::state::lookup::NotFound;
 use crate::state::stack_history::StackVersion;
 use common::Name;
 use common::service::{Service, ServiceSpec};
+use common::stack::ComposeFile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -77,7 +78,7 @@ pub fn is_file_outdated(state: &State, stack: &Name) -> bool {
 }
 
 /// Returns the Compose file of the stack's current version.
-pub fn file<'a>(state: &'a State, stack: &Name) -> Answer<&'a str> {
+pub fn file<'a>(state: &'a State, stack: &Name) -> Answer<&'a ComposeFile> {
     match history(state, stack)?.last() {
         Some(version) if !version.file.is_empty() => Ok(&version.file),
         Some(_) | None => conflict(format!(

@@ -21,6 +21,7 @@ use common::node::{Node, NodeDescription, NodeKind, NodeSpec, NodeState, Role};
 use common::secret::Secret;
 use common::service::ServiceSpec;
 use common::service::update::{UpdateFailure, UpdateState};
+use common::stack::ComposeFile;
 use common::task::{DesiredState, Observation, Task};
 use common::volume::{Home, VolumeName, VolumeOptions};
 use common::{
@@ -202,7 +203,7 @@ pub enum Change {
     RecordStack {
         stack: Name,
         restored: Option<u32>,
-        file: String,
+        file: ComposeFile,
     },
     /// Starts the stack's deployment with this number, or takes it to its next step.
     Deployment {

@@ -8,7 +8,7 @@ use crate::state::State;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::network::NetworkSpec;
 use common::service::{Service, ServicePhase, ServiceSpec};
-use common::stack::ServiceRevision;
+use common::stack::{ComposeFile, ServiceRevision};
 use common::task::DesiredState;
 use common::{Name, NodeId, ServiceId};
 use serde::{Deserialize, Serialize};
@@ -49,8 +49,7 @@ pub struct PendingRollout {
     pub node: Option<NodeId>,
     /// Whether the user has accepted risks to data.
     pub is_confirmed: bool,
-    /// The Compose file.
-    pub file: String,
+    pub file: ComposeFile,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

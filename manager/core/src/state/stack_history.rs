@@ -4,6 +4,7 @@ use crate::state::State;
 use crate::state::outcome::{Event, Outcome};
 use common::service::Mode;
 use common::service::ServiceSpec;
+use common::stack::ComposeFile;
 use common::{Name, Stamp};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ pub struct StackVersion {
     /// Sorted by name.
     pub services: Vec<ServiceSpec>,
     /// The Compose file. It is empty if it was too large to keep.
-    pub file: String,
+    pub file: ComposeFile,
 }
 
 impl State {
@@ -52,7 +53,7 @@ impl State {
         &mut self,
         stack: &Name,
         restored: Option<u32>,
-        file: &str,
+        file: &ComposeFile,
         author: &str,
     ) -> Outcome {
         let number = self
@@ -65,7 +66,7 @@ impl State {
             author: author.to_owned(),
             restored,
             services: self.stack_specs(stack),
-            file: file.to_owned(),
+            file: file.clone(),
         };
 
         let versions = self.tables.stacks.entry(stack.clone()).or_default();

@@ -330,7 +330,7 @@ fn a_stack_replaces_secrets_whose_content_has_changed() {
             migrations: Default::default(),
             prune: false,
             is_partial: false,
-            file: String::new(),
+            file: Default::default(),
             node: None,
         };
         let deployment = stacks::deploy(&world.state, deployed, false, &mut world.ids);
@@ -374,7 +374,7 @@ fn old_versions_of_sent_files_do_not_fill_the_cluster() {
             migrations: Default::default(),
             prune: false,
             is_partial: false,
-            file: String::new(),
+            file: Default::default(),
             node: None,
         };
         let deployment = stacks::deploy(&world.state, deployed, false, &mut world.ids);

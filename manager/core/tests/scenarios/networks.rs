@@ -106,7 +106,7 @@ impl World {
             migrations: Default::default(),
             prune: true,
             is_partial: false,
-            file: String::new(),
+            file: Default::default(),
             node: None,
         };
         let deployment = stacks::deploy(&self.state, spec, false, &mut self.ids);

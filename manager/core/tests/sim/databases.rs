@@ -136,7 +136,7 @@ pub(crate) fn deployment(world: &mut World, kind: Kind, manager: NodeId) -> Vec<
         migrations: Default::default(),
         prune: false,
         is_partial: false,
-        file: String::new(),
+        file: Default::default(),
         node: Some(manager),
     };
     let mut ids = IdGen::from_seed(world.rng.next_u64());

@@ -247,7 +247,7 @@ impl Case {
             networks: Vec::new(),
             prune: false,
             is_partial: false,
-            file: String::new(),
+            file: Default::default(),
             node: None,
         }
     }

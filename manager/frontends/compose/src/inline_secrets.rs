@@ -7,7 +7,7 @@ use crate::yaml::parse::parse;
 
 /// Whether the text may have the content of a secret. That includes secrets which loading drops:
 /// unused ones, those in extensions, and those that are commented out.
-pub fn may_reveal_secret(text: &str) -> bool {
+pub(crate) fn may_reveal_secret(text: &str) -> bool {
     let file = Sources::default().add(SourceFile {
         shown: String::new(),
         directory: Default::default(),

@@ -34,7 +34,6 @@ mod source;
 pub mod spec;
 mod yaml;
 
-pub use inline_secrets::may_reveal_secret;
-pub use load::{Loaded, Merged, ProjectName, load, merge_only, project_name};
+pub use load::{Loaded, Merged, ProjectName, load, load_stored, merge_only, project_name};
 pub use problem::{Problem, Problems};
 pub use request::{FileError, FileReader, Request, STANDARD_INPUT, Strictness};

@@ -1,5 +1,9 @@
 //! Runs all passes: from a [`Request`] to a [`Loaded`] project.
 
+mod stored;
+
+pub use stored::load_stored;
+
 use crate::environment::Environment;
 use crate::model::Project;
 use crate::passes::loader::{FileContext, Loader, parent};
@@ -13,6 +17,7 @@ use crate::yaml::node::YamlNode;
 use crate::yaml::render;
 use crate::{read, schema};
 use common::Name;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -27,55 +32,24 @@ pub struct Loaded {
     resolved: YamlNode,
     sources: Sources,
     strictness: Strictness,
+    /// The compose files as they were written.
+    texts: BTreeSet<String>,
+    /// The variables that have become blank strings, each with its first use.
+    unset_variables: BTreeMap<String, Position>,
+}
+
+/// Where a secret with the key `environment` gets its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SecretVariables {
+    FromRequest,
+    /// It keeps the content that the cluster has.
+    AsDeployed,
 }
 
 impl Loaded {
     /// Returns the resolved project as one compose file that needs no other file.
     pub fn render(&self) -> String {
         render::yaml(&self.resolved)
-    }
-
-    /// Like [`Loaded::render`], but for the cluster to keep. A secret whose content is in the files
-    /// or in a variable becomes an external one, and the project's own mounts are relative again.
-    pub fn render_for_cluster(&self) -> String {
-        let mut tree = self.resolved.clone();
-
-        let services = tree.values_at_mut("services");
-        for mount in services.flat_map(|it| it.list_at_mut("volumes")) {
-            self.restore_relative_source(mount);
-        }
-
-        let secrets = tree.get_mut("secrets").and_then(|it| it.node.as_map_mut());
-        for (key, entry) in secrets.into_iter().flatten() {
-            if entry.node.get("content").is_some() || entry.node.get("environment").is_some() {
-                let at = entry.at;
-                let name = self
-                    .project
-                    .secrets
-                    .get(key)
-                    .map_or("", |it| it.owner.name());
-                let fields = vec![
-                    ("external", YamlNode::plain(at, "true")),
-                    ("name", YamlNode::quoted(at, name)),
-                ];
-                entry.node = YamlNode::map_of(at, fields);
-            }
-        }
-        render::yaml(&tree)
-    }
-
-    fn restore_relative_source(&self, mount: &mut YamlNode) {
-        let is_relative = mount
-            .get("bind")
-            .is_some_and(|it| it.get("x-this-node").is_some());
-        let Some(source) = mount.get_mut("source").filter(|_| is_relative) else {
-            return;
-        };
-
-        let path = Path::new(source.node.as_text().unwrap_or_default());
-        if let Ok(inside) = path.strip_prefix(&self.directory) {
-            source.node = YamlNode::quoted(source.at, format!("./{}", inside.display()));
-        }
     }
 
     /// Returns the same as [`Loaded::render`], but as JSON.
@@ -118,12 +92,24 @@ impl Loaded {
 
 /// Loads a project. Returns all problems at once instead of only the first.
 pub fn load(request: &Request, files: &dyn FileReader) -> Result<Loaded, Problems> {
+    load_with(request, files, SecretVariables::FromRequest)
+}
+
+fn load_with(
+    request: &Request,
+    files: &dyn FileReader,
+    secrets: SecretVariables,
+) -> Result<Loaded, Problems> {
     let mut loader = Loader::new(request, files);
-    let outcome = project(&mut loader, request);
+    let outcome = project(&mut loader, request, secrets);
     let Loader {
-        sources, report, ..
+        sources,
+        report,
+        texts,
+        ..
     } = loader;
     let outcome = report.ok(outcome);
+    let unset_variables = report.take_unset_variables();
     let warnings = report.finish(&sources, request.strictness)?;
 
     // A failed load adds an error to the report, and `finish` returns errors.
@@ -136,6 +122,8 @@ pub fn load(request: &Request, files: &dyn FileReader) -> Result<Loaded, Problem
         resolved,
         sources,
         strictness: request.strictness,
+        texts,
+        unset_variables,
     })
 }
 
@@ -214,7 +202,11 @@ fn parse_and_merge(loader: &mut Loader<'_>, request: &Request) -> Result<YamlNod
     Ok(merged.expect("`file_context` requires a file"))
 }
 
-fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlNode), Fault> {
+fn project(
+    loader: &mut Loader<'_>,
+    request: &Request,
+    secrets: SecretVariables,
+) -> Result<(Project, YamlNode), Fault> {
     let context = file_context(loader, request)?;
     let (context, name) = name(loader, request, context)?;
 
@@ -229,6 +221,9 @@ fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlN
     select::select(&mut tree, &request.services, &profiles, &loader.report);
     references::check(&tree, &loader.report);
     select::drop_unused(&mut tree);
+    if secrets == SecretVariables::AsDeployed {
+        stored::make_secrets_external(&mut tree, &name, "environment");
+    }
 
     schema::check(&tree, &schema::TOP, &loader.report);
     resolve::resolve(loader, &mut tree, &name)?;

@@ -3,6 +3,7 @@
 use crate::request::Strictness;
 use crate::source::{Position, Sources};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// The number of errors that are printed.
@@ -113,6 +114,7 @@ impl Fault {
 pub(crate) struct Report {
     errors: RefCell<Vec<Fault>>,
     warnings: RefCell<Vec<Fault>>,
+    unset_variables: RefCell<BTreeMap<String, Position>>,
 }
 
 impl Report {
@@ -122,6 +124,15 @@ impl Report {
 
     pub(crate) fn warn(&self, fault: Fault) {
         push(&self.warnings, fault);
+    }
+
+    /// Records that a variable has become a blank string.
+    pub(crate) fn add_unset_variable(&self, name: String, at: Position) {
+        self.unset_variables.borrow_mut().entry(name).or_insert(at);
+    }
+
+    pub(crate) fn take_unset_variables(&self) -> BTreeMap<String, Position> {
+        self.unset_variables.take()
     }
 
     /// Returns the value of a result, or reports its error.

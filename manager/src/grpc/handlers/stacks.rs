@@ -136,9 +136,10 @@ pub(crate) async fn read_file(
     let stack = read_name(&request.stack)?;
     let state = call.cluster().state();
 
-    let text = requests::stacks::file(&state, &stack).map_err(refused)?;
+    let file = requests::stacks::file(&state, &stack).map_err(refused)?;
     Ok(v1::StackFile {
-        text: text.to_owned(),
+        text: file.text.clone(),
+        variables: file.variables.clone(),
         is_outdated: requests::stacks::is_file_outdated(&state, &stack),
     })
 }

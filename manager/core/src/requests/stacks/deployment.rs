@@ -21,7 +21,7 @@ use crate::state::deployments::{
 };
 use crate::state::{State, lookup};
 use common::service::{Service, ServicePhase, ServiceSpec};
-use common::stack::{ServiceRevision, StackSpec};
+use common::stack::{ComposeFile, ServiceRevision, StackSpec};
 use common::{IdGen, Name, NodeId, ServiceId};
 use std::collections::BTreeMap;
 
@@ -63,8 +63,8 @@ pub fn deploy(
     is_confirmed: bool,
     ids: &mut IdGen,
 ) -> Answer<StackPlan> {
-    if spec.file.len() > FILE_BYTES_MAX {
-        spec.file = String::new();
+    if spec.file.size_bytes() > FILE_BYTES_MAX {
+        spec.file = ComposeFile::default();
     }
 
     check_not_migrating(state, &spec.name)?;
@@ -341,7 +341,7 @@ fn plan_rollout(
         prune: rollout.prune,
         is_partial: rollout.is_partial,
         node: rollout.node,
-        file: String::new(),
+        file: Default::default(),
     };
     let mut plan = StackPlan::of_spec(state, spec, ids)?;
 
@@ -363,10 +363,15 @@ fn plan_rollout(
 }
 
 /// Adds the stack to its history, if the plan or its file differs from the last version.
-fn record_version(state: &State, stack: &Name, file: &str, plan: &mut StackPlan) -> Answer<()> {
+fn record_version(
+    state: &State,
+    stack: &Name,
+    file: &ComposeFile,
+    plan: &mut StackPlan,
+) -> Answer<()> {
     let specs = state.dry_run(plan.changes.clone())?.stack_specs(stack);
     let is_new = match state.stack_history(stack).last() {
-        Some(last) => last.services != specs || !file.is_empty() && last.file != file,
+        Some(last) => last.services != specs || !file.is_empty() && last.file != *file,
         None => !specs.is_empty(),
     };
 
@@ -374,7 +379,7 @@ fn record_version(state: &State, stack: &Name, file: &str, plan: &mut StackPlan)
         plan.changes.push(Change::RecordStack {
             stack: stack.clone(),
             restored: None,
-            file: file.to_owned(),
+            file: file.clone(),
         });
     }
     Ok(())

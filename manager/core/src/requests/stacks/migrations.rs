@@ -74,7 +74,7 @@ pub(super) fn first_step(spec: &StackSpec, plan: &StackPlan) -> Answer<Option<St
         prune: false,
         is_partial: true,
         node: spec.node,
-        file: String::new(),
+        file: Default::default(),
     }))
 }
 

@@ -113,7 +113,7 @@ impl World {
             migrations: Default::default(),
             prune: false,
             is_partial: false,
-            file: String::new(),
+            file: Default::default(),
             node: Some(self.node(node).id),
         };
 

@@ -157,7 +157,7 @@ impl File {
             networks: Vec::new(),
             prune: self.version.is_multiple_of(3),
             is_partial: false,
-            file: String::new(),
+            file: Default::default(),
             node: None,
         }
     }

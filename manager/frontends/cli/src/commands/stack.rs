@@ -19,6 +19,7 @@ use crate::terminal::out;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{Client, Watched};
 use common::Name;
+use common::stack::ComposeFile;
 pub(super) use compose_files::project_name;
 use compose_files::{ProjectFlags, StackArgument, StackName};
 
@@ -264,11 +265,7 @@ async fn stop(
 
 async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
     if let Some(stack) = given.deployed_stack() {
-        let file = client.stack_file(stack).await?;
-        if file.is_outdated {
-            out::warning("a service was changed or rolled back since this file was deployed");
-        }
-        return out::write(file.text);
+        return deployed_config(client, stack).await;
     }
 
     let files = given.project.files(given.stack.as_ref(), &given.services);
@@ -280,6 +277,27 @@ async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
         (FileFormat::Json, true) => client.merge_compose_files(&files)?.render_json(),
     };
     out::write(text)
+}
+
+/// Prints the deployed file with its variables filled in, so that it can be deployed as it is.
+async fn deployed_config(client: &Client, stack: &Name) -> Result<(), CliError> {
+    let deployed = client.stack_file(stack).await?;
+    if deployed.is_outdated {
+        out::warning("a service was changed or rolled back since this file was deployed");
+    }
+    if deployed.variables.is_empty() {
+        return out::write(deployed.text);
+    }
+
+    let file = ComposeFile {
+        text: deployed.text,
+        variables: deployed.variables,
+    };
+    let loaded = compose::load_stored(stack.as_str(), &file).map_err(client::Error::Compose)?;
+
+    // The first comment may say that the file has only some services.
+    out::lines(file.text.lines().take_while(|it| it.starts_with('#')))?;
+    out::write(loaded.render_portable())
 }
 
 async fn service_ids(client: &Client, stack: &Name) -> Result<Vec<String>, CliError> {

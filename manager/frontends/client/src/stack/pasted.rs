@@ -1,41 +1,20 @@
-//! A Compose file that a user has pasted. It has no directory, no variables and no other files.
+//! A Compose file that a user has pasted or edited. It has no directory and no other files, and
+//! its variables have the values of the last deployment.
 
 use super::{DeployOptions, PreparedStack, Purpose};
 use crate::connection::Client;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::event::Event;
 use common::Name;
+use common::stack::ComposeFile;
+use compose::Loaded;
 use compose::model::Content;
-use compose::{FileError, FileReader, Loaded, Request, Strictness};
-use std::path::{Path, PathBuf};
-
-const FILE_NAME: &str = "compose.yml";
+use std::collections::BTreeMap;
 
 #[derive(Debug, Clone)]
 pub struct PastedFile {
     pub stack: Name,
     pub text: String,
-}
-
-impl PastedFile {
-    /// Its relative paths become data there, as in a deployment from a laptop.
-    fn directory(&self) -> PathBuf {
-        Path::new(compose::spec::STACKS_DIRECTORY).join(self.stack.as_str())
-    }
-}
-
-impl FileReader for PastedFile {
-    fn is_project_trusted(&self) -> bool {
-        false
-    }
-
-    fn read(&self, path: &Path, _: usize) -> Result<Vec<u8>, FileError> {
-        if path == self.directory().join(FILE_NAME) {
-            Ok(self.text.clone().into_bytes())
-        } else {
-            Err(FileError::Missing)
-        }
-    }
 }
 
 impl Client {
@@ -46,29 +25,28 @@ impl Client {
         options: DeployOptions,
         purpose: Purpose,
     ) -> Result<PreparedStack, Error> {
-        let request = Request {
-            files: vec![FILE_NAME.into()],
-            current_directory: file.directory(),
-            project_directory: None,
-            environment: Default::default(),
-            env_files: Vec::new(),
-            profiles: Vec::new(),
-            services: Vec::new(),
-            stack: Some(file.stack.to_string()),
-            strictness: Strictness::Lenient,
+        let edited = ComposeFile {
+            text: file.text.clone(),
+            variables: self.deployed_variables(&file.stack).await?,
         };
-        let loaded = compose::load(&request, file).map_err(|it| self.compose_error(it))?;
+        let loaded = compose::load_stored(file.stack.as_str(), &edited)
+            .map_err(|it| self.compose_error(it))?;
 
         self.report_compose_warnings(&loaded.warnings);
         self.report_missing_files(&loaded);
 
-        let mut prepared = self.prepare_stack(&loaded, options, purpose).await?;
+        self.prepare_stack(&loaded, options, purpose).await
+    }
 
-        // The user's own text has comments and the short syntax, but must not reveal a secret.
-        if !compose::may_reveal_secret(&file.text) {
-            prepared.spec.file.clone_from(&file.text);
+    async fn deployed_variables(&self, stack: &Name) -> Result<BTreeMap<String, String>, Error> {
+        match self.stack_file(stack).await {
+            Ok(file) => Ok(file.variables),
+            // The stack is new, or the cluster has no file of it.
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Conflict) => {
+                Ok(BTreeMap::new())
+            }
+            Err(error) => Err(error),
         }
-        Ok(prepared)
     }
 
     fn report_missing_files(&self, loaded: &Loaded) {

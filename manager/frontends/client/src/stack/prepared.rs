@@ -44,7 +44,7 @@ pub enum Purpose {
 #[derive(Debug)]
 pub struct PreparedStack {
     client: Client,
-    pub(super) spec: StackSpec,
+    spec: StackSpec,
     remarks: Vec<PathRemark>,
     resolve_image: ResolveImage,
 }
@@ -103,9 +103,9 @@ impl Client {
         }
         configs.extend(self.seal_files(specs.files).await?);
 
-        let mut file = loaded.render_for_cluster();
+        let mut file = loaded.file_to_store();
         if options.is_partial {
-            file.insert_str(
+            file.text.insert_str(
                 0,
                 "# This deployment had only some services of the stack.\n",
             );

@@ -60,6 +60,7 @@ pub(crate) fn expand_at(
     for name in expanded.unset {
         let text = format!("variable {} is not set", quote(&name));
         report.warn(Fault::new(at, text).hint(hint));
+        report.add_unset_variable(name, at);
     }
     Ok(expanded.text)
 }

@@ -10,6 +10,7 @@ use crate::source::{Position, SourceFile, SourceId, Sources, tidy};
 use crate::yaml::budget::{Budget, cost_of_bytes, cost_of_text};
 use crate::yaml::node::YamlNode;
 use crate::yaml::parse;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -21,6 +22,8 @@ pub(crate) struct Loader<'a> {
     current_directory: PathBuf,
     /// Standard input can be read only once, but the file is needed twice: first for its `name`.
     standard_input: Option<Vec<u8>>,
+    /// The compose files that were parsed, as they were written.
+    pub(crate) texts: BTreeSet<String>,
     pub(crate) sources: Sources,
     pub(crate) report: Report,
     pub(crate) budget: Budget,
@@ -39,6 +42,7 @@ impl<'a> Loader<'a> {
             files,
             current_directory: request.current_directory.clone(),
             standard_input: None,
+            texts: BTreeSet::new(),
             sources: Sources::default(),
             report: Report::default(),
             budget: Budget::default(),
@@ -115,6 +119,9 @@ impl<'a> Loader<'a> {
             let text = format!("a compose file must be a mapping, not {}", other.kind());
             return Err(Fault::new(other.at, text).hint("define services under `services:`"));
         }
+
+        self.texts
+            .insert(String::from_utf8_lossy(&bytes).into_owned());
         Ok(documents)
     }
 

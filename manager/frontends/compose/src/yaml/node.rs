@@ -40,6 +40,8 @@ pub(crate) struct Text {
 pub(crate) enum Style {
     Plain,
     Quoted,
+    /// The text is the name of a variable, which is printed as `${NAME}`.
+    Variable,
 }
 
 /// A mapping is sorted by key, because the order of keys has no meaning in a compose file.
@@ -156,10 +158,12 @@ impl YamlNode {
 
     /// Returns the values of the mapping under a key, or nothing if there is no mapping.
     pub(crate) fn values_at_mut(&mut self, key: &str) -> impl Iterator<Item = &mut YamlNode> {
+        self.map_at_mut(key).map(|(_, it)| &mut it.node)
+    }
+
+    pub(crate) fn map_at_mut(&mut self, key: &str) -> impl Iterator<Item = (&String, &mut Entry)> {
         let map = self.get_mut(key).and_then(|it| it.node.as_map_mut());
-        map.into_iter()
-            .flat_map(Map::values_mut)
-            .map(|it| &mut it.node)
+        map.into_iter().flatten()
     }
 
     pub(crate) fn list_at_mut(&mut self, key: &str) -> &mut [YamlNode] {

@@ -14,5 +14,6 @@ mod selection;
 mod spec_networks;
 mod specs;
 mod stacks;
+mod stored;
 mod support;
 mod tools;

@@ -53,6 +53,7 @@ pub(crate) fn editor(session: &Session, draft: &Draft, review: &Review) -> Marku
             // Browsers drop the first line break in this element.
             textarea name="file" placeholder=(EXAMPLE) aria-label="Compose file" required wrap="off"
                 autocapitalize="off" spellcheck="false" { "\n" (draft.text) }
+            p.muted { (prose("A variable such as `${PASSWORD}` keeps the value of the last deployment.")) }
 
             div #review {
                 @for it in &review.errors { p.problem.bad { (prose(it)) } }
