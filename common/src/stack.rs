@@ -45,7 +45,7 @@ pub struct ComposeFile {
 pub struct ServicePlan {
     pub name: Name,
     pub action: PlannedAction,
-    /// Where the data of the service is after the deployment.
+    /// Where the data of the service is after the deployment, as far as that changes.
     pub volumes: Vec<VolumeLocation>,
 }
 
@@ -121,6 +121,13 @@ impl ComposeFile {
         let variables = self.variables.iter();
         let sizes = variables.map(|(name, value)| name.len() + value.len());
         self.text.len() + sizes.sum::<usize>()
+    }
+}
+
+impl ServicePlan {
+    /// Whether a plan has nothing to say about the service, and only counts it.
+    pub fn is_unchanged(&self) -> bool {
+        self.action == PlannedAction::Keep && self.volumes.is_empty()
     }
 }
 

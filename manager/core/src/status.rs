@@ -42,7 +42,7 @@ pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;
 pub use task::task;
 pub use volume_views::volume_views;
-pub use volumes::volume_locations;
+pub use volumes::{changed_volume_locations, volume_locations};
 
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;

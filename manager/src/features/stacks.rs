@@ -20,7 +20,7 @@ use manager_core::features::deployments;
 use manager_core::requests::stacks::{self, StackPlan};
 use manager_core::state::State;
 use manager_core::state::deployments::DeploymentStep;
-use manager_core::status::{ClusterView, volume_locations};
+use manager_core::status::{ClusterView, changed_volume_locations};
 use std::time::Duration;
 
 /// How often the leader checks the deployments that are not finished.
@@ -278,12 +278,13 @@ async fn commit(
     Ok(deployment)
 }
 
-/// Describes a plan that was made for `state`, with the nodes that have each service's volumes.
+/// Describes a plan that was made for `state`, with what it changes for each service's volumes.
 async fn describe(
     cluster: &ClusterHandle,
     state: &State,
     plan: &StackPlan,
 ) -> Result<Plan, ClusterError> {
+    let before = state.clone();
     let after = dry_run::apply_changes(state, &plan.changes);
 
     let mut services = plan.services.clone();
@@ -294,7 +295,7 @@ async fn describe(
         };
         for planned in services.iter_mut().filter(|it| it.action.is_deployed()) {
             if let Some(service) = after.service_named(planned.name.as_str()) {
-                planned.volumes = volume_locations(view, service);
+                planned.volumes = changed_volume_locations(&before, view, service);
             }
         }
         services

@@ -46,7 +46,11 @@ fn replicas_follow_cpu_and_requests() {
     .ok();
     start_testbox(host, "load", &format!("call {}:80 2000 20", host.address()));
     shows("app_web", "2/2 (1–2)");
-    assert!(host.shell("skep stack plan app").ok().contains("= app_web"));
+    assert!(
+        host.shell("skep stack plan app")
+            .ok()
+            .contains("1 unchanged")
+    );
     shows("busy", "2/2 (1–6, wants 6, room for 2)");
     host.kill_program("load");
     host.shell("skep service scale -q busy=1").ok();

@@ -234,7 +234,7 @@ impl Visit<'_> {
 
         let file = format!("# Edited\n{STACK_WITH_FILES}");
         self.plan(&file);
-        self.browser.wait_for_text("#review", "= notes_web");
+        self.browser.wait_for_text("#review", "1 service unchanged");
         self.browser.click("#deploy");
         self.browser.wait_for_text("#versions", "Version 1");
 

@@ -52,8 +52,8 @@ fn a_running_task_gets_a_lease_with_the_third_manager_and_outlasts_a_switch_rebo
     let ledger = deploy(&lab, "{every: 2s, failover: auto, failover_after: 40s}");
     let home = ledger.home().expect("it has a home");
 
-    let plan = skep(&lab, "stack plan -c /root/ledger.yml app").stdout;
-    assert!(plan.contains("only by command"), "{plan}");
+    let why = skep(&lab, "why app_db").stdout;
+    assert!(why.contains("only by command"), "{why}");
     wait_for_status(&lab, lab.host(1), "fewer than three managers");
     let failover = || skep(&lab, "volume ls --format {{.Failover}}").stdout;
     assert!(!failover().contains("auto"));

@@ -137,9 +137,11 @@ fn no_command_separates_a_task_from_its_data() {
         output.contains("keeps using /root/counter on rasp2"),
         "{output}"
     );
+    assert!(!output.contains("volume shard-2: on"), "{output}");
+    let why = skep(&lab, "why data_slots").stdout;
     assert!(
-        output.contains("volume shard-2: on rasp3, where its first task was placed"),
-        "{output}"
+        why.contains("volume shard-2: on rasp3, where its first task was placed"),
+        "{why}"
     );
     assert_eq!(
         counters_run(&lab),

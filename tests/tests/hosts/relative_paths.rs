@@ -78,6 +78,7 @@ fn files_are_sent_along_and_data_is_never_overwritten() {
     create_project(manager);
     let plan = deploy(manager).ok();
     assert!(plan.contains("2 unchanged"), "{plan}");
+    assert!(!plan.contains("a copy is sent along"), "{plan}");
 
     // An edit of read-only files rolls out, but the application's data stays as it is.
     worker

@@ -36,6 +36,26 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
     locations
 }
 
+/// Returns the entries that differ from those in the state `before`. In a plan, the others would
+/// bury the changes.
+pub fn changed_volume_locations(
+    before: &State,
+    after: ClusterView<'_>,
+    service: &Service,
+) -> Vec<VolumeLocation> {
+    let mut locations = volume_locations(after, service);
+
+    if let Some(old) = before.service(service.id) {
+        let view = ClusterView {
+            state: before,
+            ..after
+        };
+        let unchanged = volume_locations(view, old);
+        locations.retain(|it| !unchanged.contains(it));
+    }
+    locations
+}
+
 /// Returns a text such as `rasp2 (volume shop_data)`. It is empty if the task is not tied to a
 /// node, or has ended.
 pub(super) fn home_of_task(state: &State, task: &Task) -> String {

@@ -41,15 +41,19 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("schedule", "x-schedule"),
     ("sticky", "x-sticky"),
     ("task.at_most_one", "x-at-most-one"),
+    ("task.backup.before", "x-before-backup"),
+    ("task.backup.excluded", "x-backup"),
     ("task.constraints", "deploy.placement.constraints"),
     ("task.container.args", "command"),
     ("task.container.dns.options", "dns_opt"),
     ("task.container.dns.search", "dns_search"),
     ("task.container.dns.servers", "dns"),
+    ("task.container.docker_api", "x-docker-api"),
     ("task.container.domain_name", "domainname"),
     ("task.container.env", "environment"),
     ("task.container.groups", "group_add"),
     ("task.container.health", "healthcheck"),
+    ("task.container.image_share", "x-image-share"),
     ("task.container.kernel.capabilities_added", "cap_add"),
     ("task.container.kernel.capabilities_dropped", "cap_drop"),
     ("task.container.kernel.cpu_set", "cpuset"),
@@ -90,6 +94,8 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ),
     ("task.restart", "deploy.restart_policy"),
     ("task.spread", "deploy.placement.preferences"),
+    ("task.standby_policies", "x-standby"),
+    ("task.volume_policies", "x-volume-policy"),
     (
         "update.failure_ratio_max",
         "deploy.update_config.max_failure_ratio",
@@ -113,6 +119,25 @@ const REFERENCE_LISTS: [&str; 4] = [
     "task.container.secrets[",
     "task.container.files[",
     "task.container.initial_data[",
+];
+
+/// The fields whose values are keywords, each by the start and the end of its path.
+const KEYWORD_FIELDS: &[(&str, &str)] = &[
+    ("domains[", ".protocol"),
+    ("domains[", ".tls"),
+    ("ports[", ".mode"),
+    ("ports[", ".protocol"),
+    ("rollback.", ""),
+    ("schedule.missed", ""),
+    ("schedule.overlap", ""),
+    ("task.container.docker_api", ""),
+    ("task.container.image_share", ""),
+    ("task.container.mounts[", ".access"),
+    ("task.container.pull_policy", ""),
+    ("task.restart.condition", ""),
+    ("task.standby_policies.", ".failover"),
+    ("task.volume_policies.", ""),
+    ("update.", ""),
 ];
 
 #[derive(Debug, PartialEq)]
@@ -171,13 +196,14 @@ impl Difference {
 
         is_of_reference && is_added_or_removed && !self.path.ends_with("].name")
             || self.path.ends_with(".is_relative")
+            || self.path.starts_with("task.host_ports[")
             || self.path.strip_prefix("labels.") == Some(STACK_DIRECTORY_LABEL)
     }
 
     /// Whether the value is a word such as `start-first`, which serde writes as `StartFirst`.
     fn is_keyword(&self) -> bool {
-        let fields = [".on_failure", ".order", "restart.condition", ".access"];
-        fields.iter().any(|it| self.path.ends_with(it))
+        let mut fields = KEYWORD_FIELDS.iter();
+        fields.any(|(start, end)| self.path.starts_with(start) && self.path.ends_with(end))
     }
 
     fn is_dependency_condition(&self) -> bool {
@@ -343,6 +369,9 @@ fn with_name(path: &str, item: &Value) -> Option<(String, Value)> {
         Value::String(text) if path.ends_with(".env") => {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             Some((name.to_owned(), Value::String(value.to_owned())))
+        }
+        Value::String(volume) if path == "task.backup.excluded" => {
+            Some((volume.clone(), Value::Bool(false)))
         }
         Value::Object(map) => {
             let keys = ["target", "name", "service"];

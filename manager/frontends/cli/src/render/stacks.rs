@@ -105,7 +105,9 @@ fn as_text(services: &[ServicePlan], context: &PlanContext<'_>) -> String {
         .map(|it| format!("  + {it}: new content"))
         .collect();
     lines.extend(context.networks.iter().flat_map(network_lines));
-    lines.extend(services.iter().flat_map(service_lines));
+
+    let changed = services.iter().filter(|it| !it.is_unchanged());
+    lines.extend(changed.flat_map(service_lines));
     lines.push(summary(services));
     lines.join("\n") + "\n"
 }
@@ -322,6 +324,7 @@ mod tests {
     use common::service::update::{Ratio, UpdateOrder};
     use common::service::{Mode, STACK_DIRECTORY_LABEL};
     use common::status::VolumeLocation;
+    use common::volume::standby::{FailoverMode, StandbyPolicy};
     use common::{ConfigId, TaskId};
     use expect_test::expect;
     use std::sync::Arc;
@@ -452,6 +455,8 @@ mod tests {
     fn a_plan_has_the_words_of_compose_files_and_no_internal_field() {
         let mut old = full_service().service.spec;
         old.update.order = UpdateOrder::StopFirst;
+        Arc::make_mut(&mut old.task).standby_policies =
+            [("rows".to_owned(), StandbyPolicy::default())].into();
 
         let mut new = old.clone();
         new.update.order = UpdateOrder::StartFirst;
@@ -459,6 +464,8 @@ mod tests {
             .insert(STACK_DIRECTORY_LABEL.to_owned(), "/srv".to_owned());
         let task = Arc::make_mut(&mut new.task);
         task.limits.memory_bytes = 0;
+        task.backup.excluded.insert("cache".to_owned());
+        task.standby_policies.get_mut("rows").unwrap().failover = FailoverMode::Auto;
         let name = "password".parse().expect("a name");
         task.container.config_refs = vec![ConfigRef::of(ConfigId(1), ConfigKind::Secret, name)];
 
@@ -467,8 +474,10 @@ mod tests {
             .map(|it| format!("{}: {}", it.compose_key(), it.change()))
             .collect();
         expect![[r#"
+            x-backup[cache]: (none) -> false
             deploy.resources.limits.memory: 64MiB -> (none)
             secrets[password].name: (none) -> password
+            x-standby.rows.failover: manual -> auto
             deploy.update_config.order: stop-first -> start-first"#]]
         .assert_eq(&lines.join("\n"));
     }
@@ -511,6 +520,10 @@ mod tests {
             networks: &[],
         };
         assert_eq!(plan(&[], &nothing, Format::Table), "no services\n");
+
+        let mut kept = plans().remove(1);
+        kept.volumes.clear();
+        assert_eq!(plan(&[kept], &nothing, Format::Table), "1 unchanged\n");
     }
 
     #[test]

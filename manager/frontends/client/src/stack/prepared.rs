@@ -269,7 +269,10 @@ impl PreparedStack {
     /// Only the client has the relative paths as the Compose files name them.
     fn add_remarks(&self, plan: &mut StackPlan) {
         for service in &mut plan.services {
-            let remarks = self.remarks.iter().filter(|it| it.service == service.name);
+            let remarks = self
+                .remarks
+                .iter()
+                .filter(|it| it.is_notable && it.service == service.name);
             let locations = remarks.map(|it| VolumeLocation {
                 volume: it.path.clone(),
                 home: String::new(),

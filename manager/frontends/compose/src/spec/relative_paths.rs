@@ -55,6 +55,8 @@ pub struct PathRemark {
     /// The path as the Compose file would have it, such as `./data`.
     pub path: String,
     pub text: String,
+    /// Whether a plan shows it: the treatment is new, or a user may expect edits to be sent.
+    pub is_notable: bool,
 }
 
 pub(super) struct RelativePaths<'a> {
@@ -176,7 +178,10 @@ impl<'a> RelativePaths<'a> {
                 bind,
             };
 
-            let remark = match self.send(relative) {
+            let sent = self.send(relative);
+            let is_notable = self.is_notable(relative, &sent);
+
+            let remark = match sent {
                 Ok(files) => {
                     task.container.config_refs.push(files);
                     Ok("a copy is sent along, so it ties the tasks to no node".to_owned())
@@ -197,6 +202,7 @@ impl<'a> RelativePaths<'a> {
                         service,
                         path,
                         text,
+                        is_notable,
                     });
                 }
                 Err(Refusal { text, hint }) => {
@@ -205,6 +211,18 @@ impl<'a> RelativePaths<'a> {
                     self.report.error(fault.hint(hint));
                 }
             }
+        }
+    }
+
+    /// Computes [`PathRemark::is_notable`].
+    fn is_notable(&self, relative: RelativeMount<'_>, sent: &Result<ConfigRef, NotSent>) -> bool {
+        match sent {
+            Ok(files) => !self.has_deployed_files(relative.service, &files.name),
+            Err(_) if self.previous_mount(relative).is_none() => true,
+            // The tasks use the user's files themselves, or the user has none.
+            Err(_) if self.node.is_some() || !self.loaded.is_trusted => false,
+            Err(NotSent::Writable) => self.is_small_file(&relative.bind.path),
+            Err(_) => true,
         }
     }
 
@@ -256,11 +274,14 @@ impl<'a> RelativePaths<'a> {
     /// A project without files beside it, such as one from the dashboard's editor, continues with
     /// those that an earlier deployment has sent.
     fn keeps_deployed_files(&self, service: &ServiceSpec, name: &Name) -> bool {
+        !self.loaded.is_trusted && self.has_deployed_files(service, name)
+    }
+
+    fn has_deployed_files(&self, service: &ServiceSpec, name: &Name) -> bool {
         let deployed = self.deployed(service).into_iter();
         let mut references = deployed.flat_map(|it| &it.task.container.config_refs);
 
-        !self.loaded.is_trusted
-            && references.any(|it| it.kind == ConfigKind::Files && it.name == *name)
+        references.any(|it| it.kind == ConfigKind::Files && it.name == *name)
     }
 
     /// Adds a bind mount of the path on the node to the task, and returns the remark on it.

@@ -75,6 +75,9 @@ pub(crate) fn editor(session: &Session, draft: &Draft, review: &Review) -> Marku
 }
 
 fn plan(session: &Session, plan: &StackPlan) -> Markup {
+    let (unchanged, changed): (Vec<_>, Vec<_>) =
+        plan.services.iter().partition(|it| it.is_unchanged());
+
     html! {
         h2 { "Plan" }
         div.card.diff {
@@ -97,7 +100,10 @@ fn plan(session: &Session, plan: &StackPlan) -> Markup {
                     PlannedNetwork::Keep => {}
                 }
             }
-            @for it in &plan.services { (service(session, it)) }
+            @for it in changed { (service(session, it)) }
+            @if !unchanged.is_empty() {
+                p.muted { (counted(unchanged.len(), "service")) " unchanged" }
+            }
         }
     }
 }
