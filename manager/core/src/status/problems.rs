@@ -328,7 +328,14 @@ fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
 
     let since = change.map_or(String::new(), |it| {
         let age = display_age(it.stamp.age(view.now)).to_lowercase();
-        format!(", set by {} {age} ago", it.author)
+
+        // The leader itself drains a node whose volumes have moved.
+        let author = if it.author.is_empty() {
+            "skep"
+        } else {
+            &it.author
+        };
+        format!(", set by {author} {age} ago")
     });
     let text = format!("node {name} gets no new tasks: its availability is {availability}{since}");
     let action = RemedyAction::ActivateNode {
