@@ -74,6 +74,9 @@ fn files_are_sent_along_and_data_is_never_overwritten() {
     assert_eq!(manager.shell(modes).ok(), "640 70:71");
     assert_eq!(worker.shell("stat -c %u /srv/skep/shop/data").ok(), "70");
 
+    let name = laptop.shell("cd shop && skep volume inspect -f '{{.Name}}' ./data");
+    assert_eq!(name.ok(), "/srv/skep/shop/data");
+
     // Another machine with the same files changes nothing, and finds the same data.
     create_project(manager);
     let plan = deploy(manager).ok();

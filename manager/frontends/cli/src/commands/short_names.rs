@@ -7,6 +7,8 @@ use super::stack::project_name;
 use crate::error::CliError;
 use client::Client;
 use common::Name;
+use common::service::STACK_DIRECTORY_LABEL;
+use std::path::{Path, PathBuf};
 
 /// What a short name can mean.
 pub(super) struct ShortNames {
@@ -43,6 +45,9 @@ pub(super) async fn expand_volume(client: &Client, given: &str) -> Result<String
     let Ok(Some(stack)) = project_name(client) else {
         return Ok(given.to_owned());
     };
+    if given.starts_with("./") {
+        return expand_path(client, &stack, given).await;
+    }
     let full = format!("{stack}_{given}");
 
     // A volume that was removed can still be restored.
@@ -59,6 +64,18 @@ pub(super) async fn expand_volume(client: &Client, given: &str) -> Result<String
         return Ok(full);
     }
     Ok(given.to_owned())
+}
+
+/// Returns where the nodes have a relative path of the stack, such as `./uploads`.
+async fn expand_path(client: &Client, stack: &Name, given: &str) -> Result<String, CliError> {
+    let services = client.silent().stack_services(stack).await?;
+    let mut labels = services.iter().map(|it| &it.service.spec.labels);
+    let Some(directory) = labels.find_map(|it| it.get(STACK_DIRECTORY_LABEL)) else {
+        return Ok(given.to_owned());
+    };
+
+    let path: PathBuf = Path::new(directory).join(given).components().collect();
+    Ok(path.display().to_string())
 }
 
 impl ShortNames {
