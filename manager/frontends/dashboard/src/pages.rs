@@ -14,6 +14,7 @@ mod logs;
 mod measurements;
 mod node;
 mod overview;
+mod ports;
 mod problems;
 mod schedules;
 mod service;

@@ -2,13 +2,12 @@
 
 use super::forms::Button;
 use super::widgets::{self, ROWS_MAX, Tone, badge, size};
-use super::{Page, schedules};
+use super::{Page, ports, schedules};
 use crate::actions::Action;
 use crate::session::Session;
 use client::Measure;
 use client::views::ServiceView;
 use common::domains::TlsMode;
-use common::network::Protocol;
 use common::service::Service;
 use common::status::Progress;
 use common::status::usage::{NodeUsage, Usage};
@@ -167,8 +166,8 @@ pub(super) fn addresses(session: &Session, service: &Service) -> Markup {
             }
         }
         @for (number, port) in service.ingress_ports() {
-            @if port.protocol == Protocol::Tcp {
-                a.external href={ "http://" (session.host) ":" (number) } { "port " (number) }
+            @if let Some(scheme) = ports::scheme(port.protocol, port.target) {
+                a.external href={ (scheme) "://" (session.host) ":" (number) } { "port " (number) }
             } @else {
                 span { "port " (number) "/" (port.protocol.as_str()) }
             }
