@@ -22,6 +22,7 @@ use crate::task::{DesiredState, Failure, Slot, TaskState};
 use crate::time::Stamp;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceStatus {
@@ -193,7 +194,8 @@ pub struct Remedy {
     pub action: Option<RemedyAction>,
 }
 
-/// Services, stacks, nodes and volumes are given by their names.
+/// Services, stacks, nodes and volumes are given by their names. The `loss` of a failover is the
+/// time whose changes the standby may lack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RemedyAction {
     RollBack { service: String },
@@ -202,7 +204,7 @@ pub enum RemedyAction {
     LimitMemory { service: String, mebibytes: u64 },
     StartStack { stack: String },
     ActivateNode { node: String },
-    FailOver { volume: String },
+    FailOver { volume: String, loss: Duration },
     MoveVolume { volume: String, node: String },
     CancelMove { volume: String },
     AcceptLoss { volume: String },
@@ -236,7 +238,7 @@ impl RemedyAction {
             }
             Action::StartStack { stack } => format!("stack start {stack}"),
             Action::ActivateNode { node } => format!("node update --availability active {node}"),
-            Action::FailOver { volume } => format!("volume failover {}", quoted(volume)),
+            Action::FailOver { volume, .. } => format!("volume failover {}", quoted(volume)),
             Action::MoveVolume { volume, node } => format!("volume mv {} {node}", quoted(volume)),
             Action::CancelMove { volume } => format!("volume mv --cancel {}", quoted(volume)),
             Action::AcceptLoss { volume } => {

@@ -2,7 +2,7 @@
 
 use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::progress::Failed;
-use crate::v1::remedy_action::{LimitMemory, MoveVolume, Scale};
+use crate::v1::remedy_action::{FailOver, LimitMemory, MoveVolume, Scale};
 use crate::v1::{self, Empty, progress, remedy_action};
 use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::status::{
@@ -52,7 +52,8 @@ oneofs! {
             = [LimitMemory { service, mebibytes }] service mebibytes;
         [StartStack(stack)] = [StartStack { stack }] stack;
         [ActivateNode(node)] = [ActivateNode { node }] node;
-        [FailOver(volume)] = [FailOver { volume }] volume;
+        [FailOver(FailOver { volume, loss_millis: loss })]
+            = [FailOver { volume, loss }] volume loss;
         [MoveVolume(MoveVolume { volume, node })] = [MoveVolume { volume, node }] volume node;
         [CancelMove(volume)] = [CancelMove { volume }] volume;
         [AcceptLoss(volume)] = [AcceptLoss { volume }] volume;

@@ -168,7 +168,28 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
     let group = find_group(state, given)?;
     check_not_moving(state, &group)?;
 
-    let mut candidates = failover::candidates(draft, &group);
+    let chosen = choose_standby(draft, &group, name, node)?;
+    let change = ReplicationChange::SetStep {
+        id: chosen.replication.id,
+        base: chosen.replication.version,
+        step: ReplicationStep::Fencing(Initiator::User),
+    };
+    Ok(Proposal {
+        changes: vec![Change::Replication(change)],
+        risks: failover_risks(draft, &group, &chosen),
+    })
+}
+
+/// Returns the standby that a failover of the volume uses.
+pub(crate) fn choose_standby<'a>(
+    draft: &Draft<'a>,
+    group: &VolumeGroup,
+    name: &VolumeName,
+    node: Option<&str>,
+) -> Answer<failover::Candidate<'a>> {
+    let state = draft.state;
+
+    let mut candidates = failover::candidates(draft, group);
     candidates.retain(|it| it.replication.volumes.contains(name));
     if let Some(node) = node {
         let node = lookup::node(state, node)?.id;
@@ -176,7 +197,7 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
     }
 
     let can_run = |it: &&failover::Candidate<'_>| {
-        target::check_can_run(draft, &group, it.replication.target).is_ok()
+        target::check_can_run(draft, group, it.replication.target).is_ok()
     };
     let Some(chosen) = candidates.iter().find(can_run).or(candidates.first()) else {
         let has_kept = state
@@ -187,21 +208,25 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
         let mut refusal = format!(
             "{name} has no complete standby on a node that is up (see `skep volume {command} {name}`)"
         );
-        for (_, fault) in failover::standby_faults(draft, &group) {
+        for (_, fault) in failover::standby_faults(draft, group) {
             refusal += &format!("; {fault}");
         }
         return conflict(refusal);
     };
 
-    let change = ReplicationChange::SetStep {
-        id: chosen.replication.id,
-        base: chosen.replication.version,
-        step: ReplicationStep::Fencing(Initiator::User),
-    };
-    Ok(Proposal {
-        changes: vec![Change::Replication(change)],
-        risks: failover_risks(draft, &group, chosen),
-    })
+    Ok(*chosen)
+}
+
+/// Returns the time from the standby's last sync until its home went down, or until now. It is
+/// rounded so that it states more loss, not less.
+pub(crate) fn failover_loss(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    standby: &failover::Candidate<'_>,
+) -> Duration {
+    let end = failover::down_since(draft, group).unwrap_or(draft.now.at);
+    let millis = common::time::millis(standby.point.age_at(end));
+    Duration::from_secs(millis.div_ceil(1000))
 }
 
 /// Ends the report of what the failovers of the volume's group have lost. It changes no data.
@@ -455,19 +480,12 @@ fn failover_risks(
     let home = state.holder_name(group.name(), group.home);
     let node = node_name(state, *target);
 
-    // Both numbers are rounded so that they state more loss, not less.
     let after = rfc3339(chosen.point.wall);
-    let seconds_before = |end: common::Timestamp| {
-        let millis = common::time::millis(chosen.point.age_at(end));
-        display_duration(Duration::from_secs(millis.div_ceil(1000)))
-    };
+    let loss = display_duration(failover_loss(draft, group, chosen));
     let when = match failover::down_since(draft, group) {
         // The leader may have noticed that much later, such as after a takeover.
-        Some(since) => format!(
-            "at most {} before {home} stopped responding",
-            seconds_before(since)
-        ),
-        None => format!("{} ago", seconds_before(draft.now.at)),
+        Some(_) => format!("at most {loss} before {home} stopped responding"),
+        None => format!("{loss} ago"),
     };
 
     let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();

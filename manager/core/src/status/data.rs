@@ -5,7 +5,9 @@ use super::operations::Operation;
 use super::{ClusterView, causes, kept_copies};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::{self, Decision, failed_disks};
-use crate::requests::replications::{cancel, check_movable, check_target};
+use crate::requests::replications::{
+    cancel, check_movable, check_target, choose_standby, failover_loss,
+};
 use crate::state::lookup::node_name;
 use crate::state::volume_groups::VolumeGroup;
 use common::formats::text::quoted;
@@ -81,9 +83,20 @@ pub(super) fn can_move(view: ClusterView<'_>, group: &VolumeGroup, node: NodeId)
         && view.with_draft(|draft| check_target(draft, group, node).is_ok())
 }
 
-pub(super) fn fail_over(volume: &VolumeName) -> Remedy {
+/// Returns the remedy for a volume that has a [`usable_standby`].
+pub(super) fn fail_over(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    volume: &VolumeName,
+) -> Option<Remedy> {
+    let loss = view.with_draft(|draft| {
+        let standby = choose_standby(draft, group, volume, None).ok()?;
+        Some(failover_loss(draft, group, &standby))
+    })?;
+
     let volume = volume.to_string();
-    RemedyAction::FailOver { volume }.remedy("use the standby, which lacks the last changes")
+    let action = RemedyAction::FailOver { volume, loss };
+    Some(action.remedy("use the standby, which lacks the last changes"))
 }
 
 /// Returns a volume that the home has had and reports as missing, at best one that a standby has.
@@ -221,7 +234,7 @@ fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) 
                 ProblemKind::FailoverPossible,
                 subject(group),
                 summary,
-                fail_over(volume),
+                fail_over(view, group, volume)?,
             )
         });
     }
@@ -285,7 +298,7 @@ fn of_missing_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem
         ProblemKind::FailoverPossible,
         subject(group),
         summary,
-        fail_over(name),
+        fail_over(view, group, name)?,
     ))
 }
 

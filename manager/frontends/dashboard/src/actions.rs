@@ -142,7 +142,7 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
                 .await?
         }
         Action::CancelMove => client.cancel_volume_move(subject).await?,
-        Action::FailOver => client.fail_over_volume(subject, None, risks).await?,
+        Action::FailOver => return fail_over(client, subject, risks).await,
         Action::AcceptLoss => client.accept_lost_writes(subject).await?,
         Action::BackUp => drop(client.start_backup().await?),
         Action::PruneImages => return prune_images(client).await,
@@ -195,6 +195,35 @@ async fn set_availability(
     };
     client.update_node(node, &change, risks).await?;
     Ok(())
+}
+
+/// Starts the failover of the volume in each line. The managers ask before each failover, so the
+/// visitor sees the risks of all before the first one starts.
+async fn fail_over(client: &Client, volumes: &str, risks: Risks) -> Result<Next, PageError> {
+    let mut all_risks = Vec::new();
+    let mut started = Vec::new();
+    let mut failures = Vec::new();
+
+    for volume in volumes.lines() {
+        match client.fail_over_volume(volume, None, risks).await {
+            Ok(()) => started.push(format!("The failover of {volume} has started.")),
+            Err(client::Error::Unconfirmed { risks }) => all_risks.extend(risks),
+            // A confirmation must not cover a volume whose risks it has not shown.
+            Err(error) if !matches!(risks, Risks::Accept) => return Err(error.into()),
+            Err(error) => failures.push(format!("{volume}: {error}")),
+        }
+    }
+
+    if !all_risks.is_empty() {
+        return Err(PageError::Risks(all_risks));
+    }
+    if failures.is_empty() {
+        return Ok(Next::SamePage);
+    }
+    Ok(Next::Report {
+        title: "The failover is incomplete",
+        lines: [failures, started].concat(),
+    })
 }
 
 async fn prune_images(client: &Client) -> Result<Next, PageError> {

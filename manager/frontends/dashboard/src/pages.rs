@@ -7,6 +7,7 @@ mod data;
 mod domains;
 mod editor;
 mod events;
+mod failover;
 mod forecast;
 mod forms;
 mod images;

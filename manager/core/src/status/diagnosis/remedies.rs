@@ -74,7 +74,7 @@ fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
 
     let usable = data::usable_standby(view, &group, volume);
     if standbys.iter().any(|it| Some(it.target) == usable) {
-        return Some(data::fail_over(volume));
+        return data::fail_over(view, &group, volume);
     }
 
     // A standby that cannot take over now may still have newer data than all other copies.

@@ -29,10 +29,12 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
     let node = nodes.value.first().ok_or(PageError::NoSuchPage)?;
     volumes.retain(|it| it.home().is_some_and(|home| home.node == node.id));
 
-    let own = status
-        .problems
-        .iter()
-        .filter(|it| it.subject == Subject::Node(name.clone()));
+    // The effects have the remedies, such as the failover of the node's data.
+    let this_node = Subject::Node(name.clone());
+    let own = status.problems.iter().filter(|problem| {
+        let cause = problem.caused_by.as_ref();
+        problem.subject == this_node || cause.is_some_and(|it| it.subject == this_node)
+    });
     let cards = entries(own);
 
     let last_measurements = client.last_measurements(node.id).await?;

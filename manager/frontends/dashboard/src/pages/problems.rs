@@ -2,6 +2,7 @@
 //! the remedies.
 
 use super::Page;
+use super::failover::Failover;
 use super::forms::Button;
 use super::widgets::{ROWS_MAX, Tone, ago, capitalized, prose};
 use crate::actions::Action;
@@ -116,6 +117,10 @@ fn render(session: &Session, card: &Entry<'_>, answers: &mut Answers) -> Markup 
     let mut commands = BTreeSet::new();
     remedies.retain(|it| commands.insert(it.command.clone()));
 
+    // Findings may name other volumes of a group, which fails over as a whole.
+    let failover =
+        Failover::of(card.remedies()).or_else(|| remedies.iter().find_map(|it| Failover::of([it])));
+
     html! {
         article class={ "problem " (tone(card.severity()).class()) } {
             h3 { (title(cause)) }
@@ -126,7 +131,7 @@ fn render(session: &Session, card: &Entry<'_>, answers: &mut Answers) -> Markup 
             @if !card.effects.is_empty() {
                 ul.effects { @for it in &card.effects { li { (title(it)) } } }
             }
-            @if card.needs_attention() { (offers(session, cause, &remedies)) }
+            @if card.needs_attention() { (offers(session, cause, failover, &remedies)) }
         }
     }
 }
@@ -185,9 +190,18 @@ fn finding(finding: &Finding, answers: &Answers) -> Markup {
 }
 
 /// Renders the remedies as buttons. The others, and all for a viewer, are commands to copy.
-fn offers(session: &Session, cause: &Problem, remedies: &[Remedy]) -> Markup {
+fn offers(
+    session: &Session,
+    cause: &Problem,
+    failover: Option<Failover<'_>>,
+    remedies: &[Remedy],
+) -> Markup {
     let mut buttons = Vec::new();
     let mut commands = Vec::new();
+
+    if session.is_admin() {
+        buttons.extend(failover.map(|it| it.button().render(session)));
+    }
 
     for remedy in remedies {
         match button_of_remedy(session, remedy, buttons.is_empty()) {
@@ -224,8 +238,8 @@ fn button_of_remedy(session: &Session, remedy: &Remedy, is_first: bool) -> Optio
         }
         RemedyAction::StartStack { stack } => button(Action::StartStack, stack),
         RemedyAction::ActivateNode { node } => button(Action::Activate, node),
-        // It loses data, so it must not look like the obvious choice.
-        RemedyAction::FailOver { volume } => button(Action::FailOver, volume).primary(false),
+        // All failovers of a card share one button.
+        RemedyAction::FailOver { .. } => return session.is_admin().then(Markup::default),
         RemedyAction::MoveVolume { volume, node } => button(Action::MoveVolume, volume).value(node),
         RemedyAction::CancelMove { volume } => button(Action::CancelMove, volume).primary(false),
         RemedyAction::AcceptLoss { volume } => button(Action::AcceptLoss, volume).primary(false),
