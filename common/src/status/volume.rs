@@ -35,6 +35,10 @@ pub struct VolumeView {
     pub size_bytes: Option<u64>,
     pub kept_copies: Vec<KeptCopyView>,
     pub action: Option<VolumeAction>,
+    /// Whether it has no standby, a node could keep one, and no Compose file decides that.
+    pub can_add_standby: bool,
+    /// The names of the nodes on which a snapshot can replace its data now: the home if that is up.
+    pub restore_nodes: Vec<String>,
 }
 
 /// The change of a volume's home that makes sense now, and that the managers accept.
@@ -132,6 +136,10 @@ pub struct KeptCopyView {
     pub reason: KeptReason,
     /// It is `None` if the copy stays until a user removes it.
     pub expires_in: Option<Duration>,
+    /// Whether the managers would put it in the place of the data in use now.
+    pub can_use: bool,
+    /// Whether the managers would remove it now.
+    pub can_remove: bool,
 }
 
 impl VolumeView {

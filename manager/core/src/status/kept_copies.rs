@@ -4,7 +4,7 @@ use super::ClusterView;
 use super::volume_views::presence;
 use crate::planner::draft::Draft;
 use crate::planner::replications::removal::{self, Fate, is_gone};
-use crate::requests::kept_copies::{node_of, time};
+use crate::requests::kept_copies::{node_of, put_to_use, remove, time};
 use crate::state::kept_copies::KeptCopy;
 use crate::state::volume_groups::main_volume;
 use common::formats::text::quoted;
@@ -38,6 +38,9 @@ pub fn kept_copies(view: ClusterView<'_>) -> Vec<KeptCopyView> {
                 Fate::Expires(at) => Some(at.since(view.now.at)),
                 Fate::Empty => Some(Duration::ZERO),
             },
+            can_use: put_to_use(draft, &copy.kept.id.to_string())
+                .is_ok_and(|it| view.state.dry_run(it.changes).is_ok()),
+            can_remove: remove(draft, &copy.kept.id.to_string()).is_ok(),
         };
         all.iter()
             .filter(|it| !is_gone(draft, it))

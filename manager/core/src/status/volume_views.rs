@@ -1,10 +1,11 @@
-//! The volumes as users see them, each with the action that is possible now.
+//! The volumes as users see them, each with the actions that are possible now.
 
 use super::{ClusterView, data, kept_copies, replications};
-use crate::planner::replications::failover;
+use crate::planner::replications::{failover, target};
+use crate::requests::replications::check_target;
 use crate::requests::{self, RequestError};
 use crate::state::State;
-use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use common::NodeId;
 use common::node::{Availability, NodeState};
 use common::status::volume::{
@@ -15,7 +16,7 @@ use common::volume::{PathState, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The list of nodes for a move is cut here, because each costs a check for each volume.
+/// The list of nodes for new homes is cut here, because each costs a check for each volume.
 const TARGETS_MAX: usize = 20;
 
 /// Returns the given volumes, or all if none is given.
@@ -103,6 +104,11 @@ fn of_volume(
         size_bytes: protection.size_bytes,
         kept_copies: kept_copies.cloned().collect(),
         action: group.and_then(|it| action(view, it, name)),
+        can_add_standby: group.is_some_and(|it| can_add_standby(view, it)),
+        restore_nodes: match group {
+            Some(group) if last_snapshot.is_some() => restore_nodes(view, group),
+            Some(_) | None => Vec::new(),
+        },
     }
 }
 
@@ -146,14 +152,49 @@ fn action(view: ClusterView<'_>, group: &VolumeGroup, volume: &VolumeName) -> Op
         return Some(VolumeAction::FailOver);
     }
 
+    let nodes = other_nodes(state, group, |it| data::can_move(view, group, it));
+    (!nodes.is_empty()).then_some(VolumeAction::Move { nodes })
+}
+
+fn can_add_standby(view: ClusterView<'_>, group: &VolumeGroup) -> bool {
+    let is_decided = group
+        .standby_policy(view.state)
+        .is_some_and(|(policy, origin)| {
+            policy.copies > 0 || matches!(origin, PolicyOrigin::Service(_))
+        });
+    if is_decided || !view.state.is_up(group.home) || data::missing_volume(view, group).is_some() {
+        return false;
+    }
+
+    view.with_draft(|draft| !target::candidates(draft, group).is_empty())
+}
+
+fn restore_nodes(view: ClusterView<'_>, group: &VolumeGroup) -> Vec<String> {
+    let state = view.state;
+    if data::is_busy(view, group) {
+        return Vec::new();
+    }
+    if state.is_up(group.home) {
+        return vec![state.holder_name(group.name(), group.home)];
+    }
+
+    view.with_draft(|draft| other_nodes(state, group, |it| check_target(draft, group, it).is_ok()))
+}
+
+/// Returns the sorted names of the active and suitable nodes beside the home.
+fn other_nodes(
+    state: &State,
+    group: &VolumeGroup,
+    is_suitable: impl Fn(NodeId) -> bool,
+) -> Vec<String> {
     let others = state.nodes().filter(|node| {
         node.id != group.home
             && node.status.state == NodeState::Ready
             && node.spec.availability == Availability::Active
     });
-    let targets = others.filter(|it| data::can_move(view, group, it.id));
+    let targets = others.filter(|it| is_suitable(it.id));
     let mut nodes = Vec::from_iter(targets.take(TARGETS_MAX).map(|it| it.name.to_string()));
 
     nodes.sort();
-    (!nodes.is_empty()).then_some(VolumeAction::Move { nodes })
+    nodes
 }
