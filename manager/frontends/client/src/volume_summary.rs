@@ -3,9 +3,11 @@
 use crate::docker_json::holder_state;
 use common::formats::units::{display_age, display_bytes};
 use common::status::volume::{
-    CopyState, CopyView, HolderRole, HolderState, HolderView, NodePresence, VolumeView,
+    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, NodePresence,
+    VolumeView,
 };
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 pub fn home(volume: &VolumeView) -> String {
     holders(volume, HolderView::is_home)
@@ -75,6 +77,15 @@ fn copy(copy: &CopyView) -> String {
         (CopyState::Standby, None) => "incomplete".to_owned(),
     };
     format!("{} ({remark})", copy.node_name)
+}
+
+/// Returns when skep removes the copy by itself.
+pub fn expiry(copy: &KeptCopyView) -> String {
+    match copy.expires_in {
+        None => "never".to_owned(),
+        Some(Duration::ZERO) => "when the home has its data".to_owned(),
+        Some(left) => format!("in {}", display_age(left).to_lowercase()),
+    }
 }
 
 pub fn last_backup(volume: &VolumeView) -> String {

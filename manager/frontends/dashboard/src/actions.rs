@@ -1,15 +1,16 @@
 //! What the buttons do.
 //!
 //! A form has the field `action`, and for most actions a `subject`, which names a service, stack,
-//! node or volume. Some have a `value` too.
+//! node, volume or kept copy. Some have a `value` too.
 
 use crate::error::PageError;
 use crate::fields::Fields;
-use client::{Client, NodeChange, PrunedImages, Replicas, Risks};
+use client::{Client, NodeChange, PrunedImages, Replicas, Risks, VolumeRestore};
 use common::cluster::alert::ReceiverKind;
 use common::formats::units::display_bytes;
 use common::image::ResolveImage;
 use common::node::Availability;
+use common::volume::standby::StandbyPolicyUpdate;
 use std::sync::Arc;
 
 /// With this field, a form accepts the risks that the visitor has seen.
@@ -57,6 +58,10 @@ actions! {
     CancelMove = "cancel-move",
     FailOver = "failover",
     AcceptLoss = "accept-loss",
+    AddStandby = "add-standby",
+    UseKeptCopy = "use-kept",
+    RemoveKeptCopy = "remove-kept",
+    Restore = "restore",
     BackUp = "backup",
     PruneImages = "prune",
     AddReceiver = "add-receiver",
@@ -144,6 +149,26 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
         Action::CancelMove => client.cancel_volume_move(subject).await?,
         Action::FailOver => return fail_over(client, subject, risks).await,
         Action::AcceptLoss => client.accept_lost_writes(subject).await?,
+        Action::AddStandby => {
+            let update = StandbyPolicyUpdate {
+                copies: Some(1),
+                ..StandbyPolicyUpdate::default()
+            };
+            client
+                .set_standby_policy(Some(subject), Some(update))
+                .await?;
+        }
+        Action::UseKeptCopy => client.use_kept_copy(subject, risks).await?,
+        Action::RemoveKeptCopy => client.remove_kept_copy(subject, risks).await?,
+        Action::Restore => {
+            let restore = VolumeRestore {
+                volume: subject.to_owned(),
+                snapshot: Some(form.parse("snapshot")?),
+                node: Some(form.parse("node")?),
+                ..VolumeRestore::default()
+            };
+            client.restore_volume(&restore, risks).await?;
+        }
         Action::BackUp => drop(client.start_backup().await?),
         Action::PruneImages => return prune_images(client).await,
 

@@ -7,7 +7,7 @@ use crate::args::filter::{VolumeFilter, passes};
 use client::docker_json::{self, VOLUME_SCOPE, volume_driver};
 use client::volume_summary as summary;
 use common::NodeId;
-use common::formats::units::{display_age, display_bytes};
+use common::formats::units::display_bytes;
 use common::status::VolumeLocation;
 use common::status::volume::{
     CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, VolumeView,
@@ -15,7 +15,6 @@ use common::status::volume::{
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use serde_json::{Value, json};
-use std::time::Duration;
 
 pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
     passes(filters, |filter| match filter {
@@ -125,11 +124,6 @@ pub(crate) fn kept_copies(copies: &[KeptCopyView]) -> List {
         let remark = if copy.presence.is_up() { "" } else { " (down)" };
         format!("{}{remark}", copy.node_name)
     };
-    let expiry = |copy: &KeptCopyView| match copy.expires_in {
-        None => "never".to_owned(),
-        Some(Duration::ZERO) => "when the home has its data".to_owned(),
-        Some(left) => format!("in {}", display_age(left).to_lowercase()),
-    };
 
     let columns: &[Column<'_, KeptCopyView>] = &[
         ("ID", "ID", &|it| it.id.to_string().into()),
@@ -145,7 +139,7 @@ pub(crate) fn kept_copies(copies: &[KeptCopyView]) -> List {
                 .map_or("N/A".to_owned(), |size| display_bytes(size).to_string())
                 .into()
         }),
-        ("EXPIRES", "Expires", &|it| expiry(it).into()),
+        ("EXPIRES", "Expires", &|it| summary::expiry(it).into()),
         ("REASON", "Reason", &|it| it.reason.as_str().into()),
     ];
     List::new(copies, columns)

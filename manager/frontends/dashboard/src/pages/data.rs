@@ -1,8 +1,8 @@
-//! Where the data is: each volume's home, its standbys and its last backup.
+//! Where the data is: each volume's home, its standbys, its kept copies and its backups.
 
-use super::Sections;
 use super::forms::Button;
 use super::widgets::{self, ROWS_MAX, Tone, badge, counted, prose};
+use super::{Sections, kept_copies, snapshots};
 use crate::actions::Action;
 use crate::session::Session;
 use client::{ErrorKind, volume_summary as summary};
@@ -24,6 +24,7 @@ pub(super) async fn sections(session: &Session) -> Sections {
         Err(error) => return Err(error.into()),
     };
     let table = table(session, &volumes);
+    let saved = backups.as_ref().map_or(&[][..], |it| &it.snapshots);
 
     Ok(vec![
         html! {
@@ -39,7 +40,9 @@ pub(super) async fn sections(session: &Session) -> Sections {
         html! {
             section #data { (table.unwrap_or_else(|| widgets::empty("No service has a volume."))) }
         },
+        kept_copies::section(session, &volumes),
         self::backups(session, backups.as_ref()),
+        snapshots::section(session, &volumes, saved),
     ])
 }
 
@@ -82,11 +85,19 @@ fn row(session: &Session, volume: &VolumeView) -> Markup {
                 @if volume.copies.is_empty() { span.muted { "no standby" } }
                 @else {
                     span class={ "dot " (tone(&volume.copies).class()) } {} (summary::standbys(volume))
+                    @if volume.is_failover_automatic { p.muted.text { "takes over by itself" } }
                 }
             }
             td.wide.muted { @if last_backup.is_empty() { "no backup" } @else { (last_backup) } }
             td.wide.end.muted { (summary::size(volume).unwrap_or_default()) }
-            td { div.actions { @if let Some(it) = button(volume) { (it.render(session)) } } }
+            td {
+                div.actions {
+                    @if volume.can_add_standby {
+                        (Button::new(Action::AddStandby, &volume.name, "Add a standby").render(session))
+                    }
+                    @if let Some(it) = button(volume) { (it.render(session)) }
+                }
+            }
         }
         @for remark in remarks { (widgets::remark(&HEADS, remark)) }
     }
