@@ -1,6 +1,6 @@
 //! Tasks that keep failing, or never start.
 
-use crate::world::{play, world_after};
+use crate::world::{play, after};
 use manager_core::status::diagnose;
 
 /// After how many milliseconds the planner wants to run again, at the end of the scenario.
@@ -87,12 +87,12 @@ fn the_first_failure_of_the_last_series_is_kept_and_named() {
         (format!("{crashes}{long_run}"), crashes.clone()),
         (format!("{crashes}{update}{crash}"), crashes.clone()),
     ] {
-        let early = world_after(&format!("{start}{until_first}settle"));
+        let early = after(&format!("{start}{until_first}settle"));
         let findings = diagnose(early.view(), early.service("web"), None).findings;
         let first = findings[0].failures[0].id;
         assert_eq!(findings[0].first_failure, None, "{until_first}");
 
-        let late = world_after(&format!("{start}{until_first}{afterwards}settle"));
+        let late = after(&format!("{start}{until_first}{afterwards}settle"));
         let service = late.service("web");
         let findings = diagnose(late.view(), service, None).findings;
         let named = findings.iter().find_map(|it| it.first_failure.as_ref());

@@ -1,6 +1,6 @@
 //! The measurements that managers keep of a node that has failed.
 
-use crate::world::world_after;
+use crate::world::after;
 use common::node::load::{Measurement, NodeLoad};
 use common::{Stamp, Timestamp};
 use manager_core::features::measurements::Measurements;
@@ -31,8 +31,8 @@ fn the_five_minutes_before_the_last_interruption_are_kept() {
         ("down a", 50..56, 70..100),
         ("down a\nremove-node a", 50..56, 0..0),
     ] {
-        let node = world_after("node a").state.nodes().next().unwrap().id;
-        let state = world_after(&format!("node a\n{event}")).state;
+        let node = after("node a").state.nodes().next().unwrap().id;
+        let state = after(&format!("node a\n{event}")).state;
 
         let mut kept = Measurements::default();
         for step in (0..100).filter(|it| !missing.contains(it)) {

@@ -1,6 +1,7 @@
 //! Moves and standbys: the last good copy is never removed, and no failover leaves two writers.
 
-use crate::world::play;
+use crate::world::one_volume::{self, MOVED, THREE_MANAGERS, WITH_FEW_MANAGERS, WITH_STANDBY};
+use crate::world::{last_output, play};
 
 fn replications_after(service: &str, commands: &str) -> String {
     output_after(service, &format!("{commands}\nplan\nreplications"))
@@ -8,24 +9,8 @@ fn replications_after(service: &str, commands: &str) -> String {
 
 /// Plays the commands in a cluster whose volume `data` is on `a`. Returns the last output.
 pub(crate) fn output_after(service: &str, commands: &str) -> String {
-    let output = play(&format!(
-        "node a
-         service db replicas=1 volume=data {service}
-         settle
-         volumes a data
-         node b
-         {commands}"
-    ));
-    let last = output.rsplit("--\n").next().unwrap_or_default();
-    last.trim_end().to_owned()
+    last_output(&one_volume::scenario(service, commands))
 }
-
-pub(crate) const MOVED: &str = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan
-    b installed\nvolumes b data\nsettle";
-pub(crate) const WITH_STANDBY: &str = "standby data manual\nplan\nb synced\nplan";
-pub(crate) const WITH_FEW_MANAGERS: &str = "standby data auto\nplan\nb synced\nplan";
-pub(crate) const THREE_MANAGERS: &str =
-    "node x role=manager\nnode y role=manager\nnode z role=manager\nplan";
 
 /// Plays the commands with a standby on `b` that can take over by itself.
 fn with_automatic_failover(commands: &str) -> String {

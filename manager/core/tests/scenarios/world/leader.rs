@@ -1,8 +1,7 @@
 //! Runs the real leader in ticks, with simulated elections and agents. The agents obey at once.
 
 use super::cluster::{ADDRESS, exited, target_state};
-use super::{START, World};
-use crate::invariants;
+use super::{START, World, invariants};
 use common::node::load::NodeLoad;
 use common::node::overload::Overload;
 use common::node::resources::Resources;

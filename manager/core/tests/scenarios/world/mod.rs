@@ -40,10 +40,11 @@ mod forecast;
 mod health;
 mod leader;
 mod long_runs;
+pub(crate) mod one_volume;
 mod replications;
 mod settings;
 
-use crate::invariants;
+use super::invariants;
 use cluster::{exited, target_state};
 use common::config::Blob;
 use common::formats::units::{parse_bytes, parse_cpus, parse_duration};
@@ -110,10 +111,17 @@ pub(super) fn check(scenario: &str, expected: Expect) {
 }
 
 pub(super) fn play(scenario: &str) -> String {
-    world_after(scenario).out
+    after(scenario).out
 }
 
-pub(super) fn world_after(scenario: &str) -> World {
+pub(super) fn last_output(scenario: &str) -> String {
+    let output = play(scenario);
+    let last = output.rsplit("--\n").next().unwrap_or_default();
+    last.trim_end().to_owned()
+}
+
+/// Returns the cluster at the end of the scenario.
+pub(super) fn after(scenario: &str) -> World {
     let mut world = World::new(START, WallTime(START.0));
     for line in scenario.lines().map(str::trim).filter(|it| !it.is_empty()) {
         world.step(line);

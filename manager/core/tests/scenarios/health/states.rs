@@ -1,10 +1,9 @@
-//! States of a cluster, each with what the status, the dashboard and the alerts say about it.
+//! States of a cluster, for the tests of what the status, the dashboard and the alerts say.
 
-use crate::replications::{MOVED, THREE_MANAGERS, WITH_FEW_MANAGERS, WITH_STANDBY, output_after};
-use expect_test::expect_file;
+use super::world::one_volume::{self, MOVED, THREE_MANAGERS, WITH_FEW_MANAGERS, WITH_STANDBY};
 
 /// In each state, the service `db` has begun with the volume `data` on `a`, beside the node `b`.
-const STATES: &[(&str, &str)] = &[
+pub(super) const STATES: &[(&str, &str)] = &[
     ("all is well", "STANDBY"),
     ("a move copies", "mv data b; plan"),
     (
@@ -176,53 +175,11 @@ const PARTS: &[(&str, &str)] = &[
     ("; ", "\n"),
 ];
 
-fn after(commands: &str) -> String {
+/// Returns the whole scenario for the commands of a state.
+pub(super) fn scenario(commands: &str) -> String {
     let mut commands = format!("advance 90s; {commands}");
     for (name, part) in PARTS {
         commands = commands.replace(name, part);
     }
-    output_after("", &commands)
-}
-
-#[test]
-fn the_status_the_cards_and_the_alerts_agree() {
-    let row = |(state, commands): &(&str, &str)| {
-        let health = after(&format!("{commands}; monitor 40s; health"));
-        format!("# {state}\n{health}\n")
-    };
-
-    let rows: Vec<String> = STATES.iter().map(row).collect();
-    expect_file!["health.txt"].assert_eq(&rows.join("\n"));
-}
-
-#[test]
-fn why_gives_only_advice_that_can_help() {
-    for (state, question, advised, not_advised) in [
-        ("STANDBY; down a", "remedies", "volume failover", "--forget"),
-        (
-            "STANDBY; down a; down b; advance 2h",
-            "remedies",
-            "inspect --pretty b",
-            "skep volume",
-        ),
-        ("LOST", "refusals", "is its disk mounted?", "skep why"),
-        (
-            "LOST; backup setup; BACK_UP",
-            "remedies",
-            "--forget",
-            "restore",
-        ),
-        (
-            "backup setup; BACK_UP; LOST; advance 48h; BACK_UP",
-            "remedies",
-            "restore --snapshot",
-            "--forget",
-        ),
-    ] {
-        let advice = after(&format!("{state}; plan; {question} db"));
-        assert!(
-            advice.contains(advised) && !advice.contains(not_advised),
-            "{state}: {advice}"
-        );
-    }
+    one_volume::scenario("", &commands)
 }
