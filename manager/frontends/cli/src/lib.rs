@@ -17,6 +17,8 @@ mod error;
 mod render;
 mod terminal;
 
+pub use render::status::as_text as status_text;
+
 use command_line::{DaemonOptions, parse_command};
 use common::doctor::MachineReport;
 use error::CliError;

@@ -25,6 +25,8 @@ mod settings;
 mod snapshots;
 mod stack;
 mod tasks;
+#[cfg(test)]
+mod tests;
 mod versions;
 mod widgets;
 

@@ -14,6 +14,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
     ("a move has ended", "MOVED"),
     ("the home is down", "STANDBY; down a; plan; monitor 3m"),
     (
+        "the home of two volumes is down",
+        "TWO_STANDBYS; down a; plan",
+    ),
+    (
         "the home is down, and the standby incomplete",
         "standby data manual; plan; down a; plan",
     ),
@@ -165,6 +169,11 @@ const PARTS: &[(&str, &str)] = &[
     (
         "PLUGIN",
         "volumes b plugin; service nas replicas=1 volume=plugin:strict; settle",
+    ),
+    (
+        "TWO_STANDBYS",
+        "down b; service web replicas=1 volume=files; settle; volumes a data files; up b; \
+         standby files manual; STANDBY; advance 20s",
     ),
     ("LOST", "volumes a; db.1 failed; plan; advance 1m"),
     ("BACK_UP", "backup start; backup"),

@@ -77,7 +77,8 @@ fn offline_as_json(offline: &OfflineStatus) -> Value {
     })
 }
 
-fn as_text(status: &ClusterStatus, columns: Option<usize>) -> String {
+/// Returns the problems and the counts, as `skep status` prints them in so many columns.
+pub fn as_text(status: &ClusterStatus, columns: Option<usize>) -> String {
     let (problems, progress): (Vec<_>, Vec<_>) = entries(&status.problems)
         .into_iter()
         .partition(Entry::needs_attention);

@@ -20,10 +20,10 @@ const TASK_NAMES_MAX: usize = 3;
 
 /// The answer of `skep why`.
 #[derive(Default)]
-struct Answers {
-    diagnoses: Vec<Diagnosis>,
-    last_lines: LastLines,
-    now: Stamp,
+pub(super) struct Answers {
+    pub(super) diagnoses: Vec<Diagnosis>,
+    pub(super) last_lines: LastLines,
+    pub(super) now: Stamp,
 }
 
 fn tone(severity: Severity) -> Tone {
@@ -96,7 +96,7 @@ impl Answers {
     }
 }
 
-fn render(session: &Session, card: &Entry<'_>, answers: &mut Answers) -> Markup {
+pub(super) fn render(session: &Session, card: &Entry<'_>, answers: &mut Answers) -> Markup {
     let cause = card.cause;
     let findings = if card.needs_attention() {
         answers.take_findings(cause)
