@@ -45,7 +45,7 @@ fn deploy(lab: &Lab, home: &Host) {
     skep(lab, "stack deploy -q -c /root/app.yml app").ok();
 }
 
-fn in_volume(host: &Host, volume: &str, script: &str) -> String {
+pub(crate) fn in_volume(host: &Host, volume: &str, script: &str) -> String {
     let folder = format!("$(docker volume inspect -f '{{{{.Mountpoint}}}}' {volume})");
     host.shell(&format!("cd \"{folder}\" && {script}")).ok()
 }

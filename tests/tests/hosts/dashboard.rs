@@ -1,6 +1,7 @@
 //! The dashboard in Chromium. With `SKEP_SCREENSHOTS=FOLDER`, the test saves every page that it
 //! checks in that folder.
 
+use crate::backups::in_volume;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use tests::browser::Browser;
@@ -48,6 +49,12 @@ services:
     volumes: [./data:/data, ./page:/page:ro]
 secrets:
   key: {environment: KEY}
+";
+const STACK_WITH_DATA: &str = "
+services:
+  db: {image: box:1, command: graceful, volumes: ['rows:/rows']}
+volumes:
+  rows:
 ";
 const WORKING_COMMAND: &str = "echo ready; exec sleep 1000000";
 const FAILING_COMMAND: &str = "echo table orders does not exist >&2; exit 1";
@@ -271,6 +278,13 @@ impl Visit<'_> {
         target
     }
 
+    /// Presses the button of a form, and accepts the risks, of which one has this text.
+    fn accept(&self, form: &str, risk: &str) {
+        self.browser.click(&format!("{form} button"));
+        self.browser.wait_for_text("#confirmation", risk);
+        self.browser.click("#confirmation button");
+    }
+
     fn check_viewer(&self, manager: &Host) {
         let browser = &self.browser;
         let task = running(manager, "shop_api").remove(0);
@@ -460,4 +474,86 @@ fn a_worker_leads_to_the_dashboard_and_a_login_survives_a_restart() {
     lab.wait_for("the port is closed", WAIT_LIMIT, || {
         status_of(manager, &origin) == "000"
     });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn data_gets_standbys_fails_over_and_is_restored_in_the_browser() {
+    let lab = boot("dashboard-data", 3);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    let desktop = lab.host(3);
+    desktop.skep(&["leave"]).ok();
+    skep(&lab, "node rm --force --yes rasp3").ok();
+
+    let stacks = ["blog", "shop"];
+    manager.write_file("/root/compose.yml", STACK_WITH_DATA.as_bytes());
+    skep(&lab, "node update -d --availability drain rasp1").ok();
+    for stack in stacks {
+        manager.shell(&format!("skep stack deploy -q {stack}")).ok();
+        in_volume(lab.host(2), &format!("{stack}_rows"), "echo first >row");
+    }
+    skep(&lab, "node update --availability active rasp1").ok();
+
+    let browser = Browser::start(&lab, desktop);
+    let login = login_url(manager, &[]);
+    lab.wait_for("the dashboard answers", WAIT_LIMIT, || {
+        status_of(desktop, &format!("https://{}:7380", manager.address())) == "401"
+    });
+    browser.open(&login);
+    let base = browser.evaluate("location.href.slice(0, -1)");
+    let visit = Visit {
+        lab: &lab,
+        browser,
+        base: base.as_str().expect("a URL").to_owned(),
+    };
+    let browser = &visit.browser;
+
+    visit.open("/data");
+    for stack in stacks {
+        let row = format!("#data tr:has([value={stack}_rows])");
+        browser.click(&format!("{row} [data-action=add-standby] button"));
+        browser.wait_for_text(&row, " old)");
+    }
+
+    lab.power_off(2);
+    visit.open("/");
+    browser.wait_for_text("#problems", "Use 2 standbys, and lose up to");
+    visit.accept("[data-action=failover]", "home of shop_rows");
+    lab.wait_for("both run with their standbys", WAIT_LIMIT, || {
+        let tasks = [running(manager, "blog_db"), running(manager, "shop_db")].concat();
+        tasks
+            .iter()
+            .filter(|it| text(it, "Node") == "rasp1")
+            .count()
+            == 2
+    });
+
+    // Only a cluster of one node can keep its backups in a plain folder.
+    skep(&lab, "node rm --force --yes rasp2").ok();
+    let passphrase = runtime::clock::seed().to_string();
+    manager.write_file("/root/passphrase", passphrase.as_bytes());
+    skep(
+        &lab,
+        "backup setup --passphrase-file /root/passphrase /srv/backups",
+    )
+    .ok();
+    in_volume(manager, "shop_rows", "echo second >row");
+
+    let read = "cat $(docker volume inspect -f '{{.Mountpoint}}' shop_rows)/row";
+    let wait_for_row = |row: &str| {
+        lab.wait_for(row, WAIT_LIMIT, || manager.shell(read).stdout.trim() == row);
+    };
+
+    visit.open("/data");
+    visit.accept(
+        "[data-action=restore]:has([value=shop_rows])",
+        "goes back to",
+    );
+    wait_for_row("first");
+    browser.wait_for_text("#kept", "Use this copy");
+    visit.check_page("copies");
+
+    visit.accept("[data-action=use-kept]", "becomes a kept copy");
+    wait_for_row("second");
 }
