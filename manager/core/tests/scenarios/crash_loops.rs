@@ -1,6 +1,6 @@
 //! Tasks that keep failing, or never start.
 
-use crate::world::{play, after};
+use crate::world::{after, play};
 use manager_core::status::diagnose;
 
 /// After how many milliseconds the planner wants to run again, at the end of the scenario.
