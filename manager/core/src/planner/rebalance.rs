@@ -3,6 +3,9 @@
 //!
 //! One task of the whole cluster moves at a time. Its replacement starts first, in the same slot,
 //! and the task stops when that has run for a moment. The move is stored with the service.
+//!
+//! A single replica may be a bot or a mailer, which must not run twice. Unless its user has allowed
+//! that, its replacement is only prepared, and starts after the task has stopped.
 
 use crate::planner::draft::Draft;
 use crate::planner::scheduler::spread::{Goal, Move, Spread};
@@ -17,7 +20,7 @@ use common::container::{Access, ContainerNetwork, Mount, MountSource};
 use common::network::EndpointMode;
 use common::node::Node;
 use common::service::rebalancing::TaskMove;
-use common::service::update::{PROGRESS_DEADLINE_DEFAULT, UPDATE_MONITOR_DEFAULT};
+use common::service::update::{PROGRESS_DEADLINE_DEFAULT, UPDATE_MONITOR_DEFAULT, UpdateOrder};
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
 use common::volume::{VolumePolicy, is_system_path};
@@ -270,11 +273,13 @@ pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<
     }
 
     let now = draft.now.at;
-    let Some(stable_at) = new.ran.map(|it| it + UPDATE_MONITOR_DEFAULT) else {
-        return Some(deadline);
+    let switch_at = if new.desired == DesiredState::Ready {
+        (draft.observed(&new) == TaskState::Ready).then_some(now)
+    } else {
+        new.ran.map(|it| it + UPDATE_MONITOR_DEFAULT)
     };
-    if stable_at > now {
-        return Some(stable_at);
+    if switch_at.is_none_or(|it| it > now) {
+        return switch_at.or(Some(deadline));
     }
 
     // The task may have failed without a report.
@@ -421,7 +426,16 @@ fn start_move(draft: &mut Draft<'_>, service: &Service, next: Move) {
     let slot = old.slot;
     let old = old.id;
 
-    let new = draft.create_task_of(service, slot, service.template, DesiredState::Running);
+    let may_run_twice = !stack_affinity::is_single(service)
+        || service.rebalancing.is_requested
+        || service.spec.update.order == UpdateOrder::StartFirst;
+    let desired = if may_run_twice {
+        DesiredState::Running
+    } else {
+        DesiredState::Ready
+    };
+
+    let new = draft.create_task_of(service, slot, service.template, desired);
     draft.place(new, next.to);
 
     let change = RebalancingChange::StartMove(TaskMove { old, new });

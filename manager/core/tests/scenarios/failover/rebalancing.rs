@@ -273,8 +273,10 @@ fn a_single_replica_returns_to_the_data_of_its_stack() {
     assert_eq!(cluster.spread("web"), [1, 0]);
 
     cluster.heal(&[2]);
-    cluster.run(100_000);
-    assert_eq!(cluster.spread("web"), [0, 1]);
+    cluster.run_until(|it| {
+        assert!(it.running("web").count() <= 1);
+        it.spread("web") == [0, 1]
+    });
 }
 
 #[test]

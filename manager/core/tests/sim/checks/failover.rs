@@ -105,8 +105,9 @@ fn stopped_before_its_move(before: &State, after: &State, task: &Task) -> Option
     let runs = after
         .task(new)
         .is_some_and(|it| it.is_live() && it.status.state == TaskState::Running);
+    let stops_first = before.task(new)?.desired == DesiredState::Ready;
 
-    (task.id == old && may_stay && !is_updated && !runs).then(|| {
+    (task.id == old && may_stay && !is_updated && !runs && !stops_first).then(|| {
         let detail = format!("{old} is stopped, but {new} does not run");
         Violation {
             rule: Rule::SafeRebalancing,
