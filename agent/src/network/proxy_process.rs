@@ -26,6 +26,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// A proxy that crashes at once must not keep a core busy.
 const RESTART_AFTER: Duration = Duration::from_millis(100);
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+/// This is a part of [`ANSWER_LIMIT`].
+const IDENTIFY_LIMIT: Duration = Duration::from_secs(18);
 const PING_EVERY: Duration = Duration::from_secs(10);
 /// Pings are counted instead of the time, because the whole machine may have been frozen.
 const UNANSWERED_PINGS_MAX: u32 = 3;
@@ -202,7 +204,12 @@ impl Supervisor {
     async fn connect(&mut self, ports: [u16; 2]) -> io::Result<Link> {
         if let Ok(mut link) = Link::connect(&self.run_dir).await {
             link.send(&Instruction::Identify).await?;
-            if link.receive().await.ok() == Some(Identity::of_this_program(ports)?) {
+
+            let Ok(identity) = timeout(IDENTIFY_LIMIT, link.receive()).await else {
+                link.kill_peer()?;
+                return Err(io::Error::other("the previous one hung, and was killed"));
+            };
+            if identity.ok() == Some(Identity::of_this_program(ports)?) {
                 return Ok(link);
             }
         }
