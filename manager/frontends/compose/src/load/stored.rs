@@ -91,22 +91,8 @@ impl Loaded {
             return None;
         }
 
-        // The loaded tree lacks the secrets that no service uses.
-        let source = self.resolved.at.file;
-        let documents = parse::parse(source, text.as_bytes(), &mut Budget::default()).ok()?;
-        let mut of_secrets = BTreeSet::new();
-        for (_, secret) in documents.iter().flat_map(|it| it.map_at("secrets")) {
-            of_secrets.extend(secret.node.text_at("environment"));
-        }
-
-        // The cluster must get no value that the services do not have anyway.
         let tree = self.portable_tree();
-        let mut variables = self.variables_of_configs();
-        for (name, value) in self.mentioned_variables() {
-            if !of_secrets.contains(name) && has_text(&tree, value) {
-                variables.insert(name.to_owned(), value.to_owned());
-            }
-        }
+        let mut variables = self.variables_to_store(&tree);
         for name in self.unset_variables.keys() {
             variables.insert(name.clone(), String::new());
         }
@@ -128,7 +114,8 @@ impl Loaded {
         };
 
         let mut tree = self.portable_tree();
-        let mut variables = self.variables_of_configs();
+        // The user may paste their own file later, whose defaults must not replace these values.
+        let mut variables = self.variables_to_store(&tree);
 
         for (service, definition) in tree.map_at_mut("services") {
             for (key, entry) in definition.node.map_at_mut("environment") {
@@ -149,6 +136,36 @@ impl Loaded {
             text: render::yaml(&tree),
             variables,
         }
+    }
+
+    /// Returns the variables whose values the configs and the services in `tree` have anyway.
+    fn variables_to_store(&self, tree: &YamlNode) -> BTreeMap<String, String> {
+        let mut variables = self.variables_of_configs();
+        if self.texts.iter().any(|it| may_reveal_secret(it)) {
+            return variables;
+        }
+
+        let mut mentioned = self.mentioned_variables();
+        mentioned.retain(|_, value| has_text(tree, value));
+
+        // The loaded tree lacks the secrets that no service uses.
+        for text in &self.texts {
+            let source = self.resolved.at.file;
+            let Ok(documents) = parse::parse(source, text.as_bytes(), &mut Budget::default())
+            else {
+                return variables;
+            };
+
+            let secrets = documents.iter().flat_map(|it| it.map_at("secrets"));
+            for name in secrets.filter_map(|(_, it)| it.node.text_at("environment")) {
+                mentioned.retain(|it, _| *it != name);
+            }
+        }
+
+        for (name, value) in mentioned {
+            variables.insert(name.to_owned(), value.to_owned());
+        }
+        variables
     }
 
     /// Returns the variables whose names are words of the files. Not each use has a `$`: an entry

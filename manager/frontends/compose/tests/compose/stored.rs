@@ -85,3 +85,9 @@ fn an_edit_cannot_blank_a_variable() {
         "{error}"
     );
 }
+
+#[test]
+fn a_merged_file_keeps_the_variables_of_the_original() {
+    let text = "services: {db: {image: 'db:${TAG:-old}', env_file: db.env}}";
+    assert!(stored(text).variables.contains_key("TAG"));
+}
