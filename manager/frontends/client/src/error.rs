@@ -95,6 +95,13 @@ pub enum Error {
     #[error("{program}: {reason}")]
     CredentialHelper { program: String, reason: String },
 
+    // Volumes.
+    #[error(
+        "the failover of {volume} has not started, because its home or its standby has changed \
+         since the question: see `skep status`"
+    )]
+    FailoverOutdated { volume: String },
+
     // Access to tasks.
     #[error("the connection to the task was lost")]
     TaskConnectionLost,
@@ -172,6 +179,7 @@ impl Error {
             | Error::InsecureUrl { .. }
             | Error::DownloadUsesLocalFiles => ErrorKind::Invalid,
             Error::NoSuchStack(_) => ErrorKind::NotFound,
+            Error::FailoverOutdated { .. } => ErrorKind::Conflict,
             Error::CannotRunSsh(_)
             | Error::NoSudoPassword { .. }
             | Error::Unconfirmed { .. }

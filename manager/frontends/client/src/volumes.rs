@@ -4,7 +4,7 @@ use crate::connection::{Client, Risks};
 use crate::error::Error;
 use crate::views::convert_all;
 use common::Name;
-use common::status::volume::VolumeView;
+use common::status::volume::{VolumeAction, VolumeView};
 use common::volume::standby::StandbyPolicyUpdate;
 use proto::v1;
 use std::collections::BTreeMap;
@@ -83,6 +83,28 @@ impl Client {
 
         self.read(response);
         Ok(())
+    }
+
+    /// Like [`Client::fail_over_volume`], for a user who has seen that the home has failed. The
+    /// question may have been open for long, and its answer does not cover a home that works again.
+    pub async fn fail_over_from_failed_home(
+        &self,
+        volume: &str,
+        node: Option<&str>,
+        risks: Risks,
+    ) -> Result<(), Error> {
+        if risks.are_accepted() {
+            let volume = volume.to_owned();
+            let current = self.volumes(std::slice::from_ref(&volume)).await?;
+
+            let has_failed =
+                |it: &VolumeView| it.is_home_down() || it.action == Some(VolumeAction::FailOver);
+            if !current.iter().all(has_failed) {
+                return Err(Error::FailoverOutdated { volume });
+            }
+        }
+
+        self.fail_over_volume(volume, node, risks).await
     }
 
     /// Starts to put a kept copy in the place of the data in use.

@@ -230,7 +230,7 @@ async fn fail_over(client: &Client, volumes: &str, risks: Risks) -> Result<Next,
     let mut failures = Vec::new();
 
     for volume in volumes.lines() {
-        match client.fail_over_volume(volume, None, risks).await {
+        match client.fail_over_from_failed_home(volume, None, risks).await {
             Ok(()) => started.push(format!("The failover of {volume} has started.")),
             Err(client::Error::Unconfirmed { risks }) => all_risks.extend(risks),
             // A confirmation must not cover a volume whose risks it has not shown.

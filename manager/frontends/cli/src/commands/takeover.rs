@@ -167,7 +167,7 @@ async fn fail_over(
 
     for volume in stranded {
         match client
-            .fail_over_volume(&volume.name, None, Risks::Refuse)
+            .fail_over_from_failed_home(&volume.name, None, Risks::Refuse)
             .await
         {
             Err(client::Error::Unconfirmed { risks }) => {
@@ -186,7 +186,7 @@ async fn fail_over(
     given.confirm.confirm(&losses)?;
     for volume in &possible {
         client
-            .fail_over_volume(&volume.name, None, Risks::Accept)
+            .fail_over_from_failed_home(&volume.name, None, Risks::Accept)
             .await?;
     }
     moves::follow_with_services(client, possible, &given.waiting).await

@@ -91,10 +91,13 @@ pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), Cl
     let volume = &short_names::expand_volume(client, &given.volume).await?;
     let before = client.volumes(std::slice::from_ref(volume)).await?;
 
+    let node = given.to.as_deref();
     let send = async |risks| {
-        client
-            .fail_over_volume(volume, given.to.as_deref(), risks)
-            .await
+        if before.iter().all(VolumeView::is_home_down) {
+            client.fail_over_from_failed_home(volume, node, risks).await
+        } else {
+            client.fail_over_volume(volume, node, risks).await
+        }
     };
     given.confirm.send(send).await?;
     follow_with_services(client, before, &given.waiting).await
