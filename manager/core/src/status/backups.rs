@@ -127,7 +127,9 @@ fn of_unsaved_volumes(view: ClusterView<'_>) -> Option<Problem> {
     let subject = Subject::Backup("unsaved volumes".to_owned());
     Some(Problem {
         severity: Severity::Warning,
-        reason: Some("set `x-backup: false` if that is intended".to_owned()),
+        reason: Some(
+            "set `x-backup: false` if that is intended, or give a path a volume policy".to_owned(),
+        ),
         ..Problem::new(ProblemKind::Backup, subject, summary, "skep backup ls")
     })
 }
