@@ -11,14 +11,16 @@ use common::network::report::NetworkReport;
 use common::task::assignment::Assignment;
 use common::{NodeId, TaskId};
 use runtime::threads::nearest_timer_tick;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 const PING_BYTES: usize = 64;
 const CHECK_PORTS_EVERY: Duration = Duration::from_secs(30);
+/// A listener can die in a container that goes on, and a target port can change without a restart.
+const CHECK_OPEN_PORTS_EVERY: Duration = Duration::from_secs(180);
 
 /// Pings other nodes through the tunnels. Sleeps while this node needs none of their tasks.
 pub(crate) async fn watch_paths(
@@ -67,38 +69,38 @@ async fn probe(paths: &BTreeSet<Path>, monitor: &mut PathMonitor) {
     }
 }
 
-/// Checks each task with a published port or a domain until it listens. Sleeps once all do.
+/// Checks that the tasks with a published port or a domain listen. Sleeps without such tasks.
 pub(crate) async fn watch_ports(
     docker: Docker,
     mut targets: watch::Receiver<Targets>,
     report: watch::Sender<NetworkReport>,
 ) {
-    let mut open = BTreeSet::<TaskId>::new();
+    let mut seen_open_at = BTreeMap::<TaskId, Instant>::new();
 
     loop {
-        let tasks = with_ports(&targets.borrow());
-        let running: BTreeSet<TaskId> = tasks.iter().map(|(it, _)| it.task).collect();
-        open.retain(|it| running.contains(it));
-
-        if open == running {
+        while with_ports(&targets.borrow_and_update()).is_empty() {
             publish(&report, |it| it.closed_tasks.clear());
             if targets.changed().await.is_err() {
                 return;
             }
-            continue;
         }
-        sleep(CHECK_PORTS_EVERY).await;
+        sleep_until(nearest_timer_tick(Instant::now() + CHECK_PORTS_EVERY)).await;
+
+        seen_open_at.retain(|_, at| at.elapsed() < CHECK_OPEN_PORTS_EVERY);
+        let mut tasks = with_ports(&targets.borrow());
+        tasks.retain(|(it, _)| !seen_open_at.contains_key(&it.task));
 
         let mut closed = BTreeSet::new();
         for (assignment, container) in tasks {
-            if open.contains(&assignment.task) {
-                continue;
-            }
             match Box::pin(docker.listens(&container, &assignment.target_ports)).await {
-                Some(true) => open.insert(assignment.task),
-                Some(false) => closed.insert(assignment.task),
-                None => continue,
-            };
+                Some(true) => {
+                    seen_open_at.insert(assignment.task, Instant::now());
+                }
+                Some(false) => {
+                    closed.insert(assignment.task);
+                }
+                None => {}
+            }
         }
         publish(&report, |it| it.closed_tasks = closed);
     }

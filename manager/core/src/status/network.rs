@@ -3,6 +3,7 @@
 use super::ClusterView;
 use crate::state::lookup::{node_name, slot_name};
 use common::NodeId;
+use common::network::Protocol;
 use common::node::Node;
 use common::service::Service;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
@@ -97,6 +98,12 @@ fn of_paths(view: ClusterView<'_>, node: &Node, others: &BTreeSet<NodeId>) -> Pr
 }
 
 pub(super) fn problem_of_ports(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    // Game servers and VPNs are often published for both protocols, and use only UDP.
+    let spec = &service.spec;
+    if spec.domains.is_empty() && spec.ports.iter().any(|it| it.protocol == Protocol::Udp) {
+        return None;
+    }
+
     let task = view
         .state
         .tasks_of(service.id)
