@@ -10,6 +10,10 @@
 
 use serde::{Deserialize, Serialize};
 
+/// This file is copied, but not counted. MariaDB and MySQL create it with 12 MiB at each start, and
+/// delete it when they stop. That is most of a small blog, whose restart would look like a loss.
+pub(crate) const SCRATCH_FILE: &[u8] = b"ibtmp1";
+
 /// A program that saves by renaming has no more files than this.
 const REWRITTEN_FILES_MAX: u64 = 8;
 /// Below this size, it is usual that a state doubles.

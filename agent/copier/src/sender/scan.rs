@@ -13,6 +13,7 @@ use super::mirror::{Mirror, Output};
 use super::source::{self, Source, Volume};
 use super::stamp::{Stamp, State};
 use crate::Recount;
+use crate::census::SCRATCH_FILE;
 use crate::format::block::{self, BLOCK_BYTES};
 use crate::format::entry::{Content, DEPTH_MAX, Device, Entry, Kind, Metadata};
 use crate::format::entry::{PERMISSION_BITS, Root, Timestamp, Xattr};
@@ -250,7 +251,7 @@ impl<'a> Scan<'a> {
             return Ok(None);
         };
         if self.depth > 0 {
-            count(&mut self.recount, &status);
+            count(&mut self.recount, name.as_bytes(), &status);
         }
 
         let entry = Entry {
@@ -446,7 +447,11 @@ impl Pass {
     }
 }
 
-fn count(recount: &mut Recount, status: &Statx) {
+fn count(recount: &mut Recount, name: &[u8], status: &Statx) {
+    if name == SCRATCH_FILE {
+        return;
+    }
+
     let times = source::times(status);
 
     if source::file_type(status) == FileType::Directory {

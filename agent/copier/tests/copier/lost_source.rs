@@ -93,6 +93,19 @@ fn a_new_database_of_the_same_size_is_refused_but_a_new_dump_is_not() {
 }
 
 #[test]
+fn a_small_mariadb_that_stops_has_lost_nothing() {
+    let group = protected_group();
+    group.write("a/ibdata1", "rows");
+    group.write("a/ibtmp1", "scratch".repeat(1_000));
+    let mut link = group.connect();
+    link.sync(&group);
+
+    fs::remove_file(group.path("a/ibtmp1")).unwrap();
+    link.sync(&group);
+    link.close().unwrap();
+}
+
+#[test]
 fn a_deletion_in_batches_does_not_wear_the_replica_down() {
     let group = protected_group();
     for number in 0..100 {

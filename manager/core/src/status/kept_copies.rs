@@ -96,8 +96,8 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         });
         let mut advice = match later.count() {
             0 => format!(
-                "`skep volume kept use {id}` goes back to that, and `skep volume kept rm {id}` \
-                 gives it up"
+                "if you miss data, `skep volume kept use {id}` goes back to that, and otherwise \
+                 `skep volume kept rm {id}` gives it up"
             ),
             count if copy.kept.reason == KeptReason::WentBack => format!(
                 "there are {} such copies, and each may have writes that the others lack: `skep \

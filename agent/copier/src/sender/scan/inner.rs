@@ -37,7 +37,7 @@ impl InnerCount {
                 ..entry.clone()
             });
         } else if path.starts_with(&self.volume.path) {
-            super::count(&mut self.recount, status);
+            super::count(&mut self.recount, &entry.name, status);
         }
     }
 
