@@ -34,6 +34,7 @@ use tokio::time::Instant;
 
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
+const STARTS_END_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 enum TargetError {
@@ -241,7 +242,7 @@ impl Target {
     async fn keep_in_sync(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
         loop {
             let started_at = Instant::now();
-            let synced = self.sync(order).await?;
+            let synced = self.sync_past_starts(order).await?;
 
             self.report.report.has_caught_up = true;
             if synced.is_consistent {
@@ -260,6 +261,23 @@ impl Target {
             let rest = order.every.saturating_sub(took).max(took.min(order.every));
             self.sleep(rest).await?;
         }
+    }
+
+    /// Repeats a sync whose pause was disturbed, as by a starting container. That is usual after a
+    /// failover or a boot, and must not leave the data without a standby for a whole interval.
+    async fn sync_past_starts(
+        &mut self,
+        order: &ReplicationOrder,
+    ) -> Result<v1::Synced, TargetError> {
+        let synced = self.sync(order).await?;
+
+        let was_disturbed = !synced.is_consistent && synced.needed_pause_millis.is_none();
+        if !was_disturbed || order.every <= STARTS_END_WITHIN {
+            return Ok(synced);
+        }
+
+        self.sleep(STARTS_END_WITHIN).await?;
+        self.sync(order).await
     }
 
     /// Brings the copy up to date, and returns the answer of the source.
