@@ -60,6 +60,21 @@ fn each_service_that_stays_down_has_its_cause() {
 }
 
 #[test]
+fn a_failover_that_is_due_needs_the_remaining_nodes() {
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         standby data auto
+         plan
+         b synced
+         plan
+         down a
+         forecast",
+        expect![[r#""#]],
+    );
+}
+
+#[test]
 fn only_an_automatic_failover_brings_data_back() {
     with_three_managers(
         "service db replicas=1 volume=data

@@ -8,7 +8,7 @@ use super::trial::Trial;
 use super::{ClusterCopy, causes, remedies};
 use crate::planner::eviction;
 use crate::state::change::Change;
-use crate::state::{State, homes};
+use crate::state::{State, homes, volume_groups};
 use common::forecast::{Affected, Caveat, DownCause, Effect, NodeForecast, Outcome, QuorumOutcome};
 use common::node::{DownReason, Node, NodeState};
 use common::service::Service;
@@ -61,7 +61,7 @@ pub(super) fn forecast(
         budget.spend(2 * (state.volumes().count() + state.services().count()))?;
     }
 
-    let mut by_service = BTreeMap::new();
+    let mut by_service = prevented_failovers(state, node.id, quorum, budget)?;
     for it in &interrupted {
         let effect = match &trial {
             _ if it.continues => service_effect(it.service, Outcome::Continues),
@@ -85,6 +85,46 @@ pub(super) fn forecast(
         remedies: remedies::for_failure(state, node, quorum, &effects),
         effects,
     })
+}
+
+/// Returns the services that are down already, and whose standby cannot take over without the node.
+fn prevented_failovers(
+    state: &State,
+    node: NodeId,
+    quorum: QuorumOutcome,
+    budget: &mut Budget,
+) -> Result<BTreeMap<ServiceId, Effect>, Exhausted> {
+    let mut effects = BTreeMap::new();
+    if state
+        .replications()
+        .all(|it| it.kept.is_some() || state.is_up(it.source))
+    {
+        return Ok(effects);
+    }
+    budget.spend(state.volumes().count() + state.services().count())?;
+
+    for group in volume_groups::groups(state) {
+        let standbys = group.standbys(state).chain(group.changing_home(state));
+        let targets = Vec::from_iter(standbys.map(|it| it.target).filter(|it| state.is_up(*it)));
+
+        let can_fail_over = !state.is_up(group.home) && !targets.is_empty();
+        let needs_node = quorum != QuorumOutcome::Kept || targets == [node];
+        if !can_fail_over || !needs_node {
+            continue;
+        }
+
+        for service in group.services.iter().filter_map(|it| state.service(*it)) {
+            let cause = DownCause::NoFailover {
+                volume: group.name().clone(),
+                obstacle: "its home is down already, and the failover needs this node".to_owned(),
+            };
+            effects.insert(
+                service.id,
+                service_effect(service, Outcome::StaysDown(cause)),
+            );
+        }
+    }
+    Ok(effects)
 }
 
 fn interrupted_services<'a>(
