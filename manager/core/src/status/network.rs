@@ -107,7 +107,8 @@ pub(super) fn problem_of_ports(view: ClusterView<'_>, service: &Service) -> Opti
     let task = view
         .state
         .tasks_of(service.id)
-        .find(|it| is_closed(view, it))?;
+        .filter(|it| is_closed(view, it))
+        .min_by_key(|it| it.status.since.at)?;
 
     let name = &service.spec.name;
     let summary = format!(
@@ -117,10 +118,15 @@ pub(super) fn problem_of_ports(view: ClusterView<'_>, service: &Service) -> Opti
     let advice = "check the target port, and that the program listens on 0.0.0.0";
     let command = format!("skep service logs {name}");
 
+    let may_be_starting = view.now.at.since(task.status.since.at) <= LISTENS_WITHIN;
+    let kind = if may_be_starting {
+        ProblemKind::Progressing
+    } else {
+        ProblemKind::PortClosed
+    };
+
     let subject = Subject::Service(name.clone());
-    Some(
-        Problem::new(ProblemKind::PortClosed, subject, summary, command).because(advice.to_owned()),
-    )
+    Some(Problem::new(kind, subject, summary, command).because(advice.to_owned()))
 }
 
 fn is_closed(view: ClusterView<'_>, task: &Task) -> bool {
@@ -132,5 +138,4 @@ fn is_closed(view: ClusterView<'_>, task: &Task) -> bool {
     report.is_some_and(|it| it.closed_tasks.contains(&task.id))
         && task.status.state == TaskState::Running
         && view.is_on_up_node(task)
-        && view.now.at.since(task.status.since.at) > LISTENS_WITHIN
 }

@@ -19,6 +19,7 @@ use std::time::Duration;
 /// A standby is too old after this many intervals, and [`OLD_AFTER_TRANSFER`] on top.
 const OLD_AFTER_INTERVALS: u32 = 3;
 const OLD_AFTER_TRANSFER: Duration = Duration::from_secs(60);
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
 /// One failure may only mean that an agent has restarted.
 const FAILED_AFTER_ATTEMPTS: u32 = 3;
 
@@ -420,6 +421,12 @@ fn of_fencing(
         home: node_name(state, group.home),
     };
     let summary = format!("{name} cannot fail over automatically yet: {obstacle}");
+
+    // The lease is ordered with the first standby, and the home needs a moment to store it.
+    let ordered_at = group.standbys(state).map(|it| it.since.at).min();
+    if let Some(at) = ordered_at.filter(|it| view.now.at.since(*it) < CONFIRMED_WITHIN) {
+        return Some(data::operation(group, summary, at).judge(view));
+    }
     Some(group_problem(ProblemKind::Standby, group, summary))
 }
 

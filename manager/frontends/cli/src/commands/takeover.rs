@@ -89,10 +89,15 @@ async fn check_alone(client: &Client) -> Result<(), CliError> {
 
 fn risks(other_managers: &[&str]) -> Vec<String> {
     let names = other_managers.join(", ");
+    let are = if other_managers.len() > 1 {
+        "are"
+    } else {
+        "is"
+    };
     let mut risks = vec![format!(
-        "this node becomes the only manager. Continue only if you have seen that {names} is off or \
-         broken: a node that has just lost its network still runs its tasks, and what they write \
-         is not merged"
+        "this node becomes the only manager. Continue only if you have seen that {names} {are} off \
+         or broken: a node that has just lost its network still runs its tasks, and what they \
+         write is not merged"
     )];
 
     // One of two managers can neither commit nor lead by itself.
