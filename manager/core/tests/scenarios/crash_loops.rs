@@ -48,6 +48,17 @@ fn a_task_that_takes_its_nodes_down_is_not_passed_on_at_once() {
 }
 
 #[test]
+fn earlier_power_cuts_do_not_delay_a_failover() {
+    let run = "web.1 running\nplan\nadvance 10s";
+    let power_cuts = format!("{run}\nweb.1 rebooted\nplan\n").repeat(4);
+
+    let output = play(&format!(
+        "node a\nservice web replicas=1\nplan\n{power_cuts}{run}\nnode b\ndown a\nplan"
+    ));
+    assert!(output.contains("web.1 on b new"), "{output}");
+}
+
+#[test]
 fn a_task_that_its_node_does_not_begin_moves() {
     for (seconds, moves) in [(299, false), (301, true)] {
         let scenario = "node a\nnode b\nservice web replicas=1\nplan";
