@@ -99,7 +99,14 @@ pub fn start<C: ContainerEngine>(
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
     let membership = watch::Sender::new(session::membership(&config, &credentials));
     let firewall_problems = watch_firewall(scope, containers.docker(), &membership, &networks);
-    let network = watch_network(scope, containers.docker(), owner, &networks, &sampled);
+    let network = watch_network(
+        scope,
+        containers.docker(),
+        owner,
+        &membership,
+        &networks,
+        &sampled,
+    );
     let (replication_reports, reports_for_leader) = watch::channel(Default::default());
     let home = watch::Sender::new(HomeReport::default());
     let session = session::start(
@@ -269,6 +276,7 @@ fn watch_network(
     scope: &Scope,
     docker: Option<&Docker>,
     owner: Owner,
+    membership: &watch::Sender<Membership>,
     networks: &Networks,
     targets: &watch::Sender<Targets>,
 ) -> watch::Receiver<NetworkReport> {
@@ -277,6 +285,9 @@ fn watch_network(
     if let Some(docker) = docker {
         let paths = network_watch::watch_paths(owner.node, networks.watch_map(), report.clone());
         scope.spawn_until_cancelled("path watch", OnFailure::Log, paths);
+
+        let managers = network_watch::watch_managers(membership.subscribe(), report.clone());
+        scope.spawn_until_cancelled("manager watch", OnFailure::Log, managers);
 
         let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report);
         scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);

@@ -1,23 +1,28 @@
-//! Watches the ways to the tasks for `skep status`: the tunnels to other nodes, and the ports of
-//! this node's tasks. Only a change is sent to the leader.
+//! Watches the network for `skep status`: the tunnels to other nodes, the ways between managers,
+//! and the ports of this node's tasks. Only a change is sent to the leader.
 
 use super::ping::{self, Ping};
 use crate::engine::docker::Docker;
+use crate::membership::Membership;
 use crate::usage::sampler::Targets;
 use agent_core::container::ContainerId;
 use agent_core::network::paths::{Path, PathMonitor, needed_paths};
 use common::network::map::NetworkMap;
 use common::network::report::NetworkReport;
+use common::node::Role;
 use common::task::assignment::Assignment;
 use common::{NodeId, TaskId};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 const PING_BYTES: usize = 64;
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const CHECK_PORTS_EVERY: Duration = Duration::from_secs(30);
 /// A listener can die in a container that goes on, and a target port can change without a restart.
 const CHECK_OPEN_PORTS_EVERY: Duration = Duration::from_secs(180);
@@ -37,7 +42,7 @@ pub(crate) async fn watch_paths(
             probe(&round, &mut monitor).await;
         }
         publish(&report, |it| {
-            it.unreachable_nodes = monitor.unreachable_nodes()
+            it.unreachable_nodes = monitor.blocked().iter().map(|path| path.node).collect();
         });
 
         if needed.is_empty() && map.changed().await.is_err() {
@@ -47,7 +52,7 @@ pub(crate) async fn watch_paths(
     }
 }
 
-async fn probe(paths: &BTreeSet<Path>, monitor: &mut PathMonitor) {
+async fn probe(paths: &BTreeSet<Path>, monitor: &mut PathMonitor<Path>) {
     let ping = |path: &Path| Ping {
         to: path.address,
         bytes: PING_BYTES,
@@ -67,6 +72,45 @@ async fn probe(paths: &BTreeSet<Path>, monitor: &mut PathMonitor) {
             None => monitor.missed(*path),
         }
     }
+}
+
+/// Connects to the other managers. Followers talk only to the leader, so nothing else shows that
+/// they could not elect the next one. Sleeps on a worker, and with fewer than two followers.
+pub(crate) async fn watch_managers(
+    mut membership: watch::Receiver<Membership>,
+    report: watch::Sender<NetworkReport>,
+) {
+    let mut monitor = PathMonitor::default();
+
+    loop {
+        let needed = managers_to_probe(&membership.borrow_and_update());
+        for address in monitor.next_round(&needed) {
+            match timeout(CONNECT_LIMIT, TcpStream::connect(address)).await {
+                Ok(Ok(_)) => monitor.answered(address),
+                Ok(Err(_)) | Err(_) => monitor.missed(address),
+            }
+        }
+        publish(&report, |it| it.unreachable_managers = monitor.blocked());
+
+        if needed.is_empty() && membership.changed().await.is_err() {
+            return;
+        }
+        sleep_until(nearest_timer_tick(Instant::now() + monitor.pause())).await;
+    }
+}
+
+fn managers_to_probe(membership: &Membership) -> BTreeSet<SocketAddr> {
+    let has_two_followers = membership.managers.len() > 2;
+    if membership.role != Role::Manager || !has_two_followers {
+        return BTreeSet::new();
+    }
+
+    membership
+        .managers
+        .iter()
+        .filter_map(|it| it.parse::<SocketAddr>().ok())
+        .filter(|it| *it != membership.address)
+        .collect()
 }
 
 /// Checks that the tasks with a published port or a domain listen. Sleeps without such tasks.

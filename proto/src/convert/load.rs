@@ -24,6 +24,11 @@ impl From<&NetworkReport> for v1::NetworkReport {
     fn from(report: &NetworkReport) -> v1::NetworkReport {
         v1::NetworkReport {
             unreachable_nodes: report.unreachable_nodes.iter().map(|it| it.0).collect(),
+            unreachable_managers: report
+                .unreachable_managers
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             closed_tasks: report.closed_tasks.iter().map(|it| it.0).collect(),
         }
     }
@@ -32,9 +37,11 @@ impl From<&NetworkReport> for v1::NetworkReport {
 impl From<v1::NetworkReport> for NetworkReport {
     fn from(wire: v1::NetworkReport) -> NetworkReport {
         let nodes = limits::list(wire.unreachable_nodes);
+        let managers = limits::list(wire.unreachable_managers);
         let tasks = limits::list(wire.closed_tasks);
         NetworkReport {
             unreachable_nodes: nodes.into_iter().map(NodeId).collect(),
+            unreachable_managers: managers.iter().filter_map(|it| it.parse().ok()).collect(),
             closed_tasks: tasks.into_iter().map(TaskId).collect(),
         }
     }

@@ -28,11 +28,11 @@ pub struct Path {
     pub address: Ipv4Addr,
 }
 
-/// The results of the recent probes.
-#[derive(Debug, Default)]
-pub struct PathMonitor {
+/// The results of the recent probes. `P` names a path: a [`Path`], or the address of a manager.
+#[derive(Debug)]
+pub struct PathMonitor<P> {
     /// How many probes in a row each failing path has missed.
-    misses: BTreeMap<Path, u32>,
+    misses: BTreeMap<P, u32>,
     /// The position of the path whose turn is next.
     turn: usize,
 }
@@ -75,11 +75,20 @@ fn path(map: &NetworkMap, node: NodeId, network: NetworkId) -> Option<Path> {
     Some(Path { node, address })
 }
 
-impl PathMonitor {
+impl<P> Default for PathMonitor<P> {
+    fn default() -> Self {
+        PathMonitor {
+            misses: BTreeMap::new(),
+            turn: 0,
+        }
+    }
+}
+
+impl<P: Copy + Ord> PathMonitor<P> {
     /// Returns the paths to probe now: those that fail, and those whose turn it is.
-    pub fn next_round(&mut self, needed: &BTreeSet<Path>) -> BTreeSet<Path> {
+    pub fn next_round(&mut self, needed: &BTreeSet<P>) -> BTreeSet<P> {
         self.misses.retain(|it, _| needed.contains(it));
-        let mut round: BTreeSet<Path> = self.misses.keys().copied().collect();
+        let mut round: BTreeSet<P> = self.misses.keys().copied().collect();
 
         if self.turn >= needed.len() {
             self.turn = 0;
@@ -91,18 +100,18 @@ impl PathMonitor {
         round
     }
 
-    pub fn answered(&mut self, path: Path) {
+    pub fn answered(&mut self, path: P) {
         self.misses.remove(&path);
     }
 
-    pub fn missed(&mut self, path: Path) {
+    pub fn missed(&mut self, path: P) {
         let misses = self.misses.entry(path).or_default();
         *misses = misses.saturating_add(1);
     }
 
-    pub fn unreachable_nodes(&self) -> BTreeSet<NodeId> {
+    pub fn blocked(&self) -> BTreeSet<P> {
         let blocked = self.misses.iter().filter(|(_, it)| **it >= MISSES_MIN);
-        blocked.map(|(path, _)| path.node).collect()
+        blocked.map(|(path, _)| *path).collect()
     }
 
     /// Returns the time until the next round.

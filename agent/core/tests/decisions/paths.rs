@@ -65,8 +65,8 @@ fn few_probes_find_the_blocked_path_among_many_lossy_ones() {
             }
         }
     }
-    assert_eq!(monitor.unreachable_nodes(), [blocked.node].into());
+    assert_eq!(monitor.blocked(), [blocked].into());
 
     monitor.next_round(&BTreeSet::new());
-    assert!(monitor.unreachable_nodes().is_empty());
+    assert!(monitor.blocked().is_empty());
 }
