@@ -12,7 +12,7 @@ mod expectations;
 mod failover;
 mod floating_addresses;
 mod kept_copies;
-mod network;
+pub(crate) mod network;
 mod node;
 mod operations;
 mod problems;

@@ -1,6 +1,6 @@
 //! Faults that no heartbeat shows.
 
-use tests::cluster::{WAIT_LIMIT, boot, form, ready, skep};
+use tests::cluster::{WAIT_LIMIT, boot, form, leader, ready, skep};
 use tests::hosts::{Host, Lab};
 
 fn wait_for_status(lab: &Lab, host: &Host, text: &str) {
@@ -34,6 +34,25 @@ fn a_blocked_path_between_two_workers_is_reported_until_it_works() {
     lab.heal_all();
     lab.wait_for("the path works", WAIT_LIMIT, || {
         !status().contains("is blocked")
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn followers_that_cannot_elect_a_leader_are_reported_and_forecast() {
+    let lab = boot("followers", 3);
+    form(&lab, 3);
+
+    let leading = leader(lab.host(1)).expect("there is a leader");
+    let followers = Vec::from_iter((1..=3).filter(|it| *it != leading));
+
+    lab.cut_between(followers[0], followers[1]);
+    wait_for_status(&lab, lab.host(leading), "blocked between the managers");
+    wait_for_status(&lab, lab.host(leading), "nothing can be deployed or moved");
+
+    lab.heal_all();
+    lab.wait_for("the path works", 2 * WAIT_LIMIT, || {
+        !skep(&lab, "status").stdout.contains("is blocked")
     });
 }
 

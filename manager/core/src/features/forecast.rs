@@ -14,6 +14,7 @@ use crate::planner::reported_state::ReportedState;
 use crate::state::State;
 use crate::state::change::Change;
 use crate::status::ClusterView;
+use crate::status::network::separated_managers;
 use budget::{Budget, Exhausted};
 use common::forecast::{Affected, DownCause, Effect, Forecast, NodeForecast, QuorumOutcome};
 use common::service::{Mode, Service};
@@ -31,6 +32,8 @@ pub struct ClusterCopy {
     reported: ReportedState,
     now: Stamp,
     managers: Managers,
+    /// The pairs that cannot vote for each other, each with the lower ID first.
+    separated_managers: BTreeSet<[NodeId; 2]>,
 }
 
 /// The managers according to Raft. A node that was just promoted does not vote yet.
@@ -47,18 +50,27 @@ impl ClusterCopy {
             reported: view.reported.clone(),
             now: view.now,
             managers,
+            separated_managers: separated_managers(view),
         }
     }
-}
 
-impl Managers {
-    fn without(&self, node: NodeId) -> QuorumOutcome {
-        let responding = self.voters.intersection(&self.responding);
-        let remaining = responding.filter(|it| **it != node).count();
+    fn quorum_without(&self, node: NodeId) -> QuorumOutcome {
+        let Managers { voters, responding } = &self.managers;
+        let mut remaining = voters & responding;
+        remaining.remove(&node);
 
-        if 2 * remaining > self.voters.len() {
+        let votes_for = |candidate: NodeId| {
+            let pairs = remaining
+                .iter()
+                .map(|it| [candidate.min(*it), candidate.max(*it)]);
+            pairs
+                .filter(|it| !self.separated_managers.contains(it))
+                .count()
+        };
+
+        if remaining.iter().any(|it| 2 * votes_for(*it) > voters.len()) {
             QuorumOutcome::Kept
-        } else if remaining == 1 && self.voters.len() == 2 {
+        } else if remaining.len() == 1 && voters.len() == 2 {
             QuorumOutcome::LostUntilTakeover
         } else {
             QuorumOutcome::Lost

@@ -4,7 +4,7 @@ use super::ClusterView;
 use crate::state::lookup::{node_name, slot_name};
 use common::NodeId;
 use common::network::Protocol;
-use common::node::Node;
+use common::node::{Node, Role};
 use common::service::Service;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
 use common::task::{Task, TaskState};
@@ -37,7 +37,51 @@ pub(super) fn problems_of_paths(view: ClusterView<'_>) -> Vec<Problem> {
             problems.push(of_paths(view, node, &others));
         }
     }
+
+    // A cut that also blocks containers has its entry already.
+    for pair in separated_managers(view) {
+        let Some(problem) = of_separated_managers(view, pair) else {
+            continue;
+        };
+        let is_listed = pair.iter().any(|it| is_unreachable(view, *it))
+            || problems.iter().any(|it| it.id() == problem.id());
+        if !is_listed {
+            problems.push(problem);
+        }
+    }
     problems
+}
+
+/// Returns the pairs of managers that are up, and of which one cannot connect to the other.
+pub(crate) fn separated_managers(view: ClusterView<'_>) -> BTreeSet<[NodeId; 2]> {
+    let managers = Vec::from_iter(
+        view.state
+            .nodes()
+            .filter(|it| it.spec.role == Role::Manager && should_answer(view, it.id)),
+    );
+
+    let mut pairs = BTreeSet::new();
+    for from in &managers {
+        let Some(report) = view.reported.networks.get(&from.id) else {
+            continue;
+        };
+        for to in &managers {
+            if from.id != to.id && report.unreachable_managers.contains(&to.address) {
+                pairs.insert([from.id.min(to.id), from.id.max(to.id)]);
+            }
+        }
+    }
+    pairs
+}
+
+fn of_separated_managers(view: ClusterView<'_>, [one, other]: [NodeId; 2]) -> Option<Problem> {
+    let one = &view.state.node(one)?.name;
+    let other = node_name(view.state, other);
+
+    let summary = format!("traffic is blocked between the managers {one} and {other}");
+    let reason = "they may need each other to elect the next leader".to_owned();
+    let subject = Subject::Node(one.clone());
+    Some(Problem::new(ProblemKind::PathBlocked, subject, summary, "skep doctor").because(reason))
 }
 
 /// Returns the other ends of each node's blocked paths. A ping does not show which way is blocked.

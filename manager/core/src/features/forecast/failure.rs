@@ -46,7 +46,7 @@ pub(super) fn forecast(
     budget: &mut Budget,
 ) -> Result<NodeForecast, Exhausted> {
     let state = &cluster.state;
-    let quorum = cluster.managers.without(node.id);
+    let quorum = cluster.quorum_without(node.id);
     let interrupted = interrupted_services(state, node.id, quorum, budget)?;
 
     // In a large cluster, most failures stop no service, and so need no planning.
