@@ -139,6 +139,6 @@ impl Live {
 fn event(name: &str, data: &str) -> String {
     format!(
         "event: {name}\ndata: {}\n\n",
-        data.replace(['\n', '\r'], " ")
+        data.replace('\r', " ").replace('\n', "\ndata: ")
     )
 }
