@@ -62,15 +62,19 @@ async fn examine(
         return Ok(of_cluster(client).await?);
     }
 
-    let role = match client.daemon_status().await {
-        Ok(status) => status.role,
+    let status = match client.daemon_status().await {
+        Ok(status) => status,
         Err(client::Error::NoConnection(ConnectError::NoDaemon(_))) => {
             return Ok(of_machine(client, without_daemon().await, None));
         }
         Err(error) => return Err(error.into()),
     };
 
-    let note = match role {
+    let note = match status.role {
+        // A leader that has lost its quorum would answer, but no node is connected to it.
+        Some(Role::Manager) if status.offline.is_some() => {
+            Some("The other nodes were not checked: there is no leader".to_owned())
+        }
         Some(Role::Manager) => match of_cluster(client).await {
             Ok(examination) => return Ok(examination),
             Err(error) => Some(format!("The other nodes were not checked: {error}")),
