@@ -22,7 +22,7 @@ use common::node::Node;
 use common::service::rebalancing::TaskMove;
 use common::service::update::{PROGRESS_DEADLINE_DEFAULT, UPDATE_MONITOR_DEFAULT, UpdateOrder};
 use common::service::{Mode, Service, ServicePhase};
-use common::task::{DesiredState, Task, TaskState};
+use common::task::{DesiredState, Failure, Task, TaskState};
 use common::volume::{VolumePolicy, is_system_path};
 use common::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -401,6 +401,7 @@ fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option
             && task.created.at >= changed_at
             && task.desired <= DesiredState::Running
             && task.status.failure.is_some()
+            && task.status.failure != Some(Failure::MachineRestarted)
     };
     let failed_move = service.rebalancing.failed_move.as_ref();
     if failed_move.is_some_and(|it| it.at >= changed_at)
