@@ -3,6 +3,8 @@
 pub mod auth;
 mod dns_provider;
 pub mod name;
+pub mod protection;
+pub mod responses;
 pub mod route;
 pub mod traffic;
 
@@ -92,6 +94,8 @@ pub struct ProxyConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DashboardRelay {
     pub domain: Option<DomainName>,
+    /// The clients of the domain. An empty list stands for its default.
+    pub allow: Vec<AllowedClients>,
     pub managers: Vec<IpAddr>,
     pub port: u16,
 }

@@ -11,7 +11,7 @@ pub mod update;
 
 use crate::backup::BackupPolicy;
 use crate::container::{Access, ContainerNetwork, ContainerSpec, HealthCheck, Mount, MountSource};
-use crate::domains::Route;
+use crate::domains::{Route, protection};
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
@@ -144,11 +144,7 @@ impl ServiceSpec {
 
     /// Call this on the spec that a rollback restores, so that no failed update opens a site.
     pub fn keep_protection(&mut self, current: &ServiceSpec) {
-        for route in &mut self.domains {
-            if let Some(current) = current.domains.iter().find(|it| it.name == route.name) {
-                route.inherit_protection(current);
-            }
-        }
+        protection::keep(&mut self.domains, &current.domains);
     }
 
     /// Whether autoscaling can lead to several replicas.

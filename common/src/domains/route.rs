@@ -2,9 +2,11 @@
 
 use super::auth::Auth;
 use super::name::{BadDomainName, DomainName};
+use super::responses::{RedirectTarget, ResponseHeaderName, ResponseHeaderValue};
 use crate::name::Name;
 use crate::network::Subnet;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -29,6 +31,15 @@ pub struct Route {
     /// An empty list stands for the default, which depends on the name.
     pub allow: Vec<AllowedClients>,
     pub auth: Option<Auth>,
+    /// Whether answers over HTTPS have `Strict-Transport-Security`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hsts: bool,
+    /// Headers of the answers, which replace those of the tasks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub response_headers: BTreeMap<ResponseHeaderName, ResponseHeaderValue>,
+    /// Single paths that the proxy answers with a redirect.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub redirects: BTreeMap<RoutePath, RedirectTarget>,
     /// A request ends if no byte passes in either direction for so long.
     pub idle_timeout: Duration,
 }
@@ -80,6 +91,14 @@ pub enum BadRoute {
     Clients(String),
     #[error("`{0}` is not SERVICE:PORT/PATH, such as authelia:9091/api/authz/forward-auth")]
     ForwardAuth(String),
+    #[error("`{0}` is not the name of a header: use letters, digits and hyphens")]
+    HeaderName(String),
+    #[error("the header `{0}` belongs to the connection, so only the proxy sets it")]
+    HeaderOfConnection(String),
+    #[error("the value of a header must be one line of ASCII")]
+    HeaderValue,
+    #[error("`{0}` is not the target of a redirect: use a path such as /login, or a URL")]
+    RedirectTarget(String),
 }
 
 impl Route {
@@ -95,6 +114,9 @@ impl Route {
             certificate: None,
             allow: Vec::new(),
             auth: None,
+            hsts: false,
+            response_headers: BTreeMap::new(),
+            redirects: BTreeMap::new(),
             idle_timeout: IDLE_TIMEOUT_DEFAULT,
         }
     }
@@ -116,30 +138,26 @@ impl Route {
         }
     }
 
-    /// Takes the login and the list of clients of another route, where this one is open to all.
-    pub fn inherit_protection(&mut self, other: &Route) {
-        if self.auth.is_none() {
-            self.auth.clone_from(&other.auth);
-        }
-        if self.is_open_to_all() && !other.allow.is_empty() {
-            self.allow.clone_from(&other.allow);
-        }
+    pub fn allowed_clients(&self) -> &[AllowedClients] {
+        AllowedClients::or_default(&self.allow, &self.name)
     }
 
-    pub fn is_open_to_all(&self) -> bool {
-        self.allowed_clients().contains(&AllowedClients::All)
+    /// Returns the name and the path, as a visitor types them.
+    pub fn name_and_path(&self) -> String {
+        format!("{}{}", self.name, self.path)
     }
 
-    /// Once a router forwards a port, anyone can ask for a local name. So it is closed by default.
-    pub fn allowed_clients(&self) -> Vec<AllowedClients> {
-        let mut allowed = self.allow.clone();
-        allowed.sort();
+    /// Returns the target for a request's path, which may end with a slash.
+    pub fn redirect_of(&self, path: &str) -> Option<&RedirectTarget> {
+        let trimmed = path.strip_suffix('/').unwrap_or(path);
+        let (_, target) = self
+            .redirects
+            .iter()
+            .find(|(it, _)| it.as_str() == trimmed)?;
 
-        match (allowed.is_empty(), self.name.is_local()) {
-            (true, true) => vec![AllowedClients::Local],
-            (true, false) => vec![AllowedClients::All],
-            (false, _) => allowed,
-        }
+        // A redirect that only adds a slash or a query must not apply to its own target.
+        let target_path = target.as_str().split(['?', '#']).next();
+        (target_path != Some(path)).then_some(target)
     }
 }
 
@@ -182,10 +200,10 @@ impl RoutePath {
         &self.0
     }
 
-    /// Returns the rest of a request's path, if it is this one or lies below it.
-    pub fn strip_from<'a>(&self, path: &'a str) -> Option<&'a str> {
-        let rest = path.strip_prefix(&self.0)?;
-        (rest.is_empty() || rest.starts_with('/')).then_some(rest)
+    /// Whether a path is this one, or lies below it.
+    pub fn contains(&self, path: &str) -> bool {
+        let rest = path.strip_prefix(&self.0);
+        rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))
     }
 }
 
@@ -215,6 +233,18 @@ impl fmt::Display for RoutePath {
 }
 
 serde_as_text!(RoutePath);
+
+impl AllowedClients {
+    /// Returns the given clients, or else the default of the name. Once a router forwards a port,
+    /// anyone can ask for a local name, so that is closed.
+    pub fn or_default<'a>(given: &'a [AllowedClients], name: &DomainName) -> &'a [AllowedClients] {
+        match given {
+            [] if name.is_local() => &[AllowedClients::Local],
+            [] => &[AllowedClients::All],
+            _ => given,
+        }
+    }
+}
 
 impl FromStr for AllowedClients {
     type Err = BadRoute;

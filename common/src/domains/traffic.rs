@@ -41,6 +41,7 @@ pub struct TrafficReport {
 pub struct ServiceTraffic {
     /// It includes the error pages of the proxy.
     pub total: Traffic,
+    /// The answers that judge an update: those to visitors who are local or logged in.
     pub tasks: BTreeMap<TaskId, Answers>,
 }
 
