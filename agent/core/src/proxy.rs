@@ -1,6 +1,7 @@
 //! The decisions of the proxy: which sites the node serves, and what becomes of a request.
 
 mod clients;
+mod paths;
 mod routing;
 
 pub use routing::{Decision, Refusal, RequestFacts};
@@ -34,6 +35,7 @@ pub struct ProxyTable {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Site {
     pub tls: TlsMode,
+    /// The clients that any of its routes admits.
     pub allowed: Vec<AllowedClients>,
     /// A site that redirects has no routes.
     pub redirect_to: Option<DomainName>,
@@ -96,10 +98,12 @@ impl ProxyTable {
         }
 
         let config = Arc::clone(&view.map.proxy);
-        if let Some(name) = config.dashboard_domain() {
+        if let Some(dashboard) = &config.dashboard
+            && let Some(name) = &dashboard.domain
+        {
             let site = Site {
                 tls: TlsMode::Auto,
-                allowed: Route::new(name.clone()).allowed_clients(),
+                allowed: AllowedClients::or_default(&dashboard.allow, name).to_vec(),
                 redirect_to: None,
                 routes: Vec::new(),
             };
@@ -162,20 +166,21 @@ fn tunnel_addresses(view: &LocalView) -> impl Iterator<Item = Ipv4Addr> {
 
 fn add_route(sites: &mut BTreeMap<DomainName, Site>, added: SiteRoute) {
     let route = &added.route;
-    let site = |redirect_to| Site {
-        tls: route.tls,
-        allowed: route.allowed_clients(),
-        redirect_to,
-        routes: Vec::new(),
-    };
 
-    for name in &route.redirect_from {
-        sites.insert(name.clone(), site(Some(route.name.clone())));
+    for name in route.names() {
+        let site = sites.entry(name.clone()).or_insert(Site {
+            tls: route.tls,
+            allowed: Vec::new(),
+            redirect_to: (*name != route.name).then(|| route.name.clone()),
+            routes: Vec::new(),
+        });
+        site.allowed.extend(route.allowed_clients());
     }
 
-    let routes = &mut sites.entry(route.name.clone()).or_insert(site(None)).routes;
-    routes.push(added);
-    routes.sort_by_key(|it| Reverse(it.route.path.as_str().len()));
+    let site = sites.get_mut(&route.name).expect("the loop has added it");
+    site.routes.push(added);
+    site.routes
+        .sort_by_key(|it| Reverse(it.route.path.as_str().len()));
 }
 
 /// The service has a domain for its login page, so all proxies reach its tasks already.

@@ -1,6 +1,6 @@
 //! Who has sent a request, and whether a site admits them.
 
-use super::{ProxyTable, Refusal, RequestFacts, Site};
+use super::{ProxyTable, Refusal, RequestFacts};
 use common::domains::AllowedClients;
 use std::net::IpAddr;
 
@@ -29,13 +29,19 @@ impl ProxyTable {
         }
         Some(client)
     }
-}
 
-impl Site {
-    pub(super) fn admit(&self, request: RequestFacts<'_>) -> Result<(), Refusal> {
+    pub fn is_from_local_network(&self, request: RequestFacts<'_>) -> bool {
+        self.admit(&[AllowedClients::Local], request).is_ok()
+    }
+
+    pub(super) fn admit(
+        &self,
+        clients: &[AllowedClients],
+        request: RequestFacts<'_>,
+    ) -> Result<(), Refusal> {
         let mut refusal = Refusal::NotAllowed;
 
-        for allowed in &self.allowed {
+        for allowed in clients {
             match allowed {
                 AllowedClients::All => return Ok(()),
                 AllowedClients::Subnet(subnet) if subnet.contains(request.client) => return Ok(()),

@@ -1,8 +1,8 @@
 //! Decides what becomes of a request, by its host and its path.
 
-use super::{ProxyTable, Site, SiteRoute};
+use super::{ProxyTable, Site, SiteRoute, paths};
 use common::domains::name::find_covering;
-use common::domains::{ACME_PATH, DomainName, TlsMode};
+use common::domains::{ACME_PATH, Auth, DomainName, TlsMode};
 use std::net::{IpAddr, SocketAddr};
 
 const TOKEN_LENGTH_MAX: usize = 256;
@@ -37,6 +37,8 @@ pub enum Decision<'a> {
 pub enum Refusal {
     UnknownName,
     UnknownPath,
+    /// An application could read the path as one with other rules.
+    AmbiguousPath,
     NotAllowed,
     UntrustedProxy,
     NoCertificate,
@@ -58,7 +60,7 @@ impl ProxyTable {
         if let Some(answer) = self.answer_challenge(name, site, request) {
             return answer;
         }
-        if let Err(refusal) = site.admit(request) {
+        if let Err(refusal) = self.admit(&site.allowed, request) {
             return Decision::Refuse(refusal);
         }
 
@@ -84,11 +86,46 @@ impl ProxyTable {
             return Decision::Redirect(self.origin(host, is_https, has_port));
         }
 
-        let mut routes = site.routes.iter();
-        match routes.find(|it| it.route.path.strip_from(request.path).is_some()) {
-            Some(route) => Decision::Forward(route),
-            None => Decision::Refuse(Refusal::UnknownPath),
+        match self.choose_route(site, request) {
+            Ok(route) => Decision::Forward(route),
+            Err(refusal) => Decision::Refuse(refusal),
         }
+    }
+
+    /// Returns the route of the path as it is written, unless another reading has stricter rules.
+    fn choose_route<'a>(
+        &self,
+        site: &'a Site,
+        request: RequestFacts<'_>,
+    ) -> Result<&'a SiteRoute, Refusal> {
+        let found = site
+            .routes
+            .iter()
+            .find(|it| it.route.path.contains(request.path));
+        let chosen = found.ok_or(Refusal::UnknownPath)?;
+        self.admit(chosen.route.allowed_clients(), request)?;
+
+        // A service that checks logins may have rules for paths too.
+        let has_paths = site
+            .routes
+            .iter()
+            .any(|it| !it.route.path.as_str().is_empty());
+        if !has_paths && !matches!(chosen.route.auth, Some(Auth::Forward(_))) {
+            return Ok(chosen);
+        }
+        if paths::may_traverse(request.path) {
+            return Err(Refusal::AmbiguousPath);
+        }
+
+        for SiteRoute { route, .. } in &site.routes {
+            let has_other_login = route.auth.is_some() && route.auth != chosen.route.auth;
+            let is_closed = self.admit(route.allowed_clients(), request).is_err();
+
+            if (has_other_login || is_closed) && paths::resembles(request.path, &route.path) {
+                return Err(Refusal::AmbiguousPath);
+            }
+        }
+        Ok(chosen)
     }
 
     /// Returns the managers, if a TLS connection for this name belongs to the dashboard.
@@ -112,7 +149,7 @@ impl ProxyTable {
             is_relayed: false,
             own,
         };
-        self.sites.get(domain)?.admit(facts).ok()?;
+        self.admit(&self.sites.get(domain)?.allowed, facts).ok()?;
         Some(dashboard.addresses())
     }
 

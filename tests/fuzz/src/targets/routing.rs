@@ -17,7 +17,7 @@ static TABLE: LazyLock<ProxyTable> = LazyLock::new(|| {
         let name = route.name.clone();
         let site = Site {
             tls: TlsMode::Auto,
-            allowed: route.allowed_clients(),
+            allowed: route.allowed_clients().to_vec(),
             redirect_to: redirect_to.map(|it| it.parse().expect("a name")),
             routes: vec![SiteRoute {
                 route,
@@ -75,6 +75,7 @@ pub(crate) fn run(input: &[u8]) -> Verdict {
                 "a local site is open"
             );
             assert!(path == "/api" || path.starts_with("/api/"));
+            assert!(!path.split(['/', '\\']).any(|it| it == ".."));
         }
         Decision::Redirect(origin) => assert_eq!(origin, "https://example.com"),
         Decision::AnswerChallenge {
