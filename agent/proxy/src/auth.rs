@@ -63,12 +63,21 @@ pub(crate) async fn check(
 }
 
 /// Removes the headers with which a client could pass for another user, or have the login service
-/// judge another URL. Many frameworks read an underscore as a hyphen.
+/// judge another URL.
 pub(crate) fn remove_forged(headers: &mut HeaderMap) {
     headers::remove_if(headers, |name| {
-        let name = name.as_str().replace('_', "-");
-        name.starts_with("x-original-") || is_identity(&name)
+        let name = name.as_str();
+        name.starts_with("x-original-") || is_identity(name)
     });
+}
+
+/// Whether a checked request names a user. A login service may also admit anonymous visitors.
+pub(crate) fn names_user(headers: &HeaderMap) -> bool {
+    headers.iter().any(|(name, value)| {
+        // authentik describes itself in these, also without a user.
+        let is_of_user = !name.as_str().starts_with("x-authentik-meta-");
+        is_identity(name.as_str()) && is_of_user && !value.is_empty()
+    })
 }
 
 fn is_identity(name: &str) -> bool {

@@ -6,6 +6,7 @@ use crate::headers;
 use crate::pages::ErrorPage;
 use crate::routing::Routing;
 use crate::server::Client;
+use crate::traffic::Visitor;
 use agent_core::proxy::{RequestFacts, SiteRoute, TargetState};
 use common::TaskId;
 use common::domains::{Route, RouteProtocol};
@@ -40,6 +41,7 @@ pub(crate) struct Forwarding<'a> {
     method: Method,
     uri: Uri,
     pub(crate) headers: HeaderMap,
+    pub(crate) visitor: Visitor,
     body: Option<Incoming>,
     /// Whether a task may get the request although another one may have got it.
     is_repeatable: bool,
@@ -84,6 +86,7 @@ impl<'a> Forwarding<'a> {
             method: head.method,
             uri: head.uri,
             headers: head.headers,
+            visitor: Visitor::Stranger,
             is_repeatable: is_safe && body.is_none(),
             body,
             is_https: facts.is_https,
@@ -110,6 +113,7 @@ impl<'a> Forwarding<'a> {
             method: Method::GET,
             uri,
             headers,
+            visitor: Visitor::Stranger,
             body: None,
             is_repeatable: true,
             is_https: self.is_https,
@@ -243,7 +247,7 @@ impl<'a> Forwarding<'a> {
 
                 // An upload that its client breaks off is no fault of the task.
                 let error = error.into_error();
-                if !error.is_user() {
+                if !error.is_user() && self.visitor == Visitor::Known {
                     let traffic = &self.client.shared.traffic;
                     traffic.record_broken_answer(route.service, backend.key.task);
                 }

@@ -1,6 +1,9 @@
 //! The headers that the proxy checks, removes and adds.
 
 use crate::pages::ErrorPage;
+use agent_core::proxy::RequestFacts;
+use common::domains::Route;
+use common::domains::responses::{HOP_BY_HOP, is_plain_header_name};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Method, Version};
@@ -12,21 +15,11 @@ pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwa
 pub(crate) const FORWARDED_METHOD: HeaderName = HeaderName::from_static("x-forwarded-method");
 pub(crate) const FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarded-uri");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 const CONNECTION_OPTIONS_MAX: usize = 16;
-
-/// These describe one connection, not the message.
-const HOP_BY_HOP: [&str; 8] = [
-    "connection",
-    "keep-alive",
-    "proxy-authenticate",
-    "proxy-authorization",
-    "proxy-connection",
-    "te",
-    "transfer-encoding",
-    "upgrade",
-];
+const HSTS_FOR_A_YEAR: HeaderValue = HeaderValue::from_static("max-age=31536000");
 
 /// Refuses a request that the proxy and a task could read differently. Returns its host.
 pub(crate) fn check(head: &Parts) -> Result<HeaderValue, ErrorPage> {
@@ -72,6 +65,11 @@ pub(crate) fn is_relayed(headers: &HeaderMap) -> bool {
     [FORWARDED_FOR, REAL_IP, header::FORWARDED]
         .iter()
         .any(|it| headers.contains_key(it))
+}
+
+/// Whether a page of another site has made a browser send the request.
+pub(crate) fn is_cross_site(headers: &HeaderMap) -> bool {
+    headers.get(FETCH_SITE).is_some_and(|it| it == "cross-site")
 }
 
 /// Returns the protocol to which the client wants to switch, such as `websocket`.
@@ -121,7 +119,7 @@ pub(crate) fn prepare_for_task(
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
 
-    remove_if(headers, is_of_proxies);
+    remove_if(headers, is_misleading);
 
     let client = HeaderValue::try_from(client.to_string()).expect("an address is text");
     let scheme = if is_https { "https" } else { "http" };
@@ -132,6 +130,24 @@ pub(crate) fn prepare_for_task(
     headers.insert(REAL_IP, client);
 
     join_cookies(headers);
+}
+
+/// Sets the headers that a route has for its answers.
+pub(crate) fn prepare_for_client(headers: &mut HeaderMap, route: &Route, facts: RequestFacts<'_>) {
+    if route.hsts && facts.is_https {
+        headers.insert(header::STRICT_TRANSPORT_SECURITY, HSTS_FOR_A_YEAR);
+    }
+
+    for (name, value) in &route.response_headers {
+        let name = HeaderName::try_from(name.as_str()).expect("its type allows only valid names");
+        let value = HeaderValue::try_from(value.as_str()).expect("its type allows only ASCII");
+
+        if value.is_empty() {
+            headers.remove(name);
+        } else {
+            headers.insert(name, value);
+        }
+    }
 }
 
 pub(crate) fn remove_if(headers: &mut HeaderMap, condition: fn(&HeaderName) -> bool) {
@@ -145,15 +161,20 @@ fn has_entry(headers: &HeaderMap, name: &HeaderName, entry: &str) -> bool {
     entries(headers, name).any(|it| it.eq_ignore_ascii_case(entry))
 }
 
-/// Many frameworks read an underscore as a hyphen, and CGI turns `Proxy` into `HTTP_PROXY`.
-fn is_of_proxies(name: &HeaderName) -> bool {
-    let name = name.as_str();
-    if !name.starts_with('x') {
-        return matches!(name, "forwarded" | "proxy");
+/// Whether a task could take a client's header for a statement of the proxy.
+fn is_misleading(name: &HeaderName) -> bool {
+    match name.as_str() {
+        // Frameworks read the client's address from these.
+        "forwarded" | "forwarded-for" | "x-forwarded" | "x-real-ip" => true,
+        "client-ip" | "true-client-ip" | "x-client-ip" | "x-cluster-client-ip" => true,
+        // These replace the path that the proxy has checked.
+        "x-original-uri" | "x-original-url" | "x-rewrite-url" | "x-script-name" => true,
+        // CGI turns it into `HTTP_PROXY`.
+        "proxy" => true,
+        // Without it, hyper sends no trailers in HTTP/1.1, which some servers add to the headers.
+        "trailer" => true,
+        other => other.starts_with("x-forwarded-") || !is_plain_header_name(other),
     }
-
-    let name = name.replace('_', "-");
-    name.starts_with("x-forwarded-") || name == REAL_IP.as_str()
 }
 
 /// HTTP/2 may have a line for each cookie, but HTTP/1.1 allows only one.

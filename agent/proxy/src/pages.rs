@@ -44,6 +44,10 @@ impl ErrorPage {
             ErrorPage::Refused(Refusal::UnknownPath) => {
                 (StatusCode::NOT_FOUND, "This site has nothing at this path.")
             }
+            ErrorPage::Refused(Refusal::AmbiguousPath) => (
+                StatusCode::BAD_REQUEST,
+                "This path is ambiguous: an application could read it as another one.",
+            ),
             ErrorPage::Refused(Refusal::NotAllowed) => (
                 StatusCode::FORBIDDEN,
                 "This site is not open to your network.",
@@ -117,11 +121,10 @@ pub(crate) fn text(status: StatusCode, text: String) -> Response<Body> {
     response
 }
 
-/// With this status, the client keeps its method and its body.
-pub(crate) fn redirect(location: String) -> Result<Response<Body>, ErrorPage> {
+pub(crate) fn redirect(status: StatusCode, location: String) -> Result<Response<Body>, ErrorPage> {
     let location = HeaderValue::try_from(location).map_err(|_| ErrorPage::Malformed)?;
 
-    let mut response = text(StatusCode::PERMANENT_REDIRECT, String::new());
+    let mut response = text(status, String::new());
     response.headers_mut().insert(header::LOCATION, location);
     Ok(response)
 }

@@ -4,6 +4,7 @@ use crate::body::Body;
 use crate::forward::Forwarding;
 use crate::pages::{self, ErrorPage};
 use crate::server::Client;
+use crate::traffic::Visitor;
 use crate::{auth, headers};
 use agent_core::proxy::{Decision, RequestFacts};
 use common::domains::TLS_CHALLENGE_HEADER;
@@ -22,6 +23,7 @@ const LOGGED_BYTES_MAX: usize = 160;
 struct Record {
     logged: LoggedRequest,
     service: Option<ServiceId>,
+    visitor: Visitor,
     started_at: Instant,
 }
 
@@ -79,16 +81,16 @@ async fn route(
 
     let open_request = client.open_request(facts.client).ok_or(ErrorPage::Busy)?;
     let mut forwarding = Forwarding::new(client, head, body, &host, facts);
-    let mut is_logged_in = false;
+    let mut passed_auth = None;
 
     // Each attempt has the newest table, which may have other tasks or another route.
-    let mut response = loop {
+    let (mut response, route) = loop {
         let route = match routing.table.decide(facts) {
             Decision::Forward(route) => route,
             Decision::Refuse(refusal) => return Err(ErrorPage::Refused(refusal)),
             Decision::Redirect(origin) => {
                 let target = uri.path_and_query().map_or("/", |it| it.as_str());
-                return pages::redirect(origin + target);
+                return pages::redirect(StatusCode::PERMANENT_REDIRECT, origin + target);
             }
             Decision::AnswerChallenge {
                 key_authorization,
@@ -98,24 +100,45 @@ async fn route(
             }
         };
 
-        if route.has_logins && !is_logged_in {
-            auth::remove_forged(&mut forwarding.headers);
+        // Unlike a permanent redirect, this one ends in browsers when the user removes it.
+        if let Some(target) = route.route.redirect_of(facts.path) {
+            let location = target.location(uri.query());
+            break (
+                pages::redirect(StatusCode::TEMPORARY_REDIRECT, location)?,
+                route,
+            );
         }
-        if let Some(auth) = route.route.auth.as_ref().filter(|_| !is_logged_in) {
+
+        if route.has_logins && (passed_auth.is_none() || passed_auth != route.route.auth) {
+            auth::remove_forged(&mut forwarding.headers);
+            passed_auth = None;
+        }
+        if let Some(auth) = &route.route.auth
+            && passed_auth.is_none()
+        {
             let check = auth::check(client, facts.client, auth, &mut forwarding);
-            if let Some(refusal) = Box::pin(check).await? {
-                break refusal;
+            let checked = Box::pin(check).await;
+            if let Some(refusal) = checked.unwrap_or_else(|it| Some(it.response())) {
+                break (refusal, route);
             }
-            is_logged_in = true;
+            passed_auth = Some(auth.clone());
+        }
+
+        let is_logged_in = passed_auth.is_some() && auth::names_user(&forwarding.headers);
+        let is_known = is_logged_in || routing.table.is_from_local_network(facts);
+        if is_known && !headers::is_cross_site(&forwarding.headers) {
+            forwarding.visitor = Visitor::Known;
         }
 
         record.service = Some(route.service);
+        record.visitor = forwarding.visitor;
         if let Some(response) = forwarding.attempt(&routing, route).await? {
-            break response;
+            break (response, route);
         }
         routing = client.shared.routing();
     };
 
+    headers::prepare_for_client(response.headers_mut(), &route.route, facts);
     response.body_mut().request = Some(open_request);
     Ok(response)
 }
@@ -146,6 +169,7 @@ impl Record {
         Record {
             logged,
             service: None,
+            visitor: Visitor::Stranger,
             started_at: Instant::now(),
         }
     }
@@ -158,7 +182,10 @@ impl Record {
             task: response.body().task,
             ..self.logged
         };
-        client.shared.traffic.record(self.service, logged);
+        client
+            .shared
+            .traffic
+            .record(self.service, self.visitor, logged);
     }
 }
 

@@ -11,6 +11,17 @@ const REQUESTS_PER_REPORT_MAX: usize = 100;
 /// Limits the early reports that many requests for a service without a task cause.
 const WAKE_EVERY_MIN: Duration = Duration::from_millis(250);
 
+/// Who has chosen a request. Only the answers to known visitors judge an update.
+///
+/// A stranger can repeat any request that always fails, from many addresses, and may be the only
+/// visitor. So no limit for a status, a path or a client could keep one from failing an update.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Visitor {
+    /// The visitor is in the local network, or has logged in.
+    Known,
+    Stranger,
+}
+
 /// Receivers are notified only when the time of the next report changes.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder(watch::Sender<Pending>);
@@ -25,13 +36,20 @@ struct Pending {
 
 impl Recorder {
     /// `service` is `None` if the request has not been admitted to any.
-    pub(crate) fn record(&self, service: Option<ServiceId>, request: LoggedRequest) {
+    pub(crate) fn record(
+        &self,
+        service: Option<ServiceId>,
+        visitor: Visitor,
+        request: LoggedRequest,
+    ) {
         self.edit(REPORT_EVERY, |report| {
             if let Some(service) = service {
                 let counted = report.traffic.services.entry(service).or_default();
                 counted.total.count(request.status, request.latency_micros);
 
-                if let Some(task) = request.task {
+                if let Some(task) = request.task
+                    && visitor == Visitor::Known
+                {
                     *counted.tasks.entry(task).or_default() += Answers::of_status(request.status);
                 }
             }

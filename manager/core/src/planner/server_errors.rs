@@ -1,7 +1,8 @@
 //! Compares the answers of an update's new tasks with those of the old ones.
 //!
 //! A few errors can be chance, and a broken database fails both versions. So the new tasks must be
-//! worse beyond doubt, and an update without traffic never fails here.
+//! worse beyond doubt, and an update without traffic never fails here. The proxies leave out the
+//! answers to strangers, who could choose requests that always fail.
 
 use crate::state::State;
 use common::domains::traffic::Answers;
