@@ -19,6 +19,11 @@ pub fn settings(state: &State, given: DashboardSettings) -> Answer<DashboardSett
     let settings = DashboardSettings {
         listen: given.listen.or(current.listen),
         domain: given.domain.or(current.domain),
+        allow: if given.allow.is_empty() {
+            current.allow
+        } else {
+            given.allow
+        },
     };
 
     if let Some(listen) = settings.listen
@@ -32,6 +37,9 @@ pub fn settings(state: &State, given: DashboardSettings) -> Answer<DashboardSett
         .is_some_and(DomainName::is_wildcard)
     {
         return invalid("the dashboard needs one name, without a wildcard");
+    }
+    if settings.domain.is_none() && !settings.allow.is_empty() {
+        return invalid("--allow limits the clients of the dashboard's name: add --domain NAME");
     }
     if settings.domain.is_some() && settings.is_on_loopback() {
         return conflict(

@@ -4,7 +4,7 @@
 use crate::state::State;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::config::Digest;
-use common::domains::{CertifiedKey, DashboardRelay, DomainName};
+use common::domains::{AllowedClients, CertifiedKey, DashboardRelay, DomainName};
 use common::network::ports;
 use common::node::Role;
 use common::{OperatorId, Stamp};
@@ -35,6 +35,9 @@ pub struct DashboardSettings {
     /// `None` means that each manager listens on its own address, and on the floating ones.
     pub listen: Option<SocketAddr>,
     pub domain: Option<DomainName>,
+    /// The clients of the domain. An empty list stands for its default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<AllowedClients>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,6 +126,7 @@ impl State {
         let managers = self.nodes().filter(|it| it.spec.role == Role::Manager);
         Some(DashboardRelay {
             domain: settings.domain.clone(),
+            allow: settings.allow.clone(),
             managers: managers.map(|it| it.address.ip()).collect(),
             port: settings.port(),
         })

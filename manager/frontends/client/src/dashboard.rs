@@ -3,15 +3,16 @@
 use crate::connection::Client;
 use crate::error::Error;
 use crate::operators::Access;
-use common::domains::DomainName;
+use common::domains::{AllowedClients, DomainName};
 use proto::v1;
 use std::net::SocketAddr;
 
-/// What is `None` stays as it is.
+/// What is `None` or empty stays as it is.
 #[derive(Debug, Clone, Default)]
 pub struct DashboardOptions {
     pub listen: Option<SocketAddr>,
     pub domain: Option<DomainName>,
+    pub allow: Vec<AllowedClients>,
 }
 
 /// Where the dashboard is, and how to log in once.
@@ -36,6 +37,7 @@ impl Client {
             is_read_only: access == Access::ReadOnly,
             listen: options.listen.map(|it| it.to_string()),
             domain: options.domain.as_ref().map(ToString::to_string),
+            allow: options.allow.iter().map(ToString::to_string).collect(),
         };
         let response = self.control().await?.open_dashboard(request).await?;
 

@@ -13,9 +13,11 @@ pub(crate) async fn open(
 ) -> Reply<v1::OpenDashboardResponse> {
     let listen = request.listen.map(|it| it.parse()).transpose();
     let domain = request.domain.map(|it| it.parse()).transpose();
+    let allow: Result<_, _> = request.allow.iter().map(|it| it.parse()).collect();
     let settings = DashboardSettings {
         listen: listen.map_err(invalid)?,
         domain: domain.map_err(invalid)?,
+        allow: allow.map_err(invalid)?,
     };
     let login = NewLogin {
         user: call.header(AUTHOR).unwrap_or_default(),

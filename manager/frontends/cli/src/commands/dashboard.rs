@@ -5,7 +5,7 @@ use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
 use client::{Access, Client, DashboardOptions};
-use common::domains::DomainName;
+use common::domains::{AllowedClients, DomainName};
 use std::net::SocketAddr;
 
 #[derive(Debug, Args)]
@@ -16,12 +16,15 @@ pub(super) struct Dashboard {
     /// Serve the dashboard under this name, with a certificate as for any other domain
     #[arg(long, value_name = "NAME")]
     domain: Option<DomainName>,
+    /// Clients that may use that name: local, all, addresses and subnets, separated by commas
+    #[arg(long, value_name = "CLIENTS", value_delimiter = ',')]
+    allow: Vec<AllowedClients>,
     /// Address on which each manager listens: 0.0.0.0:PORT, or 127.0.0.1:PORT for plain HTTP
     /// [default: its own and the floating addresses, port 7380]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
     /// Stop the dashboard, end all logins, and forget its settings
-    #[arg(long, conflicts_with_all = ["read_only", "listen", "domain"])]
+    #[arg(long, conflicts_with_all = ["read_only", "listen", "domain", "allow"])]
     stop: bool,
     /// Output format: table or json
     #[arg(long, default_value = "table")]
@@ -42,6 +45,7 @@ pub(super) async fn run(client: &Client, given: Dashboard) -> Result<(), CliErro
     let options = DashboardOptions {
         listen: given.listen,
         domain: given.domain,
+        allow: given.allow,
     };
     let opened = client.open_dashboard(access, &options).await?;
 
