@@ -1,7 +1,7 @@
 //! Requests for services: create, scale, update, roll back and remove.
 
 use super::spec::check_spec;
-use super::{Answer, autoscaling, configs, conflict, invalid, name_exists, networks};
+use super::{Answer, autoscaling, bypasses, configs, conflict, invalid, name_exists, networks};
 use crate::state::change::Change;
 use crate::state::{State, lookup, obstacles};
 use common::container::ContainerNetwork;
@@ -59,7 +59,7 @@ pub fn create_service(
 /// Returns a warning for each setting that has no effect, or not on every node.
 fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let task = &spec.task;
-    let mut warnings = Vec::new();
+    let mut warnings = bypasses::of_service(spec);
 
     let ignores_ports = task.container.network != ContainerNetwork::Engine;
     if ignores_ports && !spec.ports.is_empty() {
@@ -163,7 +163,7 @@ pub fn update_service(
     }
 
     let mut warnings = warnings(state, &spec);
-    warnings.extend(lost_logins(&service.spec, &spec));
+    warnings.extend(bypasses::of_update(&service.spec, &spec));
     let spec = networks::resolve_networks(state, Some(&service.spec), spec)?;
     let change = Change::SetServiceSpec {
         service: id,
@@ -171,29 +171,6 @@ pub fn update_service(
         spec: Box::new(spec),
     };
     Ok((vec![change], warnings))
-}
-
-/// An override in a second Compose file replaces the whole `x-domain`, which is easy to miss.
-fn lost_logins(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
-    let had_login = |port| {
-        let mut routes = old.domains.iter();
-        routes.any(|it| it.port == port && it.auth.is_some())
-    };
-    let was_open = |name| {
-        old.domains
-            .iter()
-            .any(|it| it.name == name && it.auth.is_none())
-    };
-
-    let open = new.domains.iter().filter(|it| it.auth.is_none());
-    open.filter(|it| had_login(it.port) && !was_open(it.name.clone()))
-        .map(|it| {
-            format!(
-                "{} reaches the service without the login that it had",
-                it.name
-            )
-        })
-        .collect()
 }
 
 /// Rolls back to the version `to`, or else to the last one that has worked.

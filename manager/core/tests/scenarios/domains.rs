@@ -3,17 +3,20 @@
 use common::container::ContainerSpec;
 use common::domains::{
     AllowedClients, Auth, CertifiedKey, DomainName, DomainSettingsUpdate, LETS_ENCRYPT, Route,
+    TlsMode,
 };
 use common::network::Port;
 use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::stack::StackSpec;
 use common::status::problem::ProblemKind;
-use common::{IdGen, Stamp, Timestamp, Version, WallTime};
+use common::{IdGen, Name, Stamp, Timestamp, Version, WallTime};
 use manager_core::features::domains::{
     Challenge, Step, after_failure, after_success, after_suggestion, challenge, next_step,
 };
 use manager_core::requests;
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::state::dashboard::{Dashboard, DashboardChange, DashboardSettings};
 use manager_core::state::domains::{Certificate, DomainChange, FailureKind};
 use manager_core::status::{self, ClusterView, Quorum};
 
@@ -33,6 +36,20 @@ fn name() -> DomainName {
 
 fn route(text: &str) -> Route {
     text.parse().expect("a route")
+}
+
+fn only_local(text: &str) -> Route {
+    Route {
+        allow: vec![AllowedClients::Local],
+        ..route(text)
+    }
+}
+
+fn with_login(text: &str) -> Route {
+    Route {
+        auth: Some(Auth::Forward("blog:80/check".parse().expect("an address"))),
+        ..route(text)
+    }
 }
 
 fn spec(service: &str, domains: Vec<Route>) -> ServiceSpec {
@@ -69,6 +86,30 @@ impl World {
     fn create(&mut self, spec: ServiceSpec) -> Result<(), String> {
         let created = requests::create_service(&self.state, spec, &mut self.ids);
         self.apply(created.map_err(|it| it.to_string())?.changes)
+    }
+
+    /// Deploys a stack, and returns the warnings of its plan.
+    fn deploy(&mut self, mut services: Vec<ServiceSpec>) -> String {
+        let name: Name = "site".parse().expect("a name");
+        for service in &mut services {
+            service.stack = Some(name.clone());
+        }
+        let stack = StackSpec {
+            services,
+            name,
+            migrations: Default::default(),
+            configs: Vec::new(),
+            networks: Vec::new(),
+            prune: true,
+            is_partial: false,
+            node: None,
+            file: Default::default(),
+        };
+
+        let plan = requests::stacks::deploy(&self.state, stack, true, &mut self.ids);
+        let plan = plan.expect("the stack is valid");
+        self.apply(plan.changes).expect("they fit");
+        plan.warnings.join("\n")
     }
 
     fn record(&mut self, changes: Vec<DomainChange>) {
@@ -114,8 +155,8 @@ impl World {
 
 #[test]
 fn routes_that_contradict_others_are_refused() {
-    let only_local = Route {
-        allow: vec![AllowedClients::Local],
+    let without_tls = Route {
+        tls: TlsMode::Off,
         ..route("blog.example/admin")
     };
     let redirect = Route {
@@ -125,7 +166,7 @@ fn routes_that_contradict_others_are_refused() {
 
     for (added, expected) in [
         (route("blog.example:81"), "blog.example would lead to both"),
-        (only_local, "differ in `allow` for blog.example"),
+        (without_tls, "differ in `tls` for blog.example"),
         (
             redirect,
             "blog.example cannot redirect to new.example, because blog uses it",
@@ -141,18 +182,21 @@ fn routes_that_contradict_others_are_refused() {
         .unwrap();
 }
 
-#[test]
-fn a_published_port_cannot_take_the_port_of_the_proxy() {
-    let port = Port {
-        target: 8443,
-        published: Some(443),
+fn published(published: u16, target: u16) -> Port {
+    Port {
+        target,
+        published: Some(published),
         protocol: common::network::Protocol::Tcp,
         mode: common::network::PortMode::Ingress,
         host_ip: None,
         allowed_sources: Vec::new(),
-    };
+    }
+}
+
+#[test]
+fn a_published_port_cannot_take_the_port_of_the_proxy() {
     let traefik = ServiceSpec {
-        ports: vec![port],
+        ports: vec![published(443, 8443)],
         ..spec("traefik", Vec::new())
     };
 
@@ -360,4 +404,122 @@ fn a_renewal_that_neither_ends_nor_fails_is_overdue() {
         let is_overdue = problems.iter().any(|it| it.kind == ProblemKind::Overdue);
         assert_eq!(is_overdue, expected, "{problems:?}");
     }
+}
+
+#[test]
+fn each_plan_points_out_the_ways_around_a_rule() {
+    let web = |routes: &[Route]| vec![spec("web", routes.to_vec())];
+    let with_port = |route, target| {
+        vec![ServiceSpec {
+            ports: vec![published(8080, target)],
+            ..spec("web", vec![route])
+        }]
+    };
+    let stripped = Route {
+        strip_path: true,
+        ..route("a.example/x")
+    };
+
+    for (services, expected) in [
+        (with_port(with_login("a.example"), 22), ""),
+        (with_port(route("a.local"), 80), ""),
+        (
+            web(&[
+                route("a.example"),
+                only_local("a.example/admin"),
+                route("a.local"),
+            ]),
+            "",
+        ),
+        (
+            web(&[
+                with_login("a.example/admin"),
+                route("b.example/share"),
+                route("b.example:81"),
+            ]),
+            "",
+        ),
+        (
+            with_port(with_login("a.example"), 80),
+            "web: port 80 is published, and reaches the service without the login of a.example: a \
+             domain needs no published port",
+        ),
+        (
+            web(&[with_login("a.example"), only_local("a.example/admin")]),
+            "web: a.example/admin reaches the service without the login of a.example",
+        ),
+        (
+            web(&[only_local("a.example/admin"), route("b.example")]),
+            "web: b.example reaches the service without the `allow` of a.example/admin",
+        ),
+        (
+            web(&[with_login("a.example/admin"), stripped]),
+            "web: a.example/x reaches the service without the login of a.example/admin",
+        ),
+        (
+            vec![
+                spec("web", vec![with_login("a.example")]),
+                spec("api", vec![route("a.example/api")]),
+            ],
+            "api: a.example/api is served without the login of a.example\n\
+             web: a.example/api is served without the login of a.example",
+        ),
+    ] {
+        let mut world = World::with_blog();
+        assert_eq!(world.deploy(services.clone()), expected);
+        assert_eq!(world.deploy(services), expected, "without a change");
+    }
+}
+
+#[test]
+fn the_rule_of_a_path_outlasts_a_rollback_and_its_removal_is_pointed_out() {
+    let open = spec("web", vec![route("a.example")]);
+    let routes = vec![route("a.example"), only_local("a.example/admin")];
+    let mut world = World::with_blog();
+    world.deploy(vec![open.clone()]);
+    world.deploy(vec![spec("web", routes.clone())]);
+
+    let rollback = requests::roll_back(&world.state, "web", Some(1)).unwrap();
+    world.apply(vec![rollback.change]).unwrap();
+    assert_eq!(
+        world.state.service_named("web").unwrap().spec.domains,
+        routes
+    );
+
+    assert_eq!(
+        world.deploy(vec![open]),
+        "web: a.example reaches the service without the `allow` that it had"
+    );
+}
+
+#[test]
+fn the_proxies_get_the_clients_of_the_dashboard() {
+    let limited = DashboardSettings {
+        allow: vec![AllowedClients::Local],
+        ..DashboardSettings::default()
+    };
+    let mut world = World::with_blog();
+    assert!(requests::dashboard::settings(&world.state, limited.clone()).is_err());
+
+    let settings = DashboardSettings {
+        domain: Some("skep.example".parse().unwrap()),
+        ..limited
+    };
+    let start = DashboardChange::Start(Box::new(Dashboard {
+        settings: settings.clone(),
+        certificate: CertifiedKey {
+            chain_pem: String::new(),
+            key_pem: Default::default(),
+        },
+        base_path: String::new(),
+        logins: Vec::new(),
+    }));
+    world.apply(vec![Change::Dashboard(start)]).unwrap();
+    assert_eq!(
+        world.state.proxy_config().dashboard.unwrap().allow,
+        settings.allow
+    );
+
+    let after_login = requests::dashboard::settings(&world.state, DashboardSettings::default());
+    assert_eq!(after_login, Ok(settings));
 }

@@ -5,7 +5,7 @@
 use super::{removal, services};
 use crate::planner::orchestrator::slot::over_max_per_node;
 use crate::requests::{
-    self, Answer, RequestError, configs, conflict, invalid, networks, volumes, writers,
+    self, Answer, RequestError, bypasses, configs, conflict, invalid, networks, volumes, writers,
 };
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange};
@@ -99,6 +99,16 @@ impl StackPlan {
             plan.warn(
                 &service.spec.name,
                 after.missing_login_service(route).into_iter().collect(),
+            );
+        }
+
+        for service in deployed
+            .iter()
+            .filter_map(|it| after.service_named(it.as_str()))
+        {
+            plan.warn(
+                &service.spec.name,
+                bypasses::between_services(&after, &service.spec),
             );
         }
 
@@ -202,6 +212,8 @@ impl StackPlan {
         }
 
         if known.spec == spec {
+            self.warn(&spec.name, bypasses::of_service(&spec));
+
             let is_paused = known.update.as_ref().is_some_and(|it| it.state.is_paused());
             if is_paused {
                 self.warn(&spec.name, vec!["its paused update continues".to_owned()]);

@@ -17,12 +17,9 @@ pub enum DomainConflict {
         one: Name,
         other: Name,
     },
-    #[error(
-        "{one} and {other} differ in `{setting}` for {name}, but it applies to all paths of a name"
-    )]
-    DifferentSetting {
+    #[error("{one} and {other} differ in `tls` for {name}, but it applies to all paths of a name")]
+    DifferentTls {
         name: DomainName,
-        setting: &'static str,
         one: Name,
         other: Name,
     },
@@ -153,7 +150,7 @@ fn between(
     }
 
     if route.path == other_route.path {
-        let address = format!("{}{}", route.name, route.path);
+        let address = route.name_and_path();
         return Some(DomainConflict::SameRoute {
             address,
             one,
@@ -161,21 +158,7 @@ fn between(
         });
     }
 
-    // A path cannot protect anything: applications differ in how they decode it.
-    let setting = if route.allowed_clients() != other_route.allowed_clients() {
-        "allow"
-    } else if route.auth != other_route.auth {
-        "auth"
-    } else if route.tls != other_route.tls || route.certificate != other_route.certificate {
-        "tls"
-    } else {
-        return None;
-    };
+    let has_same_tls = route.tls == other_route.tls && route.certificate == other_route.certificate;
     let name = route.name.clone();
-    Some(DomainConflict::DifferentSetting {
-        name,
-        setting,
-        one,
-        other,
-    })
+    (!has_same_tls).then_some(DomainConflict::DifferentTls { name, one, other })
 }
