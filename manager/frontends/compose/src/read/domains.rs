@@ -15,9 +15,11 @@ fn route(fields: &Fields<'_>) -> Option<Route> {
 
     let (tls, certificate) = tls(fields);
 
-    // An `auth` without a value must not leave the site open.
-    if fields.has_key("auth") && fields.node("auth").is_none() {
-        fields.error("`auth` is empty");
+    // A rule whose last entry is commented out, or whose variable is empty, must not open the site.
+    for key in ["allow", "auth", "path"] {
+        if fields.is_empty(key) {
+            fields.error(format!("`{key}` is empty: give it a value, or remove it"));
+        }
     }
 
     Some(Route {
@@ -32,6 +34,9 @@ fn route(fields: &Fields<'_>) -> Option<Route> {
         certificate,
         allow: fields.parsed_list("allow", str::parse),
         auth: fields.object("auth").and_then(|it| auth(&it)),
+        hsts: fields.is_set("hsts"),
+        response_headers: fields.parsed_pairs("response_headers"),
+        redirects: fields.parsed_pairs("redirects"),
         idle_timeout: fields.duration_or("idle_timeout", default.idle_timeout),
         name: default.name,
     })

@@ -159,9 +159,10 @@ impl<'a> Fields<'a> {
         self.object.key(key).is_some() && self.node(key).is_some()
     }
 
-    /// Returns whether the key is there, even without a value.
-    pub(super) fn has_key(&self, key: &str) -> bool {
-        self.map.contains_key(key)
+    /// Returns whether the key is there, but has no value, an empty text or an empty list.
+    pub(super) fn is_empty(&self, key: &str) -> bool {
+        let is_empty = |it: &YamlNode| it.as_text() == Some("") || matches!(it.as_list(), Some([]));
+        self.map.contains_key(key) && self.node(key).is_none_or(is_empty)
     }
 
     /// Reads a flag that is off by default.
@@ -313,6 +314,21 @@ impl<'a> Fields<'a> {
             .iter()
             .filter_map(read)
             .collect()
+    }
+
+    /// Parses the names and the values of a mapping. Invalid entries are reported and left out.
+    pub(super) fn parsed_pairs<K, V>(&self, key: &'static str) -> BTreeMap<K, V>
+    where
+        K: FromStr<Err: Display> + Ord,
+        V: FromStr<Err = K::Err>,
+    {
+        let fault = |error: K::Err| Fault::new(self.at(key), error.to_string());
+        let parse = |(name, value): (String, String)| {
+            let name = self.report.ok(name.parse::<K>().map_err(fault))?;
+            let value = self.report.ok(value.parse::<V>().map_err(fault))?;
+            Some((name, value))
+        };
+        self.pairs(key).into_iter().filter_map(parse).collect()
     }
 
     /// Returns the mapping under a key, if there is one.

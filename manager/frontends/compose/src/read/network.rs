@@ -128,11 +128,7 @@ fn allowed_sources(fields: &Fields<'_>) -> Vec<Subnet> {
     const KEY: &str = "x-allow-from";
 
     // An empty list reads as if it closed the port.
-    if fields
-        .node(KEY)
-        .and_then(|it| it.as_list())
-        .is_some_and(<[_]>::is_empty)
-    {
+    if fields.is_empty(KEY) {
         let fault = Fault::new(fields.at(KEY), format!("`{KEY}` is empty"));
         fields
             .report

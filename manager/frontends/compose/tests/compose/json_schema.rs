@@ -27,12 +27,15 @@ x-domain.allow: Only these clients get an answer.
 x-domain.auth: The login in front of the site.
 x-domain.auth.basic: The secret with the users and their passwords.
 x-domain.auth.forward: The service that checks each request.
+x-domain.hsts: Browsers use only HTTPS for the name, for a year.
 x-domain.idle_timeout: A request without traffic for this long is ended.
 x-domain.name: The domain name.
 x-domain.path: Only requests below this path go to the service.
 x-domain.port: The port on which the container listens. The default is 80.
 x-domain.protocol: What the container speaks.
 x-domain.redirect_from: Other names that redirect to this one.
+x-domain.redirects: Single paths, each with the path or URL to which it redirects.
+x-domain.response_headers: Headers of the answers. An empty value removes one.
 x-domain.strip_path: Remove the path before the request goes to the service.
 x-domain.tls: Where the certificate comes from.
 x-domain.tls.secret: The secret with your own certificate and its key.

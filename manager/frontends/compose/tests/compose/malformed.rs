@@ -57,6 +57,21 @@ const CASES: &[(&str, &str, &str)] = &[
         "compose.yml:1:26: unknown key `enviroment` in a service; did you mean `environment`?",
     ),
     (
+        "no allowed clients",
+        "services: {a: {image: a, x-domain: {name: a.example, allow: []}}}",
+        "compose.yml:1:36: `allow` is empty: give it a value, or remove it",
+    ),
+    (
+        "allow without a value",
+        "services: {a: {image: a, x-domain: {name: a.example, allow: }}}",
+        "compose.yml:1:36: `allow` is empty: give it a value, or remove it",
+    ),
+    (
+        "an empty path",
+        "services: {a: {image: a, x-domain: {name: a.example, path: ''}}}",
+        "compose.yml:1:36: `path` is empty: give it a value, or remove it",
+    ),
+    (
         "no allowed sources",
         "services: {a: {image: a, ports: [{target: 80, x-allow-from: []}]}}",
         "compose.yml:1:61: `x-allow-from` is empty; list the subnets, or remove the key to allow all clients",
