@@ -2,6 +2,7 @@
 
 use super::template::TemplateError;
 use crate::error::CliError;
+use common::domains::route::BadRoute;
 use common::image::BadImage;
 use common::network::{BadOption, Subnet};
 use common::time::cron::BadCron;
@@ -47,6 +48,8 @@ pub(crate) enum Invalid {
     EnvFileLine { number: usize, source: Box<Invalid> },
     #[error(transparent)]
     Image(#[from] BadImage),
+    #[error(transparent)]
+    Route(#[from] BadRoute),
     #[error(transparent)]
     Template(#[from] TemplateError),
 

@@ -5,6 +5,7 @@ pub(super) mod address;
 mod attachments;
 pub(super) mod choices;
 pub(super) mod config_refs;
+mod domains;
 pub(super) mod filter;
 #[cfg(test)]
 mod flat;

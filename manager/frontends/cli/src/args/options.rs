@@ -4,6 +4,7 @@ use super::invalid::Cause;
 use super::{Invalid, pairs::split_name};
 
 /// Options that have not been read yet, as key and value.
+#[derive(Default)]
 pub(super) struct Options(Vec<(String, Option<String>)>);
 
 /// Returns whether `key` is one of the `names` of an option, which are separated by `|`.

@@ -1,5 +1,6 @@
 //! `--publish` of services: `8080:80/tcp`, or `published=8080,target=80,protocol=tcp,mode=host`.
 
+use super::domains::{self, DomainFlag};
 use super::options::{Options, any};
 use super::{Invalid, choices::choice, headings};
 use clap::Args;
@@ -22,9 +23,11 @@ pub(crate) struct PublishFlags {
     /// the nodes' firewalls: limit its clients with published=80,target=80,allow-from=10.0.0.0/24
     #[arg(long = "publish", short, value_name = "PORT", value_parser = parse_publish)]
     ports: Vec<Published>,
-    /// Domain to serve with HTTPS, and the container's port, such as blog.example.com:2368
+    /// Domain to serve with HTTPS, and the container's port, such as blog.example.com:2368. Options
+    /// follow after commas: allow=CLIENTS, basic-auth=SECRET, forward-auth=SERVICE:PORT/PATH,
+    /// no-auth, hsts, response-header=NAME=VALUE, redirect=PATH=TARGET
     #[arg(long = "domain", value_name = "NAME[:PORT][/PATH]")]
-    domains: Vec<Route>,
+    domains: Vec<DomainFlag>,
     #[command(flatten)]
     endpoint: EndpointFlags,
 }
@@ -38,9 +41,9 @@ pub(crate) struct PublishUpdateFlags {
     /// Container port to stop publishing, such as 80/tcp
     #[arg(long = "publish-rm", value_name = "TARGET[/PROTOCOL]", value_parser = parse_single)]
     ports_removed: Vec<Port>,
-    /// Domain to serve, such as blog.example.com:2368; for one that it has, this sets the port
+    /// Domain to serve, such as blog.example.com:2368,hsts; one that it has keeps its other options
     #[arg(long = "domain-add", value_name = "NAME[:PORT][/PATH]")]
-    domains_added: Vec<Route>,
+    domains_added: Vec<DomainFlag>,
     /// Domain to stop serving
     #[arg(long = "domain-rm", value_name = "NAME[/PATH]")]
     domains_removed: Vec<Route>,
@@ -69,7 +72,7 @@ impl EndpointFlags {
 impl PublishFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         spec.ports = self.ports.iter().flat_map(|it| it.0.clone()).collect();
-        spec.domains.clone_from(&self.domains);
+        domains::update(&mut spec.domains, &[], &self.domains);
         self.endpoint.apply(spec);
     }
 }
@@ -82,25 +85,11 @@ impl PublishUpdateFlags {
             add_port(&mut spec.ports, port);
         }
 
-        // No flag can set a login, so a new name must not lead around one.
-        let protected = spec.domains.iter().find(|it| it.auth.is_some()).cloned();
-        let is_same = |one: &Route, other: &Route| one.name == other.name && one.path == other.path;
-        spec.domains
-            .retain(|route| !self.domains_removed.iter().any(|it| is_same(route, it)));
-        for added in &self.domains_added {
-            // The route keeps its other settings, such as who may use it.
-            match spec.domains.iter_mut().find(|it| is_same(it, added)) {
-                Some(route) => route.port = added.port,
-                None => {
-                    let mut added = added.clone();
-                    if let Some(protected) = &protected {
-                        added.inherit_protection(protected);
-                    }
-                    spec.domains.push(added);
-                }
-            }
-        }
-
+        domains::update(
+            &mut spec.domains,
+            &self.domains_removed,
+            &self.domains_added,
+        );
         self.endpoint.apply(spec);
     }
 }
