@@ -139,6 +139,9 @@ impl Task {
             .await
             .map_err(io::Error::other)?;
         let mut text = format!("task {}\n{line}\n{}", self.number, lines.concat());
+        if let Some(trailers) = body.trailers() {
+            write!(text, "{trailers:?}").expect("it is a string");
+        }
         write!(text, "{}", String::from_utf8_lossy(&body.to_bytes())).expect("it is a string");
         Ok(Response::new(full(text)))
     }

@@ -58,3 +58,35 @@ async fn a_broken_answer_counts_against_its_task() {
     let tasks = report.traffic.services[&SERVICE].tasks.values();
     assert_eq!(tasks.map(|it| it.errors).collect::<Vec<_>>(), [1]);
 }
+
+#[tokio::test]
+async fn only_known_visitors_judge_a_task() {
+    let stranger = "X-Forwarded-For: 203.0.113.7\n";
+    let user = format!("{stranger}Cookie: session=ann\n");
+    let forger = format!("{stranger}Remote-User: ann\n");
+
+    // At `/`, the login service admits all visitors, and names no user.
+    for (login, headers, expected) in [
+        (None, "", 2),
+        (None, stranger, 0),
+        (None, "Sec-Fetch-Site: cross-site\n", 0),
+        (Some("login:80/login"), &user, 2),
+        (Some("login:80/"), &forger, 0),
+    ] {
+        let mut world = World::start().await;
+        let loopback = "127.0.0.0/8".parse().unwrap();
+        world.edit_config(|it| it.settings.trusted_proxies.push(loopback));
+        if let Some(login) = login {
+            world.use_forward_auth(login.parse().unwrap());
+        }
+
+        assert_has(&world.request("GET /", headers).await, "200 OK");
+        assert_has(&world.request("POST /crash", headers).await, "502");
+
+        let report = soon(world.server.next_report()).await;
+        let counted = &report.traffic.services[&SERVICE];
+        let judged: u64 = counted.tasks.values().map(|it| it.requests).sum();
+        assert_eq!(counted.total.answers.requests, 2);
+        assert_eq!(judged, expected, "{headers}");
+    }
+}

@@ -103,6 +103,17 @@ impl World {
         self.server.set_table(Arc::new(self.table.clone()));
     }
 
+    /// Replaces the routes of the site, and keeps its tasks. The longest path must come first.
+    pub(crate) fn set_routes(&mut self, routes: &[Route]) {
+        self.edit_site(|site| {
+            let with_tasks = |route: &Route| SiteRoute {
+                route: route.clone(),
+                ..site.routes[0].clone()
+            };
+            site.routes = routes.iter().map(with_tasks).collect();
+        });
+    }
+
     pub(crate) fn add_name(&mut self, name: &str) {
         let site = self.table.sites[NAME].clone();
         self.table.sites.insert(name.parse().expect("a name"), site);
