@@ -2,6 +2,7 @@
 
 pub mod floating;
 mod interfaces;
+pub mod ledger;
 pub mod map;
 pub mod ports;
 pub mod report;
