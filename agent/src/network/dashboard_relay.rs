@@ -2,13 +2,12 @@
 
 use common::NodeId;
 use common::network::map::NetworkMap;
-use runtime::net::http::{accept_on, listen_in_advance};
+use runtime::net::http::{Stream, accept_on, listen_in_advance};
 use runtime::net::reconfigure::serve_latest;
 use runtime::net::relay::Relay;
 use runtime::supervisor::Scope;
 use std::io;
-use std::net::SocketAddr;
-use tokio::net::TcpStream;
+use std::net::{IpAddr, SocketAddr};
 use tokio::sync::watch;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -50,17 +49,17 @@ impl Addresses {
             let relay = relay.clone();
             let managers = self.managers.clone();
 
-            accept_on(scope, listen_in_advance(*address)?, move |stream, _| {
-                pass_on(relay.clone(), stream, managers.clone())
-            });
+            accept_on(
+                scope,
+                listen_in_advance(*address)?,
+                move |stream, client| pass_on(relay.clone(), stream, client, managers.clone()),
+            );
         }
         Ok(())
     }
 }
 
 /// The browser reports a failure, and tries again.
-async fn pass_on(relay: Relay, stream: TcpStream, managers: Vec<SocketAddr>) {
-    if let Ok(client) = stream.peer_addr() {
-        drop(relay.pass_on(stream, client.ip(), &managers).await);
-    }
+async fn pass_on(relay: Relay, stream: Box<dyn Stream>, client: IpAddr, managers: Vec<SocketAddr>) {
+    drop(relay.pass_on(stream, client, &managers).await);
 }

@@ -1,9 +1,11 @@
 //! gRPC connections: mutual TLS between nodes, and a Unix socket for the command line.
 
+pub mod budget;
 pub mod discovery;
 mod error;
 pub mod http;
 mod listen;
+pub mod observed;
 pub mod quota;
 pub mod reconfigure;
 pub mod relay;

@@ -1,25 +1,29 @@
 //! A small HTTP server, for metrics and the dashboard.
 
-use super::quota::{Permit, Quota};
+use super::budget::Budget;
+use super::observed::Observed;
+use super::quota::{Permit, Quota, client_network};
 use crate::supervisor::{OnFailure, Scope};
+use common::network::ledger::{Destination, Owner};
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio_rustls::TlsAcceptor;
 
 pub use tonic::body::Body;
 
 const BACKLOG: u32 = 128;
-const CONNECTIONS_MAX: usize = 64;
-const CONNECTIONS_PER_ADDRESS_MAX: usize = 24;
+/// No address has a limit of its own, because a node that relays has the visitors of many.
+const BUDGET_BYTES: usize = 128 * CONNECTION_BYTES;
+const CONNECTION_BYTES: usize = 2 * BUFFER_BYTES_MAX;
 /// Connections and requests are throttled for each IP address, because the server shares a thread
 /// with Raft and heartbeats.
 const CONNECTION_COST: Duration = Duration::from_millis(25);
@@ -51,7 +55,11 @@ pub fn serve(
 }
 
 pub fn serve_on(scope: &Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
-    accept_on(scope, listener, move |stream, permit| {
+    let rates = Quota::new(usize::MAX);
+
+    accept_on(scope, listener, move |stream, client| {
+        let permit = rates.acquire(client_network(client));
+        let permit = permit.expect("the number of permits has no limit");
         connect(stream, tls.clone(), Arc::new(permit), Arc::clone(&handler))
     });
 }
@@ -70,11 +78,11 @@ pub fn listen_in_advance(address: SocketAddr) -> std::io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Runs `handle` for each connection within the limits, until the scope is cancelled.
+/// Runs `handle` for each connection and its client, until it is evicted or the scope is cancelled.
 pub fn accept_on<F: Future<Output = ()> + Send + 'static>(
     scope: &Scope,
     listener: TcpListener,
-    handle: impl Fn(TcpStream, Permit) -> F + Send + 'static,
+    handle: impl Fn(Box<dyn Stream>, IpAddr) -> F + Send + 'static,
 ) {
     let accepting = accept(scope.clone(), listener, handle);
     scope.spawn_until_cancelled("http listener", OnFailure::Log, accepting);
@@ -99,17 +107,13 @@ pub fn response(status: StatusCode, content_type: &'static str, text: String) ->
 async fn accept<F: Future<Output = ()> + Send + 'static>(
     scope: Scope,
     listener: TcpListener,
-    handle: impl Fn(TcpStream, Permit) -> F,
+    handle: impl Fn(Box<dyn Stream>, IpAddr) -> F,
 ) {
-    let all = Quota::new(CONNECTIONS_MAX);
-    let of_address = Quota::new(CONNECTIONS_PER_ADDRESS_MAX);
+    let budget = Budget::new(BUDGET_BYTES);
 
     loop {
         let Ok((stream, client)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_RETRY).await;
-            continue;
-        };
-        let Some((permit, slot)) = of_address.acquire(client.ip()).zip(all.acquire(())) else {
             continue;
         };
 
@@ -117,16 +121,30 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
         drop(stream.set_nodelay(true));
         drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
 
-        let connection = handle(stream, permit);
+        let client = client.ip().to_canonical();
+        let account = budget.open(Owner {
+            client,
+            is_local: is_private(client),
+            site: Destination::Server,
+        });
+        let stream = Observed::new(stream, account.open_stream(CONNECTION_BYTES));
+
+        let connection = Box::pin(handle(Box::new(stream), client));
         scope.spawn_until_cancelled("http connection", OnFailure::Log, async move {
-            Box::pin(connection).await;
-            drop(slot);
+            account.run(connection).await;
         });
     }
 }
 
+fn is_private(client: IpAddr) -> bool {
+    match client {
+        IpAddr::V4(it) => it.is_private() || it.is_loopback(),
+        IpAddr::V6(it) => it.is_unique_local() || it.is_loopback(),
+    }
+}
+
 async fn connect(
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     tls: Option<TlsAcceptor>,
     permit: Arc<Permit>,
     handler: Handler,
@@ -142,7 +160,7 @@ async fn connect(
     });
 
     let Some(tls) = tls else {
-        return answer(Box::new(stream), handler).await;
+        return answer(stream, handler).await;
     };
     if let Ok(Ok(stream)) = tokio::time::timeout(REQUEST_LIMIT, tls.accept(stream)).await {
         answer(Box::new(stream), handler).await;
@@ -169,5 +187,32 @@ async fn answer(stream: Box<dyn Stream>, handler: Handler) {
 
     if let Err(error) = served.with_upgrades().await {
         tracing::debug!(%error, "an HTTP connection has failed");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    #[tokio::test]
+    async fn idle_connections_make_room_for_a_new_one_from_the_same_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        accept_on(&Scope::root("test"), listener, |mut stream, _| async move {
+            stream.write_u8(1).await.unwrap();
+            drop(stream.read_u8().await);
+        });
+
+        let mut open = Vec::new();
+        for _ in 0..2 * BUDGET_BYTES / CONNECTION_BYTES {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.read_u8().await.unwrap();
+            open.push(stream);
+        }
+
+        let end = tokio::time::timeout(REQUEST_LIMIT, open[0].read_u8()).await;
+        assert!(end.unwrap().is_err());
     }
 }

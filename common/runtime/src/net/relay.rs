@@ -1,6 +1,6 @@
 //! Passes a connection on to the first of several servers that answers, without reading it.
 
-use super::quota::Quota;
+use super::quota::{Quota, client_network};
 use futures_util::future::select_ok;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -41,7 +41,7 @@ impl Relay {
         client: IpAddr,
         servers: &[SocketAddr],
     ) -> io::Result<()> {
-        let permit = self.of_client.acquire(client);
+        let permit = self.of_client.acquire(client_network(client));
         let permit = permit.ok_or(io::ErrorKind::QuotaExceeded)?;
         permit.throttle(CONNECTION_COST).await;
 
