@@ -6,12 +6,13 @@ use crate::body::Body;
 use crate::forward::Forwarding;
 use crate::headers;
 use crate::pages::ErrorPage;
-use crate::server::{Client, network_of};
+use crate::server::Client;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use common::Name;
 use common::domains::{Auth, ForwardAuth};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
+use runtime::net::quota::client_network;
 use runtime::sealing::login_digest;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -103,7 +104,10 @@ async fn check_password(
         .ok_or(ErrorPage::LoginNeeded)?;
 
     // The limit comes first, or a right guess would show by its quick answer.
-    let attempts = client.shared.wrong_passwords.acquire(network_of(visitor));
+    let attempts = client
+        .shared
+        .wrong_passwords
+        .acquire(client_network(visitor));
     let attempts = attempts
         .filter(|it| !it.is_exhausted())
         .ok_or(ErrorPage::TooManyLogins)?;

@@ -3,17 +3,23 @@
 //! A task's node stops it only when no proxy has a connection to it. So a backend that drains keeps
 //! no idle ones.
 
-use crate::server::{BUFFER_BYTES_MAX, CONNECTION_WINDOW_BYTES, Executor, STREAM_WINDOW_BYTES};
+use crate::memory::{self, CHUNK_BYTES, HEAD_BYTES_MAX, ShortReads, TASK_WINDOW_BYTES};
+use crate::server::{Executor, Shared};
 use crate::silence::LimitSilence;
+use crate::upload::Upload;
 use agent_core::proxy::{Target, TargetState};
 use bytes::Bytes;
 use common::TaskId;
 use common::domains::{Route, RouteProtocol};
+use common::network::ledger::{Destination, Owner};
+use futures_util::future::select;
 use http::{Request, Response};
 use http_body_util::{Either, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::TokioIo;
+use runtime::net::budget::{Account, Charge};
+use runtime::net::observed::Observed;
 use runtime::supervisor::{OnFailure, Scope};
 use std::io;
 use std::net::SocketAddr;
@@ -21,7 +27,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
@@ -33,14 +39,14 @@ const REUSE_WITHIN: Duration = Duration::from_secs(1);
 /// Counts the requests of the process, which orders them.
 static TURNS: AtomicU64 = AtomicU64::new(1);
 
-pub(crate) type RequestBody = Either<Incoming, Empty<Bytes>>;
+pub(crate) type RequestBody = Either<Upload, Empty<Bytes>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BackendKey {
     pub(crate) task: TaskId,
     address: SocketAddr,
     protocol: RouteProtocol,
-    idle_timeout: Duration,
+    pub(crate) idle_timeout: Duration,
 }
 
 #[derive(Debug)]
@@ -55,13 +61,25 @@ pub(crate) struct Backend {
 #[derive(Debug, Default)]
 struct Pool {
     /// The one that has been idle for the shortest time is the last.
-    idle: Vec<(Sender, Instant)>,
-    has_cleaner: bool,
+    idle: Vec<Idle>,
+    /// It exists while there is a task that closes the idle connections.
+    account: Option<Arc<Account>>,
+}
+
+#[derive(Debug)]
+struct Idle {
+    sender: Sender,
+    since: Instant,
+    _charge: Charge,
 }
 
 #[derive(Debug)]
 enum Sender {
-    Http1(http1::SendRequest<RequestBody>),
+    Http1 {
+        sender: http1::SendRequest<RequestBody>,
+        /// The connection ends with this. hyper would wait until the task has read its buffers.
+        _exists: oneshot::Sender<()>,
+    },
     Http2(http2::SendRequest<RequestBody>),
 }
 
@@ -69,7 +87,7 @@ enum Sender {
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) backend: Arc<Backend>,
-    scope: Scope,
+    shared: Arc<Shared>,
     sender: Option<Sender>,
 }
 
@@ -141,34 +159,58 @@ impl Backend {
         let mut pool = self.pool();
         let mut idle = std::iter::from_fn(|| pool.idle.pop());
 
-        let (sender, _) =
-            idle.find(|(sender, since)| sender.is_ready() && since.elapsed() < REUSE_WITHIN)?;
-        Some(sender)
+        let found = idle.find(|it| it.sender.is_ready() && it.since.elapsed() < REUSE_WITHIN)?;
+        Some(found.sender)
     }
 
-    fn put_idle(self: &Arc<Backend>, scope: &Scope, sender: Sender) {
+    fn put_idle(self: &Arc<Backend>, shared: &Shared, sender: Sender) {
         let mut pool = self.pool();
         if self.state() != TargetState::Serving || pool.idle.len() >= IDLE_CONNECTIONS_MAX {
             return;
         }
-        pool.idle.push((sender, Instant::now()));
 
-        if !std::mem::replace(&mut pool.has_cleaner, true) {
-            let cleaner = Arc::clone(self).close_idle_connections();
+        let has_cleaner = pool.account.is_some();
+        let account = pool
+            .account
+            .get_or_insert_with(|| self.open_account(shared));
+        if !has_cleaner {
+            let cleaner = Arc::clone(self).close_idle_connections(Arc::clone(account));
+            let scope = &shared.scope;
             scope.spawn_until_cancelled("idle connections", OnFailure::Log, cleaner);
         }
+
+        let idle = Idle {
+            sender,
+            since: Instant::now(),
+            _charge: account.open_stream(self.used_connection_bytes()),
+        };
+        pool.idle.push(idle);
+    }
+
+    /// Returns an account for connections that belong to no client any more.
+    fn open_account(&self, shared: &Shared) -> Arc<Account> {
+        shared.budget.open(Owner {
+            client: self.key.address.ip(),
+            is_local: false,
+            site: Destination::Server,
+        })
+    }
+
+    /// The buffers of a connection keep the size that its requests have needed.
+    fn used_connection_bytes(&self) -> usize {
+        memory::of_task_connection(self.key.protocol) + HEAD_BYTES_MAX
     }
 
     /// Ends with the last idle connection, so that an idle proxy never wakes up.
-    async fn close_idle_connections(self: Arc<Backend>) {
+    async fn close_idle_connections(self: Arc<Backend>, account: Arc<Account>) {
         loop {
-            tokio::time::sleep(REUSE_WITHIN).await;
+            let pause = Box::pin(tokio::time::sleep(REUSE_WITHIN));
+            let is_evicted = account.run(pause).await.is_none();
 
             let mut pool = self.pool();
-            pool.idle
-                .retain(|(_, since)| since.elapsed() < REUSE_WITHIN);
-            if pool.idle.is_empty() {
-                pool.has_cleaner = false;
+            pool.idle.retain(|it| it.since.elapsed() < REUSE_WITHIN);
+            if is_evicted || pool.idle.is_empty() {
+                *pool = Pool::default();
                 return;
             }
         }
@@ -177,24 +219,26 @@ impl Backend {
     async fn connect(self: &Arc<Backend>, scope: &Scope) -> io::Result<Sender> {
         let stream = timeout(CONNECT_LIMIT, TcpStream::connect(self.key.address)).await??;
         stream.set_nodelay(true)?;
-        let stream = TokioIo::new(LimitSilence::new(stream, self.key.idle_timeout));
+        let stream = LimitSilence::new(stream, self.key.idle_timeout);
+        let stream = TokioIo::new(Observed::new(stream, ShortReads));
 
         match self.key.protocol {
             RouteProtocol::Http => {
                 let mut builder = http1::Builder::new();
-                builder.max_buf_size(BUFFER_BYTES_MAX);
+                builder.max_buf_size(HEAD_BYTES_MAX);
 
                 let (sender, connection) =
                     builder.handshake(stream).await.map_err(io::Error::other)?;
-                self.drive(scope, connection.with_upgrades());
-                Ok(Sender::Http1(sender))
+                let (_exists, dropped) = oneshot::channel();
+                self.drive(scope, select(connection.with_upgrades(), dropped));
+                Ok(Sender::Http1 { sender, _exists })
             }
             RouteProtocol::H2c => {
                 let mut builder = http2::Builder::new(Executor(scope.clone()));
                 builder
-                    .max_send_buf_size(BUFFER_BYTES_MAX)
-                    .initial_stream_window_size(STREAM_WINDOW_BYTES)
-                    .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+                    .max_send_buf_size(CHUNK_BYTES)
+                    .initial_stream_window_size(TASK_WINDOW_BYTES)
+                    .initial_connection_window_size(TASK_WINDOW_BYTES);
 
                 let (sender, connection) =
                     builder.handshake(stream).await.map_err(io::Error::other)?;
@@ -214,21 +258,28 @@ impl Backend {
 impl Sender {
     fn is_ready(&self) -> bool {
         match self {
-            Sender::Http1(sender) => sender.is_ready(),
+            Sender::Http1 { sender, .. } => sender.is_ready(),
             Sender::Http2(sender) => sender.is_ready(),
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        match self {
+            Sender::Http1 { sender, .. } => sender.is_closed(),
+            Sender::Http2(sender) => sender.is_closed(),
         }
     }
 
     async fn ready(&mut self) -> hyper::Result<()> {
         match self {
-            Sender::Http1(sender) => sender.ready().await,
+            Sender::Http1 { sender, .. } => sender.ready().await,
             Sender::Http2(sender) => sender.ready().await,
         }
     }
 }
 
 impl Exchange {
-    pub(crate) fn begin(backend: &Arc<Backend>, scope: &Scope) -> Exchange {
+    pub(crate) fn begin(backend: &Arc<Backend>, shared: &Arc<Shared>) -> Exchange {
         backend.open_requests.fetch_add(1, Relaxed);
         backend
             .last_turn
@@ -236,7 +287,7 @@ impl Exchange {
 
         Exchange {
             backend: Arc::clone(backend),
-            scope: scope.clone(),
+            shared: Arc::clone(shared),
             sender: backend.take_idle(),
         }
     }
@@ -246,7 +297,7 @@ impl Exchange {
     }
 
     pub(crate) async fn connect(&mut self) -> io::Result<()> {
-        let mut sender = self.backend.connect(&self.scope).await?;
+        let mut sender = self.backend.connect(&self.shared.scope).await?;
         sender.ready().await.map_err(io::Error::other)?;
 
         self.sender = Some(sender);
@@ -259,7 +310,7 @@ impl Exchange {
         request: Request<RequestBody>,
     ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
         match self.sender.as_mut().expect("`connect` comes first") {
-            Sender::Http1(sender) => sender.try_send_request(request).await,
+            Sender::Http1 { sender, .. } => sender.try_send_request(request).await,
             Sender::Http2(sender) => sender.try_send_request(request).await,
         }
     }
@@ -273,17 +324,24 @@ impl Drop for Exchange {
             return;
         };
         if sender.is_ready() {
-            return self.backend.put_idle(&self.scope, sender);
+            return self.backend.put_idle(&self.shared, sender);
         }
 
-        // hyper has not seen the end of the exchange yet, or closes the connection.
+        // hyper has not seen the end of the exchange yet, still uploads, or closes the connection.
         let backend = Arc::clone(&self.backend);
-        let scope = self.scope.clone();
-        self.scope
-            .spawn_until_cancelled("reuse", OnFailure::Log, async move {
-                if let Ok(Ok(())) = timeout(REUSE_WITHIN, sender.ready()).await {
-                    backend.put_idle(&scope, sender);
-                }
-            });
+        let shared = Arc::clone(&self.shared);
+        let reuse = async move {
+            if sender.is_closed() {
+                return;
+            }
+            let account = backend.open_account(&shared);
+            account.grow(backend.used_connection_bytes() + memory::CHUNKS_PER_BODY * CHUNK_BYTES);
+
+            if let Some(Ok(())) = account.run(Box::pin(sender.ready())).await {
+                backend.put_idle(&shared, sender);
+            }
+        };
+        let scope = &self.shared.scope;
+        scope.spawn_until_cancelled("reuse", OnFailure::Log, reuse);
     }
 }

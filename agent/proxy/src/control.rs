@@ -46,7 +46,7 @@ pub struct Report {
     pub traffic: TrafficReport,
     /// Under load, these are only the newest ones.
     pub requests: VecDeque<LoggedRequest>,
-    /// Whether a request was refused, because all clients together had too many.
+    /// Whether a connection was closed, because all clients together needed too much memory.
     pub was_full: bool,
 }
 

@@ -3,10 +3,12 @@
 use crate::backend::{Backend, Exchange, RequestBody};
 use crate::body::Body;
 use crate::headers;
+use crate::memory;
 use crate::pages::ErrorPage;
 use crate::routing::Routing;
 use crate::server::Client;
 use crate::traffic::Visitor;
+use crate::upload::Upload;
 use agent_core::proxy::{RequestFacts, SiteRoute, TargetState};
 use common::TaskId;
 use common::domains::{Route, RouteProtocol};
@@ -18,6 +20,7 @@ use http_body_util::{Either, Empty};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use runtime::net::observed::Observed;
 use runtime::supervisor::OnFailure;
 use std::error::Error as _;
 use std::io;
@@ -42,7 +45,7 @@ pub(crate) struct Forwarding<'a> {
     uri: Uri,
     pub(crate) headers: HeaderMap,
     pub(crate) visitor: Visitor,
-    body: Option<Incoming>,
+    body: Option<Upload>,
     /// Whether a task may get the request although another one may have got it.
     is_repeatable: bool,
     is_https: bool,
@@ -65,21 +68,20 @@ impl<'a> Forwarding<'a> {
     pub(crate) fn new(
         client: &'a Arc<Client>,
         mut head: Parts,
-        body: Incoming,
+        body: Option<Upload>,
         host: &HeaderValue,
         facts: RequestFacts<'_>,
     ) -> Forwarding<'a> {
         let upgrade = headers::requested_upgrade(&head).zip(head.extensions.remove());
         headers::prepare_for_task(&mut head.headers, host, facts.client, facts.is_https);
 
-        // The length is the one that hyper enforces, whatever the client has written.
+        // The length is the one that hyper or h2 enforces, whatever the client has written.
         if head.headers.remove(header::CONTENT_LENGTH).is_some()
-            && let Some(length) = body.size_hint().exact()
+            && let Some(length) = body.as_ref().map_or(Some(0), |it| it.size_hint().exact())
         {
             head.headers.insert(header::CONTENT_LENGTH, length.into());
         }
 
-        let body = Some(body).filter(|it| !it.is_end_stream());
         let is_safe = matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
         Forwarding {
             client,
@@ -182,7 +184,7 @@ impl<'a> Forwarding<'a> {
             return Ok(Tried::NoTaskLeft(page));
         };
 
-        let mut exchange = Exchange::begin(backend, &self.client.shared.scope);
+        let mut exchange = Exchange::begin(backend, &self.client.shared);
         match self.send(&mut exchange, route).await? {
             Some(response) => self.pass_on(response, exchange, route).map(Tried::Answered),
             None => {
@@ -352,8 +354,6 @@ impl<'a> Forwarding<'a> {
                 .ok_or(ErrorPage::BrokenAnswer)?;
             headers::set_upgrade(response.headers_mut(), protocol);
 
-            // A tunnel is never idle.
-            self.client.slot.begin_request();
             let of_task = hyper::upgrade::on(&mut response);
             let tunnel = tunnel(Arc::clone(self.client), of_client, of_task, exchange);
             self.client
@@ -409,7 +409,8 @@ fn is_timeout(error: &hyper::Error) -> bool {
 /// Ends when the task is about to stop, so that the client connects to another one.
 async fn tunnel(client: Arc<Client>, of_client: OnUpgrade, of_task: OnUpgrade, exchange: Exchange) {
     let copy = async {
-        let mut one = TokioIo::new(of_client.await.ok()?);
+        let charge = client.account.open_stream(memory::TUNNEL_BYTES);
+        let mut one = Observed::new(TokioIo::new(of_client.await.ok()?), charge);
         let mut other = TokioIo::new(of_task.await.ok()?);
         tokio::io::copy_bidirectional(&mut one, &mut other)
             .await
@@ -417,8 +418,7 @@ async fn tunnel(client: Arc<Client>, of_client: OnUpgrade, of_task: OnUpgrade, e
     };
 
     tokio::select! {
-        _ = copy => {}
+        _ = client.account.run(Box::pin(copy)) => {}
         () = exchange.backend.wait_for(|it| it >= TargetState::Draining) => {}
     }
-    drop(client);
 }

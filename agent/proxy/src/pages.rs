@@ -9,7 +9,6 @@ pub(crate) enum ErrorPage {
     Refused(Refusal),
     Malformed,
     Unsupported,
-    Busy,
     LoginNeeded,
     TooManyLogins,
     NoLoginService,
@@ -72,10 +71,6 @@ impl ErrorPage {
             ErrorPage::Unsupported => (
                 StatusCode::NOT_IMPLEMENTED,
                 "The method or the encoding of the request is not supported.",
-            ),
-            ErrorPage::Busy => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "There are too many requests at once.",
             ),
             ErrorPage::LoginNeeded => (
                 StatusCode::UNAUTHORIZED,

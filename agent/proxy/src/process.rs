@@ -24,7 +24,7 @@ use tokio::time::timeout;
 const SUBCOMMAND: &str = "serve-domains";
 /// The user and the group that own nothing.
 const UNPRIVILEGED_ID: u32 = 65_534;
-/// Beyond this, the proxy ends and is started again, instead of exhausting a small machine.
+/// The budget keeps the proxy far below this. After a leak, it ends and is started again.
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
 /// A proxy that has stopped serves its remaining connections for so long.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3_600);

@@ -3,15 +3,15 @@
 use crate::body::Body;
 use crate::forward::Forwarding;
 use crate::pages::{self, ErrorPage};
-use crate::server::Client;
+use crate::server::{Client, OpenRequest};
 use crate::traffic::Visitor;
+use crate::upload::Upload;
 use crate::{auth, headers};
 use agent_core::proxy::{Decision, RequestFacts};
 use common::domains::TLS_CHALLENGE_HEADER;
 use common::domains::traffic::LoggedRequest;
 use common::{ServiceId, WallTime};
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
-use hyper::body::Incoming;
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -28,31 +28,35 @@ struct Record {
 }
 
 pub(crate) async fn answer(
-    client: Arc<Client>,
-    request: Request<Incoming>,
+    open: Arc<OpenRequest>,
+    request: Request<Option<Upload>>,
 ) -> Result<Response<Body>, Infallible> {
+    let client = &open.client;
     let is_http_1 = request.version() < Version::HTTP_2;
-    let mut record = Record::new(&client, &request);
-    let answered = route(&client, request, &mut record).await;
+    let mut record = Record::new(client, &request);
+    let answered = route(&open, request, &mut record).await;
 
     // After a malformed request, it is not certain where the next one begins.
     let is_malformed = matches!(answered, Err(ErrorPage::Malformed | ErrorPage::Unsupported));
     let mut response = answered.unwrap_or_else(ErrorPage::response);
-    record.finish(&client, &response);
+    record.finish(client, &response);
 
     let is_last = is_malformed || client.must_reconnect();
     if is_http_1 && is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(header::CONNECTION, close);
     }
+
+    response.body_mut().request = Some(open);
     Ok(response)
 }
 
 async fn route(
-    client: &Arc<Client>,
-    request: Request<Incoming>,
+    open: &OpenRequest,
+    request: Request<Option<Upload>>,
     record: &mut Record,
 ) -> Result<Response<Body>, ErrorPage> {
+    let client = &open.client;
     let (head, body) = request.into_parts();
     let host = headers::check(&head)?;
     let uri = head.uri.clone();
@@ -79,7 +83,6 @@ async fn route(
         return Err(ErrorPage::Malformed);
     }
 
-    let open_request = client.open_request(facts.client).ok_or(ErrorPage::Busy)?;
     let mut forwarding = Forwarding::new(client, head, body, &host, facts);
     let mut passed_auth = None;
 
@@ -107,6 +110,10 @@ async fn route(
                 pages::redirect(StatusCode::TEMPORARY_REDIRECT, location)?,
                 route,
             );
+        }
+
+        if record.service.is_none() {
+            open.record_route(facts, route);
         }
 
         if route.has_logins && (passed_auth.is_none() || passed_auth != route.route.auth) {
@@ -139,7 +146,6 @@ async fn route(
     };
 
     headers::prepare_for_client(response.headers_mut(), &route.route, facts);
-    response.body_mut().request = Some(open_request);
     Ok(response)
 }
 
@@ -154,7 +160,7 @@ fn challenge_response(key_authorization: String, has_tls_challenge: bool) -> Res
 }
 
 impl Record {
-    fn new(client: &Client, request: &Request<Incoming>) -> Record {
+    fn new(client: &Client, request: &Request<Option<Upload>>) -> Record {
         let logged = LoggedRequest {
             answered_at: WallTime::default(),
             client: client.peer,

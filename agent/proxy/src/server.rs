@@ -1,48 +1,47 @@
 //! Accepts the connections of clients, and serves HTTP/1.1 or HTTP/2 on them.
 
 use crate::control::Report;
+use crate::memory::{self, SocketBuffers};
 use crate::routing::Routing;
 use crate::silence::LimitSilence;
-use crate::slots::{Slot, Slots};
 use crate::traffic::Recorder;
-use crate::{proxy_protocol, request, tls};
-use agent_core::proxy::ProxyTable;
-use hyper::server::conn::{http1, http2};
+use crate::upload::Upload;
+use crate::{http2, proxy_protocol, request, tls};
+use agent_core::proxy::{ProxyTable, RequestFacts, SiteRoute};
+use bytes::Bytes;
+use common::network::ledger::{Destination, Owner};
+use http::Request;
+use http_body::Frame;
+use http_body_util::Either;
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use runtime::net::budget::{Account, Budget, Charge};
 use runtime::net::http::Stream;
-use runtime::net::quota::{Permit, Quota};
+use runtime::net::observed::Observed;
+use runtime::net::quota::Quota;
 use runtime::net::relay::Relay;
 use runtime::supervisor::{OnFailure, Scope};
+use socket2::SockRef;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::pin::pin;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 
-const CONNECTIONS_MAX: usize = 4_096;
-const CONNECTIONS_PER_CLIENT_MAX: usize = 256;
-/// With HTTP/2, a connection has many requests, and each has buffers and a connection to a task.
-const REQUESTS_MAX: usize = 1_024;
-const REQUESTS_PER_CLIENT_MAX: usize = 256;
 /// A connection with HTTP/2 is closed if it has had no request in such a period.
 const UNUSED_PERIOD: Duration = Duration::from_secs(60);
 /// The limit for the TLS handshake, and for the head of each request.
-const HEAD_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const HEAD_LIMIT: Duration = Duration::from_secs(10);
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-
-/// The head of a request must fit into the buffer. hyper's defaults are made for large servers.
-pub(crate) const BUFFER_BYTES_MAX: usize = 64 << 10;
-const STREAMS_MAX: u32 = 100;
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
+/// Without this limit, the kernel takes megabytes for a client that does not read.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 #[derive(Debug)]
 pub struct Server {
@@ -61,18 +60,20 @@ pub(crate) struct Shared {
     released_at: watch::Sender<BTreeMap<IpAddr, Instant>>,
     pub(crate) traffic: Recorder,
     pub(crate) wrong_passwords: Quota<IpAddr>,
-    connections: Slots,
-    connections_of_client: Quota<IpAddr>,
-    requests: Quota<()>,
-    requests_of_client: Quota<IpAddr>,
+    pub(crate) budget: Arc<Budget>,
+    /// The number of uploads with HTTP/2 that share the large windows.
+    pub(crate) large_uploads: AtomicUsize,
     dashboard: Relay,
 }
 
 /// A request counts as open until this is dropped, with the end of its answer.
 #[derive(Debug)]
 pub(crate) struct OpenRequest {
-    client: Arc<Client>,
-    _permits: [Permit; 2],
+    pub(crate) client: Arc<Client>,
+    pub(crate) charge: Charge,
+    /// The largest chunks so far, by which the buffers of the two bodies are counted.
+    upload_chunk_bytes: AtomicUsize,
+    download_chunk_bytes: AtomicUsize,
 }
 
 /// The connection of a client. It counts as open for as long as this exists.
@@ -85,9 +86,8 @@ pub(crate) struct Client {
     pub(crate) has_tls: bool,
     accepted_at: Instant,
     is_stopping: watch::Receiver<bool>,
-    pub(crate) slot: Arc<Slot>,
-    /// A trusted proxy needs none.
-    permit: Option<Permit>,
+    pub(crate) account: Arc<Account>,
+    open_requests: AtomicUsize,
     was_used: AtomicBool,
 }
 
@@ -112,10 +112,8 @@ impl Server {
             released_at: watch::Sender::default(),
             traffic: Recorder::default(),
             wrong_passwords: Quota::new(usize::MAX),
-            connections: Slots::new(CONNECTIONS_MAX),
-            connections_of_client: Quota::new(CONNECTIONS_PER_CLIENT_MAX),
-            requests: Quota::new(REQUESTS_MAX),
-            requests_of_client: Quota::new(REQUESTS_PER_CLIENT_MAX),
+            budget: Budget::new(memory::BUDGET_BYTES),
+            large_uploads: AtomicUsize::new(0),
             dashboard: Relay::default(),
         };
 
@@ -183,22 +181,40 @@ impl Shared {
     pub(crate) fn routing(&self) -> Arc<Routing> {
         Arc::clone(&self.routing.borrow())
     }
+
+    /// The visitors of a trusted proxy must not use up the reserve of the local network.
+    fn owner(&self, client: IpAddr, own: IpAddr, site: Destination) -> Owner {
+        let table = &self.routing.borrow().table;
+        Owner {
+            client,
+            is_local: table.is_local(client, own) && !table.is_trusted(client),
+            site,
+        }
+    }
 }
 
 impl Client {
-    /// `sender` differs from the peer if that is a trusted proxy.
-    pub(crate) fn open_request(self: &Arc<Client>, sender: IpAddr) -> Option<OpenRequest> {
-        let of_client = self.shared.requests_of_client.acquire(network_of(sender))?;
-        let Some(of_all) = self.shared.requests.acquire(()) else {
-            self.shared.traffic.record_full();
-            return None;
-        };
+    /// Counts a request from its arrival, whether or not it is admitted.
+    pub(crate) fn open_request<B>(self: &Arc<Client>, request: &Request<B>) -> Arc<OpenRequest> {
+        let uri = request.uri();
+        let head_bytes = request.method().as_str().len()
+            + uri.authority().map_or(0, |it| it.as_str().len())
+            + uri.path_and_query().map_or(0, |it| it.as_str().len())
+            + memory::of_fields(request.headers());
+        let bytes = memory::REQUEST_BYTES + memory::COPIES_PER_HEAD * head_bytes;
 
-        self.slot.begin_request();
-        Some(OpenRequest {
+        self.open_requests.fetch_add(1, Relaxed);
+        Arc::new(OpenRequest {
             client: Arc::clone(self),
-            _permits: [of_client, of_all],
+            charge: self.account.open_stream(bytes),
+            upload_chunk_bytes: AtomicUsize::new(0),
+            download_chunk_bytes: AtomicUsize::new(0),
         })
+    }
+
+    fn count_against(&self, site: Destination) {
+        let owner = self.shared.owner(self.peer, self.own, site);
+        self.account.set_owner(owner);
     }
 
     /// Whether the client's next request belongs to another proxy.
@@ -206,7 +222,7 @@ impl Client {
         *self.is_stopping.borrow() || self.is_released(&self.shared.released_at.borrow())
     }
 
-    async fn wait_until_must_reconnect(&self) {
+    pub(crate) async fn wait_until_must_reconnect(&self) {
         let mut is_stopping = self.is_stopping.clone();
         let mut released_at = self.shared.released_at.subscribe();
 
@@ -223,12 +239,12 @@ impl Client {
     }
 
     /// Pings alone must not keep a connection open.
-    async fn wait_until_unused(&self) {
+    pub(crate) async fn wait_until_unused(&self) {
         let mut period = HEAD_LIMIT;
 
         loop {
             tokio::time::sleep(period).await;
-            if !self.was_used.swap(false, Relaxed) && self.slot.is_idle() {
+            if !self.was_used.swap(false, Relaxed) && self.open_requests.load(Relaxed) == 0 {
                 return;
             }
             period = UNUSED_PERIOD;
@@ -236,9 +252,40 @@ impl Client {
     }
 }
 
+impl OpenRequest {
+    /// Counts a connection to a task. That of the client now belongs to this sender and this site.
+    pub(crate) fn record_route(&self, facts: RequestFacts<'_>, route: &SiteRoute) {
+        let site = Destination::Service(route.service);
+        let mut owner = self.client.shared.owner(facts.client, facts.own, site);
+        owner.is_local &= !facts.is_relayed;
+        self.client.account.set_owner(owner);
+
+        let bytes = memory::of_task_connection(route.route.protocol);
+        self.charge.grow(bytes);
+    }
+
+    pub(crate) fn record_uploaded(&self, frame: &Frame<Bytes>) {
+        self.record_frame(frame, &self.upload_chunk_bytes);
+    }
+
+    pub(crate) fn record_downloaded(&self, frame: &Frame<Bytes>) {
+        self.record_frame(frame, &self.download_chunk_bytes);
+    }
+
+    fn record_frame(&self, frame: &Frame<Bytes>, largest_chunk_bytes: &AtomicUsize) {
+        let bytes = frame.data_ref().map_or(0, Bytes::len);
+        self.charge.record_progress(bytes);
+
+        let before = largest_chunk_bytes.fetch_max(bytes, Relaxed);
+        if bytes > before {
+            self.charge.grow(memory::CHUNKS_PER_BODY * (bytes - before));
+        }
+    }
+}
+
 impl Drop for OpenRequest {
     fn drop(&mut self) {
-        self.client.slot.end_request();
+        self.client.open_requests.fetch_sub(1, Relaxed);
         self.client.was_used.store(true, Relaxed);
     }
 }
@@ -254,28 +301,33 @@ async fn accept(
             tokio::time::sleep(ACCEPT_RETRY).await;
             continue;
         };
-        let (Ok(own), Some(slot)) = (stream.local_addr(), shared.connections.take()) else {
+        let Ok(own) = stream.local_addr() else {
             continue;
         };
+        let peer = peer.ip().to_canonical();
+        let own = own.ip().to_canonical();
+
+        let owner = shared.owner(peer, own, Destination::Server);
+        let account = shared.budget.open(owner);
+        account.grow(memory::CONNECTION_BYTES);
 
         let client = Client {
             shared: Arc::clone(&shared),
-            peer: peer.ip().to_canonical(),
-            own: own.ip().to_canonical(),
+            peer,
+            own,
             has_tls: tls.is_some(),
             accepted_at: Instant::now(),
             is_stopping: is_stopping.clone(),
-            slot: Arc::clone(&slot),
-            permit: None,
+            account: Arc::clone(&account),
+            open_requests: AtomicUsize::new(0),
             was_used: AtomicBool::new(false),
         };
-        let connection = connect(stream, client, tls.clone());
+        let connection = Box::pin(connect(stream, client, tls.clone()));
+        let of_task = Arc::clone(&shared);
         shared.scope.spawn("client", OnFailure::Log, async move {
             // Clients end their connections in all sorts of ways, and none is worth a log line.
-            tokio::select! {
-                biased;
-                () = slot.wait_until_evicted() => {}
-                _ = Box::pin(connection) => {}
+            if account.run(connection).await.is_none() {
+                of_task.traffic.record_full();
             }
             Ok::<(), Infallible>(())
         });
@@ -288,21 +340,14 @@ async fn connect(
     tls: Option<TlsAcceptor>,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
 
     let routing = client.shared.routing();
     if routing.table.is_trusted(client.peer)
         && let Some(named) = timeout(HEAD_LIMIT, proxy_protocol::read(&mut stream)).await??
     {
         client.peer = named.to_canonical();
-    }
-
-    // A trusted proxy has the connections of many clients.
-    if !routing.table.is_trusted(client.peer) {
-        let permit = client
-            .shared
-            .connections_of_client
-            .acquire(network_of(client.peer));
-        client.permit = Some(permit.ok_or(io::ErrorKind::QuotaExceeded)?);
+        client.count_against(Destination::Server);
     }
 
     let mut managers = None;
@@ -318,15 +363,22 @@ async fn connect(
     if let Some(managers) = managers {
         return Box::pin(relay_to_dashboard(stream, &client, &managers)).await;
     }
+    let stream = Observed::new(stream, SocketBuffers::new(&client.account));
     let client = Arc::new(client);
 
     let Some(tls) = tls else {
         return Box::pin(serve_http1(Box::new(stream), client)).await;
     };
-    let stream = Box::new(timeout(HEAD_LIMIT, Box::pin(tls.accept(stream))).await??);
+    client.account.grow(memory::TLS_BYTES);
+    let mut stream = Box::new(timeout(HEAD_LIMIT, Box::pin(tls.accept(stream))).await??);
+    let (_, session) = stream.get_mut();
+    session.set_buffer_limit(Some(memory::TLS_OUTPUT_BYTES_MAX));
 
-    match stream.get_ref().1.alpn_protocol() {
-        Some(tls::HTTP_2) => Box::pin(serve_http2(stream, client)).await,
+    match session.alpn_protocol() {
+        Some(tls::HTTP_2) => {
+            let served = Box::pin(http2::serve(stream, client)).await;
+            served.map_err(io::Error::other)
+        }
         // For the CA, the handshake was the answer.
         Some(tls::ACME) => Ok(()),
         _ => Box::pin(serve_http1(stream, client)).await,
@@ -338,59 +390,29 @@ async fn relay_to_dashboard(
     client: &Client,
     managers: &[SocketAddr],
 ) -> io::Result<()> {
-    // The proxy cannot see whether the connection is idle.
-    client.slot.begin_request();
+    client.count_against(Destination::Dashboard);
+    let stream = Observed::new(stream, client.account.open_stream(memory::TUNNEL_BYTES));
 
     let relay = &client.shared.dashboard;
     tokio::select! {
-        relayed = relay.pass_on(stream, network_of(client.peer), managers) => relayed,
+        relayed = relay.pass_on(stream, client.peer, managers) => relayed,
         () = client.wait_until_must_reconnect() => Ok(()),
-    }
-}
-
-/// With IPv6, one client has a whole network.
-pub(crate) fn network_of(client: IpAddr) -> IpAddr {
-    match client {
-        IpAddr::V4(_) => client,
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
     }
 }
 
 /// When the proxy stops, the next answer closes the connection. Closing an idle one could fail a
 /// request that is on its way.
 async fn serve_http1(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result<()> {
-    let service = service_fn(|request| request::answer(Arc::clone(&client), request));
+    let service = service_fn(|request| {
+        let open = client.open_request(&request);
+        let request = request.map(|it| Upload::new(Either::Left(it), &open));
+        request::answer(open, request)
+    });
 
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_LIMIT)
-        .max_buf_size(BUFFER_BYTES_MAX)
+        .max_buf_size(memory::HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     connection.with_upgrades().await.map_err(io::Error::other)
-}
-
-async fn serve_http2(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result<()> {
-    let service = service_fn(|request| request::answer(Arc::clone(&client), request));
-
-    let connection = http2::Builder::new(Executor(client.shared.scope.clone()))
-        .max_concurrent_streams(STREAMS_MAX)
-        .max_header_list_size(BUFFER_BYTES_MAX as u32)
-        .max_send_buf_size(BUFFER_BYTES_MAX)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut connection = pin!(connection);
-
-    tokio::select! {
-        served = &mut connection => return served.map_err(io::Error::other),
-        () = client.wait_until_must_reconnect() => {}
-        () = client.wait_until_unused() => {}
-    }
-
-    // Requests that are on their way are still served, but the client may never confirm the end.
-    connection.as_mut().graceful_shutdown();
-    tokio::select! {
-        served = connection => served.map_err(io::Error::other),
-        () = client.wait_until_unused() => Ok(()),
-    }
 }

@@ -13,6 +13,10 @@ impl ProxyTable {
         trusted.iter().any(|it| it.contains(peer))
     }
 
+    pub fn is_local(&self, client: IpAddr, own: IpAddr) -> bool {
+        is_local(client, own)
+    }
+
     /// Follows the entries of `X-Forwarded-For` from the last one back, for as long as a trusted
     /// proxy has written them. Returns `None` if such an entry is no address.
     pub fn client<'a>(

@@ -59,33 +59,6 @@ async fn ambiguous_requests_are_refused() {
 }
 
 #[tokio::test]
-async fn one_client_gets_only_its_share_of_connections() {
-    let mut world = World::start().await;
-    let loopback = "127.0.0.0/8".parse().unwrap();
-    world.edit_config(|it| it.settings.trusted_proxies.push(loopback));
-    let request =
-        |from| format!("PROXY TCP6 {from} ::1 1 80\nGET /wait HTTP/1.1\nHost: a.example\n\n");
-
-    let mut held = Vec::new();
-    for number in 0..256 {
-        held.push(world.send(&request(format!("2001:db8::{number}"))).await);
-    }
-    world.tasks[1].wait_for(|it| it.requests.len() == 128).await;
-    assert_eq!(
-        world
-            .send(&request("2001:db8::ffff".to_owned()))
-            .await
-            .read_all()
-            .await,
-        ""
-    );
-
-    let mut other = world.send(&request("2001:db8:1::1".to_owned())).await;
-    world.tasks.iter().for_each(|it| it.release());
-    other.read_until("200 OK").await;
-}
-
-#[tokio::test]
 async fn a_head_that_never_ends_loses_its_connection() {
     let world = World::start().await;
 

@@ -9,13 +9,14 @@ use http::Request;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use runtime::net::http::Stream;
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// Gives the site a certificate, and connects to it.
-async fn connect(world: &mut World) -> SendRequest<Empty<Bytes>> {
+pub(crate) fn add_certificate(world: &mut World) -> CertificateDer<'static> {
     let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).expect("the name is valid");
     let key = CertifiedKey {
         chain_pem: made.cert.pem(),
@@ -23,10 +24,14 @@ async fn connect(world: &mut World) -> SendRequest<Empty<Bytes>> {
     };
     world.edit_config(|it| it.certificates = [(NAME.parse().expect("a name"), key)].into());
     world.edit_site(|it| it.tls = TlsMode::Auto);
+    made.cert.der().clone()
+}
 
+/// Gives the site a certificate, and connects to it.
+pub(crate) async fn connect_with_tls(world: &mut World) -> Box<dyn Stream> {
     let mut roots = RootCertStore::empty();
     roots
-        .add(made.cert.der().clone())
+        .add(add_certificate(world))
         .expect("it is a certificate");
     let mut config = ClientConfig::builder()
         .with_root_certificates(roots)
@@ -36,11 +41,16 @@ async fn connect(world: &mut World) -> SendRequest<Empty<Bytes>> {
     let stream = TcpStream::connect(world.https)
         .await
         .expect("the proxy listens");
+    stream.set_nodelay(true).expect("the socket is open");
     let name = NAME.try_into().expect("a name");
     let stream = TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await;
-    let stream = TokioIo::new(Box::new(stream.expect("the certificate is valid")));
+    Box::new(stream.expect("the certificate is valid"))
+}
+
+async fn connect(world: &mut World) -> SendRequest<Empty<Bytes>> {
+    let stream = TokioIo::new(connect_with_tls(world).await);
 
     let handshake = Box::pin(http2::handshake(Executor(world.scope.clone()), stream)).await;
     let (sender, connection) = handshake.expect("the proxy speaks HTTP/2");
@@ -89,20 +99,6 @@ async fn trailers_and_cancellation_pass() {
     world.tasks[1].wait_for(|it| it.requests.len() == 1).await;
     drop(cancelled);
     soon(world.tasks[1].seen.closed()).await;
-}
-
-#[tokio::test]
-async fn one_client_gets_only_its_share_of_requests() {
-    let mut world = World::start().await;
-    let mut waiting = Vec::new();
-    for _ in 0..4 {
-        let mut sender = connect(&mut world).await;
-        waiting.extend((0..64).map(|_| sender.send_request(get("/wait"))));
-    }
-    world.tasks[1].wait_for(|it| it.requests.len() == 128).await;
-
-    let mut sender = connect(&mut world).await;
-    assert_eq!(sender.send_request(get("/")).await.unwrap().status(), 503);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! The proxy between real sockets: what clients send, what tasks get, and what comes back.
 
+mod attacks;
 mod auth;
 mod failures;
 mod hostile;
@@ -7,6 +8,7 @@ mod http2;
 mod real_servers;
 mod requests;
 mod rules;
+mod stalls;
 mod streams;
 mod task;
 mod traffic;

@@ -85,6 +85,7 @@ impl Task {
 
     async fn accept(self, listener: TcpListener, is_h2c: bool) {
         while let Ok((stream, _)) = listener.accept().await {
+            stream.set_nodelay(true).expect("the socket is open");
             self.seen.send_modify(|it| {
                 it.open_connections += 1;
                 it.all_connections += 1;
