@@ -6,64 +6,13 @@
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use tests::bench::proxies::{self, Proxy, Site};
 use tests::bench::{Results, Unit, rounds};
-use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, skep};
+use tests::cluster::{WAIT_LIMIT, containers, skep};
 use tests::domains::{Pebble, curl};
-use tests::hosts::{Daemon, Host, Lab};
-use tests::images::Image;
+use tests::hosts::{Host, Lab};
 
 const LOAD: &str = "--clients 32 --duration 5";
-const TICKS_PER_SECOND: f64 = 100.0;
-
-/// The application answers with 1 KiB.
-const APPLICATION: &str = "daemon off; master_process off; user root; pid /pid; events {}
-http { access_log off; keepalive_requests 1000000; server { listen 80; return 200 BODY; } }";
-
-const NGINX: &str = "daemon off; pid /root/nginx.pid; events {}
-http {
-    access_log off; keepalive_requests 1000000;
-    upstream task { server TASK:80; keepalive 64; keepalive_requests 1000000; }
-    server {
-        listen 8443 ssl http2; ssl_protocols TLSv1.3;
-        ssl_certificate /root/site.pem; ssl_certificate_key /root/site.key;
-        location / {
-            proxy_pass http://task; proxy_http_version 1.1; proxy_set_header Connection '';
-            proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr;
-            proxy_set_header X-Forwarded-Proto $scheme;
-        }
-    }
-}";
-const CADDY: &str = "{
-    admin off
-    auto_https off
-}
-https://site.local:8443 {
-    tls /root/site.pem /root/site.key
-    reverse_proxy TASK:80
-}";
-const TRAEFIK: &str = "
-tls: {certificates: [{certFile: /root/site.pem, keyFile: /root/site.key}]}
-http:
-  routers: {site: {rule: Host(`site.local`), service: task, tls: {}}}
-  services: {task: {loadBalancer: {servers: [{url: 'http://TASK:80'}]}}}";
-
-/// The name, the file and its content, and the command.
-const OTHER_PROXIES: [[&str; 4]; 3] = [
-    [
-        "nginx",
-        "nginx.conf",
-        NGINX,
-        "nginx -e stderr -c /root/nginx.conf",
-    ],
-    ["Caddy", "Caddyfile", CADDY, "env HOME=/root caddy run"],
-    [
-        "Traefik",
-        "routes.yaml",
-        TRAEFIK,
-        "traefik --entrypoints.site.address=:8443 --providers.file.filename=/root/routes.yaml \
-         --global.checknewversion=false",
-    ],
-];
 
 const KEEPALIVED: &str = "vrrp_instance site {
     state BACKUP
@@ -102,12 +51,7 @@ fn main() {
     let mut waits = Results::new("pebble");
 
     for _ in 0..rounds() {
-        let lab = boot("door-bench", 4);
-        form_with(&lab, 1, Daemon::Full);
-        lab.host(4).skep(&["leave"]).ok();
-        skep(&lab, "node rm --force --yes rasp4").ok();
-        skep(&lab, "node update --availability drain rasp1").ok();
-
+        let lab = proxies::lab("door-bench", 4);
         let bench = Bench {
             lab: &lab,
             node: lab.host(2),
@@ -124,28 +68,6 @@ fn main() {
     }
 }
 
-/// The image has this machine's nginx, with its libraries.
-fn application(host: &Host) -> Image {
-    let program = host.shell("command -v nginx").ok();
-    let libraries = host
-        .shell(&format!("ldd {program} | grep -o '/[^ ]*'"))
-        .lines();
-
-    let mut image = Image::new("application:1")
-        .file(
-            "/nginx.conf",
-            APPLICATION.replace("BODY", &"x".repeat(1_024)),
-        )
-        .file("/etc/passwd", "root:x:0:0::/:\n")
-        .file("/etc/group", "root:x:0:\n")
-        .file("/var/lib/nginx/empty", "")
-        .entrypoint(&[&program, "-e", "stderr", "-c", "/nginx.conf"]);
-    for path in libraries.iter().chain([&program]) {
-        image = image.file(path, std::fs::read(path).expect("the file exists"));
-    }
-    image
-}
-
 impl Bench<'_> {
     fn wait_for_answer(&self, url: &str, options: &str) {
         self.lab.wait_for(url, WAIT_LIMIT, || {
@@ -154,76 +76,33 @@ impl Bench<'_> {
     }
 
     fn proxies(&self, results: &mut Results) {
-        self.node.load_image(&application(self.node).archive());
-        let flags = "--name site --constraint node.hostname==rasp2 --domain site.local";
-        skep(
-            self.lab,
-            &format!("service create -q {flags} application:1"),
-        )
-        .ok();
+        let site = Site::deploy(self.lab, self.client);
 
-        let authority = skep(self.lab, "domain ca").ok();
-        self.client.write_file("/root/ca.pem", authority.as_bytes());
-        self.measure_proxy(results, "skep", "-f serve-domain[s]", 443);
-
-        let container = containers(self.node, "site").remove(0);
-        let addresses = "{{range .NetworkSettings.Networks}}{{println .IPAddress}}{{end}}";
-        let task = self
-            .node
-            .docker(&["inspect", "-f", addresses, &container])
-            .lines()
-            .remove(0);
-        let make_certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
-            -keyout site.key -out site.pem -subj /CN=site -addext subjectAltName=DNS:site.local";
-        self.node.shell(make_certificate).ok();
-
-        for [name, file, config, command] in OTHER_PROXIES {
-            self.node.write_file(
-                &format!("/root/{file}"),
-                config.replace("TASK", &task).as_bytes(),
-            );
-            self.node.start_script(name, command);
-
-            // The task is nginx too, but in a namespace of its own.
-            let processes = format!("--ns $$ --nslist net -x {}", name.to_lowercase());
-            self.measure_proxy(results, name, &processes, 8_443);
-            self.node.shell(&format!("kill $(pgrep {processes})")).ok();
-            self.lab.wait_for("it has ended", WAIT_LIMIT, || {
-                self.node.shell("ss -Hltn sport 8443").ok().is_empty()
-            });
+        for name in ["skep", "nginx", "Caddy", "Traefik"] {
+            site.with_proxy(name, |it| self.measure_proxy(results, it));
         }
     }
 
-    /// `processes` are the arguments of pgrep.
-    fn measure_proxy(&self, results: &mut Results, name: &str, processes: &str, port: u16) {
-        let sum = |file: &str, value: &str| -> f64 {
-            let script = format!(
-                "set -f; for it in $(pgrep {processes}); do cat /proc/$it/{file}; done | \
-                 awk '{value} END {{ print sum }}'"
-            );
-            self.node
-                .shell(&script)
-                .ok()
-                .parse()
-                .expect("it is a number")
-        };
-        let mebibytes =
-            |field: &str| sum("status", &format!("/^{field}:/ {{ sum += $2 }}")) / 1024.0;
-        let cpu_seconds = || sum("stat", "{ sum += $14 + $15 }") / TICKS_PER_SECOND;
-
+    fn measure_proxy(&self, results: &mut Results, proxy: &Proxy<'_>) {
+        let Proxy { name, port, .. } = proxy;
         let url = format!("https://site.local:{port}/");
-        self.wait_for_answer(&url, "--insecure");
+
         sleep(Duration::from_secs(3));
-        results.add(name, "idle, resident", Unit::Mebibytes, mebibytes("VmRSS"));
+        results.add(
+            name,
+            "idle, resident",
+            Unit::Mebibytes,
+            proxy.mebibytes("VmRSS"),
+        );
         results.add(
             name,
             "idle, anonymous",
             Unit::Mebibytes,
-            mebibytes("RssAnon"),
+            proxy.mebibytes("RssAnon"),
         );
 
         for (protocol, flag) in [("HTTP/1.1", "--h1"), ("HTTP/2", "")] {
-            let before = cpu_seconds();
+            let before = proxy.cpu_seconds();
             let address = self.node.address();
             let report = self.client.shell(&format!(
                 "h2load {LOAD} {flag} --connect-to {address}:{port} {url} | awk '/^status codes/ {{ print $3 }}'"
@@ -235,14 +114,14 @@ impl Bench<'_> {
                 name,
                 &row,
                 Unit::PerCpuSecond,
-                answers / (cpu_seconds() - before),
+                answers / (proxy.cpu_seconds() - before),
             );
         }
         results.add(
             name,
             "after the load, anonymous",
             Unit::Mebibytes,
-            mebibytes("RssAnon"),
+            proxy.mebibytes("RssAnon"),
         );
     }
 

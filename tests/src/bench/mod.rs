@@ -5,6 +5,7 @@ pub mod cost;
 pub mod flaky_link;
 mod orchestrator;
 mod plot;
+pub mod proxies;
 mod results;
 pub mod scale;
 
