@@ -21,6 +21,8 @@ pub struct Membership {
     pub role: Role,
     /// A certificate with a lower serial number must be renewed, because the CA is rotated.
     pub first_serial: u64,
+    /// The CA is stolen, so the other nodes accept only the key that this one has now.
+    pub are_keys_pinned: bool,
     /// Only managers get the key, and only if autolock is on.
     pub unlock_key: Option<Secret>,
     pub is_autolock_on: bool,

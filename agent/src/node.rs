@@ -377,9 +377,9 @@ where
             return;
         };
         let before = member.credentials.current();
-        let first_serial = member.agent.membership.borrow().first_serial;
+        let membership = member.agent.membership.borrow().clone();
 
-        let renewed = join::renew(&member.credentials, &member.record, first_serial).await;
+        let renewed = join::renew(&member.credentials, &member.record, &membership).await;
         // Its first use revokes the old certificate, so it must be on the disk before.
         let saved = renewed.and_then(|identity| {
             self.identities.save(&identity)?;

@@ -44,3 +44,9 @@ pub struct CertificateAuthority {
     pub certificate_pem: String,
     pub key_pem: Secret,
 }
+
+/// The SHA-256 digest of a node's public key, in hexadecimal. Unlike a certificate, it identifies a
+/// machine even if the key of the CA is stolen.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct KeyDigest(pub String);

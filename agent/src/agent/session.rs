@@ -30,7 +30,7 @@ use common::{
 use proto::v1;
 use proto::v1::disconnect::Reason as DisconnectReason;
 use runtime::identity::Identity;
-use runtime::net::discovery;
+use runtime::net::{ConnectError, discovery};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::{Credentials, Expect};
 use std::collections::BTreeMap;
@@ -352,9 +352,7 @@ impl Session {
         let limit = self.manager_selector.connect_limit();
         let connect =
             runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), limit);
-        let channel = connect
-            .await
-            .map_err(|error| SessionEnd::Failed(error.to_string()))?;
+        let channel = connect.await.map_err(|it| not_connected(&it))?;
 
         let new_address = address::changed_address(self.address, manager).await;
         if let Some(address) = new_address
@@ -391,6 +389,18 @@ impl Session {
     }
 }
 
+/// A manager with another CA is worth a message: this node may have missed a rotation.
+fn not_connected(error: &ConnectError) -> SessionEnd {
+    let reason = error.to_string();
+    if matches!(error, ConnectError::OtherCluster(_)) {
+        return SessionEnd::Denied {
+            reason,
+            is_replaced: false,
+        };
+    }
+    SessionEnd::Failed(reason)
+}
+
 /// Returns the membership that applies until a manager has sent one.
 pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Membership {
     Membership {
@@ -401,6 +411,7 @@ pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Mem
         version: config.membership_version,
         milestone: config.milestone,
         first_serial: 0,
+        are_keys_pinned: false,
         unlock_key: None,
         is_autolock_on: false,
     }

@@ -1,6 +1,8 @@
 //! Client of the cluster's certificate authority: joins a cluster and renews the certificate.
 
 use super::member::MemberRecord;
+use crate::membership::Membership;
+use common::cluster::KeyDigest;
 use common::cluster::token::{BadToken, JoinToken};
 use common::node::Role;
 use common::{ClusterId, NodeId, secret::Secret};
@@ -8,6 +10,7 @@ use proto::{v1, v1::ca_client::CaClient, v1::raft_client::RaftClient};
 use runtime::identity::{Identity, IdentityError};
 use runtime::net::{ConnectError, discovery};
 use runtime::tls::{Credentials, Expect};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::transport::Channel;
 
@@ -71,6 +74,7 @@ pub async fn join(
         certificate_pem: answer.certificate_pem,
         key_pem: certificate.key_pem,
         authority_pem: answer.authority_pem,
+        pinned_keys: BTreeSet::new(),
     };
 
     let mut managers = answer.managers;
@@ -137,11 +141,11 @@ pub async fn check_quorum(credentials: &Credentials, managers: &[String]) -> Res
 pub async fn renew(
     credentials: &Credentials,
     record: &MemberRecord,
-    first_serial: u64,
+    membership: &Membership,
 ) -> Result<Identity, JoinError> {
     let request = |channel| async move {
-        let renewed = renew_at(channel, credentials, record).await?;
-        if renewed.serial() < first_serial {
+        let renewed = renew_at(channel, credentials, record, membership).await?;
+        if renewed.serial() < membership.first_serial {
             return Err(JoinError::Refused(
                 "the manager's state is outdated".to_owned(),
             ));
@@ -155,15 +159,21 @@ async fn renew_at(
     channel: Channel,
     credentials: &Credentials,
     record: &MemberRecord,
+    membership: &Membership,
 ) -> Result<Identity, JoinError> {
-    let certificate = runtime::identity::request_certificate()?;
+    let current = credentials.current();
+    let certificate = if membership.are_keys_pinned {
+        current.request_for_same_key()?
+    } else {
+        runtime::identity::request_certificate()?
+    };
+
     let request = v1::RenewRequest {
         membership_version: record.membership_version.map(Into::into),
         csr_der: certificate.csr_der,
     };
     let answer = call(CaClient::new(channel).renew(request)).await?;
 
-    let current = credentials.current();
     Ok(Identity {
         node: current.node,
         cluster: current.cluster,
@@ -171,6 +181,7 @@ async fn renew_at(
         authority_pem: answer.authority_pem,
         certificate_pem: answer.certificate_pem,
         key_pem: Secret::clone(&certificate.key_pem),
+        pinned_keys: answer.pinned_keys.into_iter().map(KeyDigest).collect(),
     })
 }
 

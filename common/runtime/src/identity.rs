@@ -6,16 +6,18 @@
 mod certificate;
 
 pub use certificate::{
-    BadCertificate, Member, OPERATOR_UNIT, has_expired, member_of, node_name, renewal_due,
+    BadCertificate, Member, OPERATOR_UNIT, has_expired, key_of, member_of, node_name, renewal_due,
     role_name, validity,
 };
 pub(crate) use certificate::{Certificate, der};
 
 use crate::{autolock::KeyFiles, files};
+use common::cluster::KeyDigest;
 use common::node::Role;
 use common::secret::Secret;
 use common::{ClusterId, NodeId};
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData as _};
+use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -24,6 +26,8 @@ use std::path::PathBuf;
 pub(crate) const REMEDY: &str =
     "delete `identity` in the data directory, start skep and run `skep rejoin`";
 const FILE_NAME: &str = "node.pem";
+/// Each pinned key is a line with this prefix, after the PEM blocks.
+const PINNED_KEY: &str = "Pinned-Key: ";
 /// A key and three certificates are much smaller than this.
 const BYTES_MAX: usize = 4_096;
 
@@ -36,12 +40,21 @@ pub struct Identity {
     pub key_pem: Secret,
     /// The trusted CAs: one, or two during a rotation.
     pub authority_pem: String,
+    /// While a trusted CA is stolen, only certificates for these keys are accepted. At all other
+    /// times there are none.
+    pub pinned_keys: BTreeSet<KeyDigest>,
 }
 
 impl Identity {
     /// Returns the serial number of the certificate, or 0 if the certificate cannot be read.
     pub fn serial(&self) -> u64 {
         member_of(&self.certificate_pem).map_or(0, |it| it.serial)
+    }
+
+    /// Like [`request_certificate`], but for the present key.
+    pub fn request_for_same_key(&self) -> Result<CertificateRequest, IdentityError> {
+        let key = KeyPair::from_pem(&String::from_utf8_lossy(self.key_pem.reveal()))?;
+        request_for(&key)
     }
 }
 
@@ -106,6 +119,9 @@ impl IdentityFolder {
         for block in blocks {
             text.extend_from_slice(block.trim_ascii());
             text.push(b'\n');
+        }
+        for KeyDigest(key) in &identity.pinned_keys {
+            text.extend_from_slice(format!("{PINNED_KEY}{key}\n").as_bytes());
         }
 
         let written = self
@@ -194,6 +210,7 @@ fn read(text: &str) -> Result<Identity, Defect> {
         return Err(Defect::KeyMismatch);
     }
 
+    let pinned_keys = text.lines().filter_map(|it| it.strip_prefix(PINNED_KEY));
     Ok(Identity {
         node: member.node,
         cluster: member.cluster,
@@ -201,6 +218,7 @@ fn read(text: &str) -> Result<Identity, Defect> {
         certificate_pem: certificate_pem.clone(),
         key_pem: Secret::new(key_pem.clone().into_bytes()),
         authority_pem: authorities.concat(),
+        pinned_keys: pinned_keys.map(|it| KeyDigest(it.to_owned())).collect(),
     })
 }
 
@@ -218,7 +236,7 @@ fn blocks(text: &str, label: &str) -> Vec<String> {
         .collect()
 }
 
-/// A new private key and its certificate signing request (CSR). The CA uses only the public key of
+/// A private key and its certificate signing request (CSR). The CA uses only the public key of
 /// the CSR, because it already knows which node sent it.
 #[derive(Debug)]
 pub struct CertificateRequest {
@@ -227,8 +245,11 @@ pub struct CertificateRequest {
 }
 
 pub fn request_certificate() -> Result<CertificateRequest, IdentityError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let request = CertificateParams::default().serialize_request(&key)?;
+    request_for(&KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
+}
+
+fn request_for(key: &KeyPair) -> Result<CertificateRequest, IdentityError> {
+    let request = CertificateParams::default().serialize_request(key)?;
     Ok(CertificateRequest {
         key_pem: Secret::new(key.serialize_pem().into_bytes()),
         csr_der: request.der().to_vec(),

@@ -22,10 +22,11 @@ use rustls::server::danger::ClientCertVerifier as _;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::watch;
-use verify::{ClientVerifier, ServerVerifier, Trust};
+use verify::{ClientVerifier, PinnedKeys, ServerVerifier, Trust};
 
 const APPLICATION_PROTOCOL: &[u8] = b"h2";
 
@@ -101,6 +102,7 @@ pub struct Credentials {
 struct TlsIdentity {
     key: Arc<CertifiedKey>,
     authorities: Vec<CertificateDer<'static>>,
+    pinned_keys: PinnedKeys,
     verifier: Arc<ClientVerifier>,
     server: Arc<ServerConfig>,
 }
@@ -128,6 +130,7 @@ impl Credentials {
             certificate_pem,
             key_pem,
             authority_pem,
+            pinned_keys: BTreeSet::new(),
         })
     }
 
@@ -173,7 +176,7 @@ impl ServerIdentity {
         Arc::clone(&self.0.borrow().server)
     }
 
-    /// Whether the client's certificate was signed by a CA that is no longer trusted.
+    /// Whether the client's certificate has a CA or a key that is no longer trusted.
     pub(crate) fn has_lost_trust_in(&mut self, client: &CertificateDer<'_>) -> bool {
         if !self.0.has_changed().unwrap_or_default() {
             return false;
@@ -212,7 +215,9 @@ impl TlsIdentity {
         key.keys_match().map_err(|_| TlsError::KeyMismatch)?;
         let key = Arc::new(key);
 
-        let verifier = ClientVerifier::new(&authorities, identity.cluster).map(Arc::new);
+        let pinned_keys = PinnedKeys(Arc::new(identity.pinned_keys.clone()));
+        let verifier =
+            ClientVerifier::new(&authorities, pinned_keys.clone(), identity.cluster).map(Arc::new);
         let verifier = unusable("the cluster's certificate", verifier)?;
 
         let mut server = tls13(ServerConfig::builder_with_provider(provider()))
@@ -225,6 +230,7 @@ impl TlsIdentity {
         Ok(TlsIdentity {
             key,
             authorities,
+            pinned_keys,
             verifier,
             server: Arc::new(server),
         })
@@ -252,8 +258,10 @@ pub(crate) fn client_config(
         (None, None) => return Err(TlsError::NotAMember),
     };
 
+    let pinned_keys = identity.as_ref().map(|it| it.pinned_keys.clone());
     let verifier = Arc::new(ServerVerifier {
         trust,
+        pinned_keys: pinned_keys.unwrap_or_default(),
         provider: provider(),
     });
     let builder = tls13(ClientConfig::builder_with_provider(provider()))

@@ -105,6 +105,8 @@ string_enum! {
         SecondWriter = "volume-second-writer",
         /// A disk was mounted, unmounted or unplugged under a running task.
         StaleMount = "stale-mount",
+        /// A stolen credential is not replaced yet, or a node has missed the new ones.
+        Stolen = "stolen",
         /// Two machines have the identity of one node.
         NodeCloned = "node-cloned",
         NodeDown = "node-down",
@@ -289,6 +291,7 @@ impl ProblemKind {
             | Kind::OldData
             | Kind::SecondWriter
             | Kind::StaleMount
+            | Kind::Stolen
             | Kind::NodeCloned
             | Kind::NodeDown
             | Kind::Firewall

@@ -13,7 +13,7 @@ enums! {
     "problem.severity": v1::Severity = Severity { Progress Warning Critical }
     "problem.kind": v1::ProblemKind = ProblemKind {
         Quorum OldState FailoverDelayed FailoverPossible DataMissing DataLost WritesLost OldData
-        SecondWriter StaleMount Receiver SplitBrain PortClosed PathBlocked WrongClock
+        SecondWriter StaleMount Receiver SplitBrain PortClosed PathBlocked WrongClock Stolen
         NodeCloned NodeDown Firewall CrashLoop UpdateFailed JobFailed ReplicasMissing
         Stalled Address Proxy Domain Standby Backup Overdue Progressing Unbalanced NoRoom Overloaded
         DiskFull TooHot UnderVoltage Certificate NodeWarning Versions

@@ -477,6 +477,7 @@ impl Session {
     fn read_membership(&mut self, wire: v1::Membership) -> Result<SessionEvent, Malformed> {
         self.membership.role = Role::try_from(wire.role())?;
         self.membership.first_serial = wire.first_serial;
+        self.membership.are_keys_pinned = wire.are_keys_pinned;
         self.membership.is_autolock_on = wire.is_autolock_on;
         self.membership.unlock_key = wire.unlock_key.map(common::secret::Secret::new);
 

@@ -1,8 +1,10 @@
 //! Node certificates: they contain the node, its cluster, its role and a validity period.
 
 use super::IdentityError;
+use common::cluster::KeyDigest;
 use common::node::Role;
 use common::{ClusterId, NodeId, OperatorId, WallTime};
+use ring::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::str::FromStr;
@@ -101,6 +103,10 @@ impl<'a> Certificate<'a> {
     pub(crate) fn public_key(&self) -> &[u8] {
         self.0.public_key().raw
     }
+
+    pub(crate) fn key_digest(&self) -> KeyDigest {
+        KeyDigest(hex::encode(digest(&SHA256, self.public_key())))
+    }
 }
 
 fn wall_time(seconds: i64) -> WallTime {
@@ -125,6 +131,10 @@ fn parsed<T: FromStr<Err: ToString>>(text: &str) -> Result<T, BadCertificate> {
 
 pub fn member_of(certificate_pem: &str) -> Result<Member, BadCertificate> {
     Certificate::read(&der(certificate_pem)?)?.member()
+}
+
+pub fn key_of(certificate_pem: &str) -> Result<KeyDigest, BadCertificate> {
+    Ok(Certificate::read(&der(certificate_pem)?)?.key_digest())
 }
 
 /// Returns the first and the last time at which the certificate is valid.

@@ -2,8 +2,10 @@
 
 use super::quota::{Permit, Quota};
 use super::set_socket_options;
+use crate::identity::Certificate;
 use crate::supervisor::{OnFailure, Scope};
 use crate::tls::{Caller, Credentials, ServerIdentity, caller};
+use common::cluster::KeyDigest;
 use common::{NodeId, OperatorId};
 use futures_util::stream::unfold;
 use rustls::pki_types::CertificateDer;
@@ -62,6 +64,8 @@ pub struct Connection<S> {
 #[derive(Debug, Clone)]
 pub struct Client {
     pub caller: Caller,
+    /// The key in its certificate.
+    pub key: Option<KeyDigest>,
     /// The source address of a TCP connection.
     pub address: Option<IpAddr>,
     /// The user that has started a process on the Unix socket.
@@ -72,6 +76,7 @@ impl Client {
     pub fn of(request: &tonic::Extensions) -> &Client {
         static UNKNOWN: Client = Client {
             caller: Caller::Unknown,
+            key: None,
             address: None,
             user: None,
         };
@@ -200,9 +205,9 @@ async fn handshake(
     let (tcp, session) = stream.get_ref();
     let certificates = session.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
-    let trust = certificates
-        .and_then(<[_]>::first)
-        .map(|it| (server, it.clone()));
+    let certificate = certificates.and_then(<[_]>::first);
+    let key = certificate.and_then(|it| Some(Certificate::read(it).ok()?.key_digest()));
+    let trust = certificate.map(|it| (server, it.clone()));
     let address = tcp.peer_addr()?.ip().to_canonical();
 
     let mut anonymous = None;
@@ -226,6 +231,7 @@ async fn handshake(
 
     let client = Client {
         caller,
+        key,
         address: Some(address),
         user: None,
     };
@@ -293,6 +299,7 @@ pub fn unix_incoming(
             stream,
             client: Client {
                 caller: Caller::Local,
+                key: None,
                 address: None,
                 user,
             },

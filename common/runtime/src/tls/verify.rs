@@ -6,6 +6,7 @@
 
 use super::Caller;
 use crate::identity::{Certificate, Member};
+use common::cluster::KeyDigest;
 use common::{ClusterId, WallTime};
 use ring::digest::{SHA256, digest};
 use rustls::client::WebPkiServerVerifier;
@@ -18,6 +19,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError,
     PeerIncompatible, RootCertStore, SignatureScheme,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,9 +35,24 @@ pub(super) enum Trust {
     Digest([u8; 32]),
 }
 
+/// The only keys that are accepted, if there are any. The thief of a CA can sign any certificate,
+/// but cannot complete a handshake with the key of another machine.
+#[derive(Debug, Clone, Default)]
+pub(super) struct PinnedKeys(pub(super) Arc<BTreeSet<KeyDigest>>);
+
+impl PinnedKeys {
+    fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+        if self.0.is_empty() || self.0.contains(&read(certificate)?.key_digest()) {
+            return Ok(());
+        }
+        Err(CertificateError::UnknownIssuer.into())
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     pub(super) trust: Trust,
+    pub(super) pinned_keys: PinnedKeys,
     pub(super) provider: Arc<CryptoProvider>,
 }
 
@@ -65,6 +82,8 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        self.pinned_keys.check(end_entity)?;
+
         let roots = roots(self.authorities(intermediates)?)?;
         let verifier =
             WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&self.provider));
@@ -106,12 +125,14 @@ impl ServerCertVerifier for ServerVerifier {
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     webpki: Arc<dyn ClientCertVerifier>,
+    pinned_keys: PinnedKeys,
     cluster: ClusterId,
 }
 
 impl ClientVerifier {
     pub(super) fn new(
         authorities: &[CertificateDer<'static>],
+        pinned_keys: PinnedKeys,
         cluster: ClusterId,
     ) -> Result<ClientVerifier, Error> {
         let webpki =
@@ -119,7 +140,11 @@ impl ClientVerifier {
                 .allow_unauthenticated()
                 .build()
                 .map_err(|error| Error::General(error.to_string()))?;
-        Ok(ClientVerifier { webpki, cluster })
+        Ok(ClientVerifier {
+            webpki,
+            pinned_keys,
+            cluster,
+        })
     }
 }
 
@@ -138,6 +163,8 @@ impl ClientCertVerifier for ClientVerifier {
         _intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        self.pinned_keys.check(end_entity)?;
+
         let now = lenient_time(now, end_entity)?;
         // An expired certificate is verified as at its last second. `caller` then finds it expired.
         let end = read(end_entity)?.not_after().0 / 1_000;

@@ -66,6 +66,7 @@ impl TestCluster {
             certificate_pem: ca::sign(&self.authority, &request.csr_der, subject, now).unwrap(),
             key_pem: request.key_pem,
             authority_pem: self.authority.certificate_pem.clone(),
+            pinned_keys: Default::default(),
         }
     }
 }

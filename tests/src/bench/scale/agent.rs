@@ -119,6 +119,7 @@ impl Agent {
             certificate_pem: joined.certificate_pem,
             key_pem: keys.key_pem,
             authority_pem: joined.authority_pem,
+            pinned_keys: Default::default(),
         })?;
         let mut selector = ManagerSelector::new(joined.managers);
         selector.redirected(manager.to_owned());
