@@ -26,6 +26,7 @@ pub mod schedule;
 mod services;
 mod spec;
 pub mod stacks;
+pub mod thefts;
 pub mod volumes;
 pub mod writers;
 

@@ -37,6 +37,7 @@ mod shared_map;
 pub(crate) mod sidecars;
 pub mod stack_history;
 mod task_table;
+pub mod thefts;
 pub mod volume_groups;
 pub mod volumes;
 
@@ -49,7 +50,7 @@ use crate::state::operators::Operator;
 use crate::state::shared_map::SharedMap;
 use crate::state::stack_history::StackVersion;
 use crate::state::task_table::TaskTable;
-use common::cluster::Cluster;
+use common::cluster::{Cluster, KeyDigest};
 use common::config::ConfigObject;
 use common::image::platform::Platform;
 use common::image::registry::{Registry, RegistryLogin};
@@ -100,7 +101,10 @@ pub struct Tables {
     pub(crate) logins: BTreeMap<Registry, Arc<RegistryLogin>>,
     /// Certificates of a node with a lower serial number are revoked.
     pub(crate) certificate_serials: BTreeMap<NodeId, u64>,
+    /// The key of the newest certificate that each node has used.
+    pub(crate) node_keys: SharedMap<NodeId, KeyDigest>,
     pub(crate) ca_rotation: CaRotation,
+    pub(crate) thefts: Arc<thefts::Thefts>,
     /// Managers encrypt their keys with it. `None` means that autolock is off.
     pub(crate) unlock_key: Option<Secret>,
     /// By the name of a service: the containers outside the cluster that may write to its data.
@@ -436,6 +440,9 @@ impl State {
             self.indexes.node_by_name.remove(node.name.as_str());
             self.tables.removed_nodes.insert(id);
             self.tables.certificate_serials.remove(&id);
+            self.tables.node_keys.remove(&id);
+            self.tables.ca_rotation.left_out.remove(&id);
+            self.forget_credentials_of(id);
             self.record_removed_node(&node);
             self.drop_replications_to(id);
             self.release_node_addresses(id);

@@ -24,6 +24,7 @@ mod service;
 mod stale_mounts;
 mod stall_reason;
 mod task;
+pub mod thefts;
 mod volume_views;
 mod volumes;
 mod writers;

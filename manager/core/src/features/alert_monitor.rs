@@ -144,6 +144,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         | ProblemKind::OldData
         | ProblemKind::SecondWriter
         | ProblemKind::StaleMount
+        | ProblemKind::Stolen
         | ProblemKind::NodeCloned => (0, 60),
         ProblemKind::Standby | ProblemKind::Domain => (300, 60),
         // A restarted agent needs a minute to find these again.

@@ -301,7 +301,9 @@ fn renew_at(domains: &Domains, name: &DomainName, now: WallTime) -> Option<WallT
 
     // Only the local CA can have had a clock that was ahead.
     let is_from_future = name.is_local() && certificate.begins > now;
-    let is_suitable = certificate.issuer == domains.ca_for(name) && !is_from_future;
+    let is_suitable = certificate.issuer == domains.ca_for(name)
+        && !is_from_future
+        && !domains.has_stolen_key(name);
     is_suitable.then(|| certificate.renew_at())
 }
 

@@ -119,6 +119,8 @@ pub struct Membership {
     pub role: Role,
     /// The node must renew a certificate with a lower serial number.
     pub first_serial: u64,
+    /// The node must keep its key when it does that.
+    pub are_keys_pinned: bool,
     /// Only managers get the key, and only if autolock is on.
     pub unlock_key: Option<Secret>,
     pub is_autolock_on: bool,
@@ -641,6 +643,7 @@ fn membership(state: &State, role: Role) -> Membership {
         managers: managers.map(|it| it.address).collect(),
         role,
         first_serial: state.ca_rotation().first_serial,
+        are_keys_pinned: state.ca_rotation().are_keys_pinned,
         unlock_key,
         is_autolock_on: state.unlock_key().is_some(),
     }

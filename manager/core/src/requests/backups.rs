@@ -1,7 +1,7 @@
 //! Requests for backups, and for restoring volumes from them.
 
 use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
-use super::{Answer, conflict, invalid};
+use super::{Answer, conflict, invalid, thefts};
 use crate::planner::draft::Draft;
 use crate::planner::replications::{failover, target};
 use crate::state::backups::BackupChange;
@@ -21,6 +21,9 @@ use common::{IdGen, Name, NodeId, WallTime};
 use std::collections::BTreeSet;
 
 const NOT_SET_UP: &str = "there is no target for backups: run `skep backup setup TARGET`";
+pub(crate) const HELD: &str = "backups are on hold, because a thief can read the repository";
+pub(crate) const HELD_REMEDY: &str = "first restore the volumes that you need from it. Then run \
+    `skep backup setup TARGET` with an empty folder or bucket, and a new passphrase";
 
 #[derive(Debug, Clone, Default)]
 pub struct VolumeRestore {
@@ -74,6 +77,20 @@ fn with_repository(
         return Ok(BackupSettings::new(repository, passphrase));
     };
 
+    // A user may return to a stolen repository for a restore, which holds the backups again.
+    let stolen = &state.backups().stolen;
+    if !stolen.locations.contains(&given.location) {
+        thefts::check_keys_replaced(state)?;
+        if stolen.passphrases.contains(&passphrase) {
+            return conflict("a thief may have this passphrase: choose a new one");
+        }
+    } else if !stolen.passphrases.contains(&passphrase) {
+        return conflict(
+            "a thief can read this repository, whatever its passphrase is: choose an empty folder \
+             or bucket",
+        );
+    }
+
     let is_restoring = state.replications().any(|it| it.restore.is_some());
     if current.repository.location == given.location {
         // restic tries only the first twenty passwords of a repository.
@@ -91,7 +108,21 @@ fn with_repository(
 
 pub fn start(state: &State) -> Answer<Change> {
     settings(state)?;
+    if state.backups().are_held() {
+        return conflict(format!("{HELD}: {HELD_REMEDY}"));
+    }
     Ok(Change::Backup(BackupChange::Start))
+}
+
+/// Call this if a new target has backups already. It may be a stolen repository or a copy of one.
+pub fn check_may_reuse_repository(state: &State) -> Answer<()> {
+    if state.backups().are_held() {
+        return conflict(
+            "this repository has backups already, so a thief may have its key: choose an empty \
+             folder or bucket",
+        );
+    }
+    Ok(())
 }
 
 pub fn repository_to_check(state: &State) -> Answer<BackupRepository> {

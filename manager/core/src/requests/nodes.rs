@@ -42,8 +42,8 @@ pub fn update_node(
         let is_demoted = role == Role::Worker && node.spec.role == Role::Manager;
         if is_demoted && node.status.state.is_down() {
             warnings.push(format!(
-                "the disk of {} still has the keys of the cluster: if it is lost or stolen, \
-                 remove the node and run `skep ca rotate`",
+                "the disk of {0} still has the keys of the cluster: if it is lost or stolen, run \
+                 `skep node rm --stolen {0}`",
                 node.name
             ));
         }

@@ -4,7 +4,7 @@ use crate::requests::{Answer, backups};
 use crate::state::State;
 use crate::state::change::Change;
 use common::backup::BackupRepository;
-use common::cluster::FEATURE_LEVEL;
+use common::cluster::{FEATURE_LEVEL, KeyDigest};
 use common::node::{Node, NodeSpec, Role};
 use common::time::calendar::rfc3339;
 use common::{IdGen, NodeId};
@@ -106,6 +106,11 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
 }
 
 impl Recovered {
+    /// Records the key of the certificate that this machine has issued itself.
+    pub fn record_key(&mut self, key: KeyDigest) {
+        self.state.keep_only_key(self.node, key);
+    }
+
     /// Call this if the state `before` is from the manager's own, whole log. One of two
     /// managers has each committed change, because a majority is both of them.
     pub fn note_complete_log(&mut self, before: &State) {

@@ -7,7 +7,7 @@ mod services;
 use crate::state::change::{Atomicity, Batch, Change};
 use crate::state::outcome::{Applied, Conflict, Event, Outcome};
 use crate::state::{State, event_log, ports};
-use common::cluster::Cluster;
+use common::cluster::{Cluster, KeyDigest};
 use common::node::{Node, NodeStatus, Role};
 use common::service::ServicePhase;
 use common::task::{DesiredState, Failure, Observation, Placement, Task, TaskState, TaskStatus};
@@ -102,8 +102,11 @@ impl State {
                 Role::Manager => it.manager_secret = secret.clone(),
             }),
             Change::SetPeerKey { key } => self.change_cluster(|it| it.peer_key = key.clone()),
-            Change::RevokeCertificates { node, below } => self.revoke_certificates(*node, *below),
+            Change::RevokeCertificates { node, below, key } => {
+                self.revoke_certificates(*node, *below, key)
+            }
             Change::RotateCa { new } => self.start_ca_rotation(new),
+            Change::Theft(change) => self.change_thefts(change),
             Change::SetUnlockKey { key } => {
                 self.tables.unlock_key.clone_from(key);
                 Ok(Event::ClusterChanged)
@@ -121,10 +124,14 @@ impl State {
                 Err(Conflict::LastManager)
             }
             Change::SetNodeSpec { node, base, spec } => {
+                let was_manager = self.has_had_state(*node);
                 let previous = self.node(*node).map(|it| it.spec.availability);
                 let event = self.change_node(*node, Some(*base), |it| it.spec = spec.clone())?;
                 if previous != Some(spec.availability) {
                     self.end_pending_drain(*node);
+                }
+                if was_manager && spec.role == Role::Worker {
+                    self.record_former_manager(*node);
                 }
                 Ok(event)
             }
@@ -225,8 +232,16 @@ impl State {
         Ok(Event::ClusterChanged)
     }
 
-    fn revoke_certificates(&mut self, node: NodeId, below: u64) -> Outcome {
+    fn revoke_certificates(&mut self, node: NodeId, below: u64, key: &KeyDigest) -> Outcome {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
+        if !self.accepts_key(node, key) {
+            return Err(Conflict::Outdated);
+        }
+
+        if below >= self.certificate_serial_min(node) {
+            self.tables.node_keys.insert(node, key.clone());
+            self.tables.ca_rotation.left_out.remove(&node);
+        }
 
         let serial_min = below.max(self.certificate_serial_min(node));
         self.tables.certificate_serials.insert(node, serial_min);
@@ -323,6 +338,7 @@ impl State {
         task.status.since = self.clock();
 
         self.record_placement(&task);
+        self.record_secrets_of(&task);
         Ok(self.save_task(task))
     }
 
@@ -336,6 +352,7 @@ impl State {
         self.check_homes(&task)?;
         self.assign_addresses(&mut task)?;
         self.record_placement(&task);
+        self.record_secrets_of(&task);
         Ok(self.save_task(task))
     }
 

@@ -6,7 +6,8 @@
 use crate::state::homes::Tie;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{State, homes, volume_groups};
-use common::backup::{BackupRepository, BackupSettings, Snapshot, SnapshotId};
+use common::backup::{BackupRepository, BackupSettings, Location, Snapshot, SnapshotId};
+use common::secret::Secret;
 use common::service::Service;
 use common::volume::{Volume, VolumeKind, VolumeName};
 use common::{ServiceId, WallTime};
@@ -36,6 +37,23 @@ pub struct Backups {
     pub ended_at: WallTime,
     /// These had `x-backup: false` at the start of a run. They keep it after `stack rm`.
     pub excluded: BTreeSet<VolumeName>,
+    pub former: Vec<FormerRepository>,
+    pub stolen: StolenBackups,
+}
+
+/// An earlier target. Its snapshots are listed again if a user returns to it for a restore.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FormerRepository {
+    pub location: Location,
+    pub snapshots: Vec<Snapshot>,
+}
+
+/// What must never be used for a backup again. All passwords of a repository lead to the same
+/// master key, so a new password does not lock a thief out.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct StolenBackups {
+    pub locations: Vec<Location>,
+    pub passphrases: Vec<Secret>,
 }
 
 /// The parts of a run, in their order. The state lists the snapshots of the volumes, so it follows
@@ -83,6 +101,18 @@ pub struct PartResult {
 }
 
 impl Backups {
+    /// Whether a thief can read the repository. Then nothing is saved to it or deleted from it.
+    pub fn are_held(&self) -> bool {
+        let settings = self.settings.as_ref();
+        settings.is_some_and(|it| self.stolen.locations.contains(&it.repository.location))
+    }
+
+    /// Returns the current target and the earlier ones.
+    pub fn locations(&self) -> impl Iterator<Item = &Location> {
+        let current = self.settings.iter().map(|it| &it.repository.location);
+        current.chain(self.former.iter().map(|it| &it.location))
+    }
+
     /// Returns the snapshots that have the volume, the newest first.
     pub fn snapshots_of<'a>(
         &'a self,
@@ -108,6 +138,10 @@ impl Backups {
 
     /// Returns when the schedule starts the next run.
     pub fn scheduled_at(&self, now: WallTime) -> Option<WallTime> {
+        if self.are_held() {
+            return None;
+        }
+
         let settings = self.settings.as_ref()?;
         let schedule = settings.schedule.as_ref()?;
         let next_after = |time| schedule.next(&settings.zone, time);
@@ -247,6 +281,9 @@ impl State {
     pub(crate) fn change_backups(&mut self, change: &BackupChange) -> Outcome {
         match change {
             BackupChange::Configure(settings) => self.configure_backups(settings),
+            BackupChange::Start | BackupChange::Retry if self.backups().are_held() => {
+                return Err(Conflict::Outdated);
+            }
             BackupChange::Start => self.start_backup()?,
             BackupChange::Retry => {
                 let parts = self.backups().parts_to_retry().cloned().collect();
@@ -278,13 +315,37 @@ impl State {
         let location = backups.settings.as_ref().map(|it| &it.repository.location);
 
         if location != Some(&settings.repository.location) {
+            let mut former = std::mem::take(&mut backups.former);
+            if let Some(location) = location.cloned() {
+                let snapshots = std::mem::take(&mut backups.snapshots);
+                former.push(FormerRepository {
+                    location,
+                    snapshots,
+                });
+            }
+            let known = former.extract_if(.., |it| it.location == settings.repository.location);
+            let snapshots = known.flat_map(|it| it.snapshots).collect();
+
             *backups = Backups {
+                snapshots,
+                former,
+                stolen: std::mem::take(&mut backups.stolen),
                 run: backups.run,
                 excluded: std::mem::take(&mut backups.excluded),
                 ..Backups::default()
             };
         }
         backups.settings = Some(settings.clone());
+    }
+
+    pub(super) fn hold_backups(&mut self) {
+        let backups = self.backups_mut();
+        backups.pending.clear();
+        backups.failures.clear();
+
+        let passphrase = backups.settings.as_ref().map(|it| it.passphrase.clone());
+        backups.stolen.passphrases.extend(passphrase);
+        backups.stolen.locations = backups.locations().cloned().collect();
     }
 
     fn start_backup(&mut self) -> Result<(), Conflict> {

@@ -12,7 +12,8 @@ use crate::state::operators::Operator;
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::replications::ReplicationChange;
 use crate::state::schedule::ScheduleChange;
-use common::cluster::{CertificateAuthority, Cluster};
+use crate::state::thefts::TheftChange;
+use common::cluster::{CertificateAuthority, Cluster, KeyDigest};
 use common::config::ConfigObject;
 use common::image::registry::{Registry, RegistryLogin};
 use common::network::NetworkSpec;
@@ -181,10 +182,11 @@ pub enum Change {
         login: Option<RegistryLogin>,
     },
 
-    /// Refuses the node's certificates with a lower serial number.
+    /// Refuses the node's certificates with a lower serial number, and records its present key.
     RevokeCertificates {
         node: NodeId,
         below: u64,
+        key: KeyDigest,
     },
     /// Replaces the key of the datagrams between nodes, which a removed node still has.
     SetPeerKey {
@@ -247,6 +249,8 @@ pub enum Change {
     AddFloatingAddress(FloatingAddress),
     RemoveFloatingAddress(Ipv4Addr),
     Reboot(RebootChange),
+    /// Replaces what a stolen node had.
+    Theft(TheftChange),
 }
 
 /// Changes to configs and secrets.

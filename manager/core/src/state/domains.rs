@@ -37,6 +37,9 @@ pub struct Domains {
     pub failures: BTreeMap<DomainName, OrderFailure>,
     /// The logins for basic auth, by the name of their secret.
     pub logins: BTreeMap<Name, Logins>,
+    /// The keys of sites that a stolen node had. A site keeps its certificate until it has a new
+    /// one, because the thief could use the old one in any case.
+    pub stolen_keys: Vec<Secret>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,6 +204,25 @@ impl Domains {
 
         let directory_url = self.acme.directory_url.clone();
         Issuer::Acme { directory_url }
+    }
+
+    pub fn has_stolen_key(&self, name: &DomainName) -> bool {
+        let certificate = self.certificates.get(name);
+        certificate.is_some_and(|it| self.stolen_keys.contains(&it.key.key_pem))
+    }
+
+    /// Makes the leader get a new certificate for each name.
+    pub(super) fn mark_keys_stolen(&mut self) {
+        // The leader may be about to complete one of the orders.
+        let orders = std::mem::take(&mut self.orders);
+        let certificates = self
+            .certificates
+            .values()
+            .chain(self.former_certificates.values());
+
+        self.stolen_keys = certificates.map(|it| it.key.key_pem.clone()).collect();
+        self.stolen_keys
+            .extend(orders.into_values().map(|it| it.key_pem));
     }
 
     fn configure(&mut self, proxy: &ProxySettings, acme: &AcmeSettings) {

@@ -13,6 +13,7 @@ use crate::state::image_updates::ImageUpdateChange;
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::replications::ReplicationChange;
 use crate::state::schedule::ScheduleChange;
+use crate::state::thefts::TheftChange;
 use crate::state::volume_groups::main_volume;
 use crate::state::{State, lookup};
 use common::cluster::event::{ClusterEvent, ObjectKind};
@@ -172,6 +173,11 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         Change::InitCluster(cluster) => entry(Cluster, "create", cluster.id),
         Change::SetJoinSecret { role, .. } => entry(Cluster, "rotate", "join-token").with(role),
         Change::RotateCa { .. } => entry(Cluster, "rotate", "ca"),
+        Change::Theft(TheftChange::Report { .. }) => entry(Cluster, "report", "theft"),
+        Change::Theft(TheftChange::ReplaceKeys { .. }) => entry(Cluster, "rotate", "stolen keys"),
+        Change::Theft(TheftChange::FinishStep(number)) => {
+            entry(Cluster, "update", "theft").with(format!("step {number} is done"))
+        }
         Change::SetUnlockKey { key } => {
             let detail = if key.is_some() { "new key" } else { "off" };
             entry(Cluster, "update", "autolock").with(detail)

@@ -17,7 +17,7 @@ impl State {
     /// Returns the names of the nodes that take part in the change, but do not have this level.
     pub fn nodes_below_level(&self, level: u32, change: &Change) -> Option<String> {
         // Workers apply no changes, but they take part in a rotation.
-        let needs_workers = matches!(change, Change::RotateCa { .. });
+        let needs_workers = matches!(change, Change::RotateCa { .. } | Change::Theft(_));
 
         // A manager that is down counts too: it applies the change when it returns.
         self.node_names(|node| {
@@ -45,6 +45,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Replication(_)
         | Change::Backup(_)
         | Change::Reboot(_)
+        | Change::Theft(_)
         | Change::Domain(_)
         | Change::Dashboard(_)
         | Change::AddFloatingAddress(_)

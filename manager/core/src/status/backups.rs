@@ -1,6 +1,7 @@
 //! The status of the backups, and what needs attention about them.
 
-use super::{ClusterView, causes};
+use super::{ClusterView, causes, thefts};
+use crate::requests::backups::{HELD, HELD_REMEDY};
 use crate::requests::{self, RequestError};
 use crate::state::backups::{BackupFailure, BackupPart};
 use crate::state::{State, lookup};
@@ -29,7 +30,10 @@ pub fn backup_status(
     let zone = &settings.zone;
 
     let schedule = settings.schedule.as_ref();
-    let next_run = schedule.and_then(|it| it.next(zone, now));
+    let next_run = match schedule {
+        Some(schedule) if !backups.are_held() => schedule.next(zone, now),
+        Some(_) | None => None,
+    };
 
     let failure = |(part, failure): (&BackupPart, &BackupFailure)| match detail {
         FailureDetail::Summary => failure.summary(part),
@@ -93,7 +97,13 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         problems.push(problem(part, summary));
     }
 
-    problems.extend(of_lost_snapshots(view));
+    if backups.are_held() {
+        let subject = Subject::Backup("repository".to_owned());
+        let held = Problem::new(ProblemKind::Backup, subject, HELD, thefts::LIST_COMMAND);
+        problems.push(held.because(HELD_REMEDY.to_owned()));
+    } else {
+        problems.extend(of_lost_snapshots(view));
+    }
     problems.extend(of_unsaved_volumes(view));
     problems
 }

@@ -6,7 +6,7 @@
 
 use super::{
     ClusterView, Quorum, backups, data, deployment, domains, failover, floating_addresses,
-    kept_copies, network, problems, reboots, receivers, replications,
+    kept_copies, network, problems, reboots, receivers, replications, thefts,
 };
 use crate::state::deployments::Deployment;
 use crate::state::volume_groups::VolumeGroup;
@@ -50,6 +50,8 @@ pub(super) enum Expectation<'a> {
     /// The node serves the domains.
     Proxy(&'a Node),
     Reboots,
+    /// No stolen credential is still valid.
+    Credentials,
     /// The receiver gets the alerts or heartbeats.
     Receiver(&'a Name),
 }
@@ -90,6 +92,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         floating_addresses,
         dashboard: _,
         reboots: _,
+        thefts: _,
         alerts,
         // These matter only through the nodes and the services that use them.
         tasks: _,
@@ -104,6 +107,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         clock: _,
         removed_nodes: _,
         certificate_serials: _,
+        node_keys: _,
         unlock_key: _,
         events: _,
         milestones: _,
@@ -119,6 +123,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         Expectation::Backups,
         Expectation::Domains,
         Expectation::Reboots,
+        Expectation::Credentials,
     ];
     all.extend(alerts.receivers.keys().map(Expectation::Receiver));
     all.extend(groups.iter().map(Expectation::Data));
@@ -189,6 +194,7 @@ impl Expectation<'_> {
             Self::Copyable => replications::problems_of_uncopyable(view),
             Self::NoLoss => kept_copies::problems(view),
             Self::Backups => backups::problems(view),
+            Self::Credentials => thefts::problems(view.state),
             Self::Address(floating) => Vec::from_iter(floating_addresses::problem(view, floating)),
             Self::Domains => domains::problems(view),
             Self::Proxy(node) => Vec::from_iter(domains::problem_of_proxy(view, node)),
@@ -218,7 +224,9 @@ impl Expectation<'_> {
             | Self::Paths
             | Self::Data(_) => Evidence::Heartbeats,
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
-            Self::Deployment(..) | Self::Copyable | Self::Reboots => Evidence::StoredResult,
+            Self::Deployment(..) | Self::Copyable | Self::Reboots | Self::Credentials => {
+                Evidence::StoredResult
+            }
             Self::Receiver(_) => Evidence::Attempts,
             Self::Schedule(service) => Evidence::Periodic {
                 subject: Subject::Service(service.spec.name.clone()),

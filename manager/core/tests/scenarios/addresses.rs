@@ -730,3 +730,13 @@ fn the_map_has_the_ports_on_which_tasks_listen() {
         Some(vec![4002, 9090])
     );
 }
+
+#[test]
+fn a_removed_node_is_no_longer_a_peer_of_the_tunnels() {
+    let mut world = World::new(2);
+    let node = NodeId(2);
+    let base = world.state.node(node).expect("a node").version;
+
+    world.must(vec![Change::RemoveNode { node, base }]);
+    assert!(world.received.peers.keys().eq([&NodeId(1)]));
+}

@@ -89,3 +89,19 @@ fn a_sleeping_service_wakes_for_its_hook() {
     assert!(stuck.contains("it has not woken up"), "{stuck}");
     assert!(stuck.contains("saving data"), "{stuck}");
 }
+
+#[test]
+fn after_a_theft_nothing_is_saved_and_the_stolen_volume_can_be_restored() {
+    let stolen = "node c role=manager\nbackup start\ndown a\nstolen a";
+    let confirmed = after_backup(stolen);
+    assert!(confirmed.contains("data is on a."), "{confirmed}");
+
+    assert_eq!(
+        after_backup(&format!("{stolen}\nadvance 9000h\nbackup")),
+        "idle"
+    );
+    assert_eq!(
+        after_backup(&format!("{stolen}\nrestore data b\nplan\nreplications")),
+        "data on b: Downloading"
+    );
+}

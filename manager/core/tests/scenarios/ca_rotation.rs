@@ -1,7 +1,7 @@
 //! A rotation of the CA takes a step only when all nodes have renewed their certificates.
 
 use crate::image_requests::{commit, node};
-use common::cluster::{CertificateAuthority, Cluster, FEATURE_LEVEL};
+use common::cluster::{CertificateAuthority, Cluster, FEATURE_LEVEL, KeyDigest};
 use common::secret::Secret;
 use common::{ClusterId, NodeId, Stamp, Version};
 use manager_core::state::State;
@@ -9,7 +9,7 @@ use manager_core::state::change::Change;
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
-fn authority(name: &str) -> CertificateAuthority {
+pub(crate) fn authority(name: &str) -> CertificateAuthority {
     CertificateAuthority {
         certificate_pem: name.to_owned(),
         key_pem: Secret::default(),
@@ -58,6 +58,7 @@ fn each_step_waits_for_all_nodes() {
             Change::RevokeCertificates {
                 node: NODES[1],
                 below: 3 << 48,
+                key: KeyDigest::default(),
             },
             rotate(),
         ],
@@ -67,7 +68,14 @@ fn each_step_waits_for_all_nodes() {
             assert!(state.nodes_to_renew().any(|it| it.id == node));
             assert_eq!(state.trusted_authorities(), trusted);
             let below = state.ca_rotation().first_serial;
-            commit(&mut state, vec![Change::RevokeCertificates { node, below }]);
+            commit(
+                &mut state,
+                vec![Change::RevokeCertificates {
+                    node,
+                    below,
+                    key: KeyDigest::default(),
+                }],
+            );
         }
     }
     assert_eq!(state.ca_rotation().step, None);
@@ -82,6 +90,7 @@ fn a_forged_serial_number_does_not_count_as_a_renewal() {
             Change::RevokeCertificates {
                 node: NODES[1],
                 below: u64::MAX,
+                key: KeyDigest::default(),
             },
             rotate(),
         ],

@@ -6,10 +6,11 @@ use common::domains::{
     TlsMode,
 };
 use common::network::Port;
+use common::secret::Secret;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
 use common::status::problem::ProblemKind;
-use common::{IdGen, Name, Stamp, Timestamp, Version, WallTime};
+use common::{IdGen, Name, NodeId, Stamp, Timestamp, Version, WallTime};
 use manager_core::features::domains::{
     Challenge, Step, after_failure, after_success, after_suggestion, challenge, next_step,
 };
@@ -18,6 +19,7 @@ use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::state::dashboard::{Dashboard, DashboardChange, DashboardSettings};
 use manager_core::state::domains::{Certificate, DomainChange, FailureKind};
+use manager_core::state::thefts::TheftChange;
 use manager_core::status::{self, ClusterView, Quorum};
 
 const MINUTE: u64 = 60_000;
@@ -137,7 +139,7 @@ impl World {
         let certificate = Certificate {
             key: CertifiedKey {
                 chain_pem: String::new(),
-                key_pem: Default::default(),
+                key_pem: Secret::new(self.ids.next_u64().to_be_bytes().into()),
             },
             issuer: self.state.issuer_for(&name()),
             begins,
@@ -522,4 +524,39 @@ fn the_proxies_get_the_clients_of_the_dashboard() {
 
     let after_login = requests::dashboard::settings(&world.state, DashboardSettings::default());
     assert_eq!(after_login, Ok(settings));
+}
+
+#[test]
+fn a_site_keeps_a_stolen_key_only_until_it_has_a_new_one() {
+    let mut world = World::with_blog();
+    world.issue(START);
+    let is_listed = |world: &World| {
+        let steps = status::thefts::steps(&world.state);
+        steps.iter().any(|it| it.what == "the key of blog.example")
+    };
+
+    let report = TheftChange::Report {
+        nodes: [NodeId(1)].into(),
+        offline: [].into(),
+    };
+    let changes = [report, TheftChange::ReplaceKeys { authority: None }];
+    world
+        .apply(changes.map(Change::Theft).into())
+        .expect("they fit");
+    assert_eq!(world.wait_for_order(), 0);
+
+    world.fail(FailureKind::RateLimited);
+    assert_eq!(world.wait_for_order(), 180 * MINUTE);
+    assert!(is_listed(&world));
+    assert!(
+        world
+            .state
+            .proxy_config()
+            .certificates
+            .contains_key(&name())
+    );
+
+    world.issue(world.now);
+    assert!(!is_listed(&world));
+    assert_eq!(world.wait_for_order(), 60 * DAY);
 }

@@ -39,6 +39,7 @@ mod sidecars;
 mod spare_copies;
 mod stall_reason;
 mod status;
+mod thefts;
 mod unexpected_changes;
 mod update;
 mod volumes;

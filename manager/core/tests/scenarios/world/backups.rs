@@ -6,6 +6,7 @@
 //! backup                   does all that is due, and prints it; all jobs of nodes succeed
 //! sleep db                 gives the service a hook, and lets it fall asleep
 //! restore data a
+//! stolen a                 removes the node, and prints what the user has confirmed
 //! restore-cluster          like `skep restore --from`, on the node a
 //! remedies db              prints the commands that `skep why` suggests
 //! ```
@@ -19,6 +20,7 @@ use manager_core::features::backups::{Assignment, Step, next_step};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::backups::{self, VolumeRestore};
 use manager_core::requests::recovery::recover;
+use manager_core::requests::thefts;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
 use manager_core::state::outcome::Event;
@@ -33,6 +35,7 @@ impl World {
             ["backup", "start"] => self.commit(vec![Change::Backup(BackupChange::Start)]),
             ["backup"] => self.run_backups(),
             ["restore", volume, node] => self.restore_volume(volume, node),
+            ["stolen", node] => self.report_theft(node),
             ["sleep", name] => self.sleep_with_hook(name),
             ["restore-cluster"] => self.restore_cluster(),
             ["remedies", name] => self.show_remedies(name),
@@ -53,6 +56,12 @@ impl World {
 
         let change = BackupChange::Configure(Box::new(settings));
         self.commit(vec![Change::Backup(change)]);
+    }
+
+    fn report_theft(&mut self, node: &str) {
+        let proposal = thefts::report(&self.state, &[node.to_owned()], false).expect("it is down");
+        self.commit(proposal.changes);
+        self.show(&proposal.risks);
     }
 
     fn sleep_with_hook(&mut self, name: &str) {
