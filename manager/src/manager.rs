@@ -3,7 +3,7 @@
 use crate::cluster::ClusterHandle;
 use crate::features::measurements::{self, KeptMeasurements};
 use crate::features::{
-    alerts, backups, domains, floating_addresses, images, reboots, split_brain, stacks,
+    alerts, backups, domains, floating_addresses, images, reboots, split_brain, stacks, thefts,
 };
 use crate::grpc::dashboard_server;
 use crate::grpc::local_role::{Backend, LocalRole};
@@ -30,6 +30,7 @@ impl Manager {
         cluster.spawn_while_leading("image updates", |cluster, _| images::updates::run(cluster));
         cluster.spawn_while_leading("backups", |cluster, _| backups::run(cluster));
         cluster.spawn_while_leading("domains", |cluster, _| domains::run(cluster));
+        cluster.spawn_while_leading("thefts", |cluster, _| thefts::run(cluster));
         cluster.spawn_while_leading("reboots", |cluster, _| reboots::run(cluster));
         cluster.spawn_while_leading("floating addresses", floating_addresses::run);
         cluster.spawn_while_leading("split brain", split_brain::run);

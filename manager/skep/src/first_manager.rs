@@ -7,7 +7,7 @@ use common::name::Name;
 use common::node::{Node, NodeKind, NodeSpec, Role};
 use common::{IdGen, NodeId, Stamp, Version};
 use manager::features::ca::{self, Subject};
-use manager::features::certificates::next_serial;
+use manager::features::certificates::{next_serial, revocation_before};
 use manager::features::keys::{new_join_secret, new_peer_key};
 use manager_core::planner::TASK_HISTORY_DEFAULT;
 use manager_core::requests::joining::free_name;
@@ -16,6 +16,7 @@ use manager_core::state::State;
 use manager_core::state::change::Change;
 use runtime::identity::{Identity, request_certificate};
 use runtime::sealing::new_secrets_key;
+use std::collections::BTreeSet;
 
 /// Returns the first manager's identity, and the first changes of a new cluster.
 pub(crate) fn new_cluster(
@@ -50,6 +51,7 @@ pub(crate) fn new_cluster(
     let changes = vec![
         Change::InitCluster(Box::new(cluster)),
         Change::AddNode(Box::new(first)),
+        revocation_before(subject, ca::key_of_issued(&identity.certificate_pem)),
     ];
     Ok((identity, changes))
 }
@@ -83,7 +85,9 @@ pub(crate) fn recovered_cluster(
         serial: next_serial(state, recovered.node),
     };
     let mut identity = identity(&cluster.authority, subject)?;
+    recovered.record_key(ca::key_of_issued(&identity.certificate_pem));
     identity.authority_pem = state.trusted_authorities();
+    identity.pinned_keys = recovered.state.pinned_keys();
     Ok((identity, recovered))
 }
 
@@ -118,5 +122,6 @@ fn identity(
         certificate_pem,
         key_pem: request.key_pem,
         authority_pem: authority.certificate_pem.clone(),
+        pinned_keys: BTreeSet::new(),
     })
 }

@@ -23,7 +23,7 @@ use manager::raft::{Parts, RaftId, SnapshotThreshold, Start};
 use manager::store::{Store, WriterThread};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
-use runtime::identity::{Identity, has_expired, request_certificate};
+use runtime::identity::{Identity, has_expired};
 use runtime::net::discovery;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
@@ -427,14 +427,14 @@ async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), L
         return Err(LifecycleError::NoAuthority);
     }
 
-    let request = request_certificate()?;
+    // The serial number stays the same, so the cluster would not record another key.
+    let request = before.request_for_same_key()?;
     let subject = runtime::identity::member_of(&before.certificate_pem)?;
     let certificate_pem =
         certificates::issue(&manager.cluster().state(), &request.csr_der, subject)?;
 
     let renewed = Identity {
         certificate_pem,
-        key_pem: request.key_pem,
         ..Identity::clone(&before)
     };
     credentials.replace(renewed)?;

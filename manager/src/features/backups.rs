@@ -83,7 +83,7 @@ pub(crate) async fn set_up(
 
     let has_target = update.repository.is_some();
     if let Some(given) = update.repository {
-        if confirmation == Confirmation::Missing {
+        if confirmation == Confirmation::Missing || cluster.state().backups().are_held() {
             check_has_no_other_cluster(cluster, given).await?;
         }
 
@@ -174,8 +174,12 @@ async fn check_has_no_other_cluster(
     cluster: &ClusterHandle,
     repository: BackupRepository,
 ) -> OperationResult {
-    let current = cluster.state().backups().settings.clone();
-    if current.is_some_and(|it| it.repository.location == repository.location) {
+    let state = cluster.state();
+    if state
+        .backups()
+        .locations()
+        .any(|it| *it == repository.location)
+    {
         return Ok(());
     }
 
@@ -185,6 +189,7 @@ async fn check_has_no_other_cluster(
     let Ok(Some(found)) = ask(cluster, cluster.node(), &job, &[], PREPARE_LIMIT).await else {
         return Ok(());
     };
+    requests::check_may_reuse_repository(&state)?;
 
     let id = found.id;
     let risk = format!(

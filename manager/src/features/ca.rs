@@ -1,7 +1,7 @@
 //! The cluster's certificate authority: creates it and signs node certificates. Its key is in the
 //! replicated state, so every manager can sign.
 
-use common::cluster::{CertificateAuthority, Cluster};
+use common::cluster::{CertificateAuthority, Cluster, KeyDigest};
 use common::secret::Secret;
 use common::{ClusterId, OperatorId, WallTime};
 use rcgen::{
@@ -155,6 +155,11 @@ fn unusable(reason: impl ToString) -> CaError {
 pub fn digest(authority: &CertificateAuthority) -> [u8; 32] {
     let der = CertificateDer::from_pem_slice(authority.certificate_pem.as_bytes());
     digest_of(&der.expect("skep created this certificate"))
+}
+
+/// Returns the key in a certificate from [`sign`].
+pub fn key_of_issued(certificate_pem: &str) -> KeyDigest {
+    runtime::identity::key_of(certificate_pem).expect("skep created this certificate")
 }
 
 /// Returns when the authority was created. A clock that is earlier than this is wrong.

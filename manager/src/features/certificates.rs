@@ -2,9 +2,10 @@
 //! authority and the serial numbers are in the cluster state.
 
 use super::ca::{self, CaError, Subject};
-use super::keys::{new_join_secret, new_peer_key};
+use super::keys::new_shared_keys;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::NodeId;
+use common::cluster::{CertificateAuthority, KeyDigest};
 use common::node::Role;
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -21,6 +22,8 @@ pub(crate) enum CertificateError {
     NotAMember,
     #[error("this node is still a Raft voter; try again soon")]
     StillAVoter,
+    #[error("this node must keep its key until the stolen CA is replaced")]
+    KeyPinned,
     #[error(transparent)]
     NotSigned(CaError),
     #[error(transparent)]
@@ -82,6 +85,10 @@ pub(crate) fn renew(
         serial: next_serial(state, node),
     };
     let certificate_pem = issue(state, csr_der, subject).map_err(CertificateError::NotSigned)?;
+    if !state.accepts_key(node, &ca::key_of_issued(&certificate_pem)) {
+        return Err(CertificateError::KeyPinned);
+    }
+
     Ok(Renewed {
         certificate_pem,
         role,
@@ -92,8 +99,12 @@ pub(crate) fn renew(
 ///
 /// A node that uses a renewed certificate has stored it. So copies of earlier ones, as in an old
 /// image of its SD card, can be refused.
-pub(crate) fn revoke_earlier(cluster: &ClusterHandle, used: Subject) {
-    if used.serial <= cluster.state().certificate_serial_min(used.node) {
+pub(crate) fn revoke_earlier(cluster: &ClusterHandle, used: Subject, key: KeyDigest) {
+    let state = cluster.state();
+    let has_key = state.node_key(used.node).is_some();
+    if state.was_removed(used.node)
+        || has_key && used.serial <= state.certificate_serial_min(used.node)
+    {
         return;
     }
 
@@ -102,7 +113,8 @@ pub(crate) fn revoke_earlier(cluster: &ClusterHandle, used: Subject) {
     scope.spawn_until_cancelled("revocation", OnFailure::Log, async move {
         // A rotation of the CA waits for this. Without a leader, the next session repeats it.
         for _ in 0..REVOCATION_ATTEMPTS {
-            if cluster.commit(vec![revocation_before(used)]).await.is_ok() {
+            let revocation = revocation_before(used, key.clone());
+            if cluster.commit(vec![revocation]).await.is_ok() {
                 return;
             }
             tokio::time::sleep(REVOCATION_RETRY).await;
@@ -111,10 +123,11 @@ pub(crate) fn revoke_earlier(cluster: &ClusterHandle, used: Subject) {
 }
 
 /// Returns the change that revokes all of a node's certificates before this one.
-pub(super) fn revocation_before(subject: Subject) -> Change {
+pub fn revocation_before(subject: Subject, key: KeyDigest) -> Change {
     Change::RevokeCertificates {
         node: subject.node,
         below: subject.serial,
+        key,
     }
 }
 
@@ -132,23 +145,18 @@ pub(crate) async fn start_rotation(cluster: &ClusterHandle) -> Result<(), Certif
 /// The other keys are replaced too: a copy of the old authority's key comes from a manager's disk,
 /// which has all of them.
 fn rotation(cluster: &ClusterHandle) -> Result<Vec<Change>, CertificateError> {
-    let new = ca::make_authority(cluster.record()?.id, runtime::clock::wall());
-    let new = new.map_err(CertificateError::NoNewAuthority)?;
+    let new = new_authority(cluster)?;
 
-    Ok(vec![
-        Change::RotateCa { new },
-        Change::SetJoinSecret {
-            role: Role::Worker,
-            secret: new_join_secret(),
-        },
-        Change::SetJoinSecret {
-            role: Role::Manager,
-            secret: new_join_secret(),
-        },
-        Change::SetPeerKey {
-            key: new_peer_key(),
-        },
-    ])
+    let mut changes = vec![Change::RotateCa { new }];
+    changes.extend(new_shared_keys());
+    Ok(changes)
+}
+
+pub(super) fn new_authority(
+    cluster: &ClusterHandle,
+) -> Result<CertificateAuthority, CertificateError> {
+    let new = ca::make_authority(cluster.record()?.id, runtime::clock::wall());
+    new.map_err(CertificateError::NoNewAuthority)
 }
 
 #[cfg(test)]
@@ -166,6 +174,7 @@ mod tests {
         let revoked = Change::RevokeCertificates {
             node,
             below: u64::MAX - 1,
+            key: KeyDigest::default(),
         };
         let state = State::default().dry_run(vec![Change::AddNode(Box::new(added)), revoked]);
         assert_eq!(next_serial(&state.unwrap(), node), u64::MAX);

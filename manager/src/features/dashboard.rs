@@ -138,6 +138,19 @@ async fn commit(cluster: &ClusterHandle, change: DashboardChange) -> OperationRe
     Ok(cluster.commit(vec![Change::Dashboard(change)]).await?)
 }
 
+/// Returns the changes that end all logins, and replace the key and the path of the dashboard.
+pub(super) fn restart(state: &State) -> Vec<Change> {
+    let Some(running) = state.dashboard() else {
+        return Vec::new();
+    };
+
+    let new = Box::new(new_dashboard(running.settings.clone()));
+    vec![
+        Change::Dashboard(DashboardChange::Stop),
+        Change::Dashboard(DashboardChange::Start(new)),
+    ]
+}
+
 /// Tries a new port on this manager. The others only log that they cannot listen.
 fn check_port(
     cluster: &ClusterHandle,

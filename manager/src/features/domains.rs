@@ -94,7 +94,9 @@ pub(crate) async fn run(cluster: ClusterHandle) {
 
 /// An order can take minutes, and is continued later.
 fn interrupts(before: &State, now: &State) -> bool {
-    now.domains().acme != before.domains().acme || next_import(now).is_some()
+    now.domains().acme != before.domains().acme
+        || now.domains().stolen_keys != before.domains().stolen_keys
+        || next_import(now).is_some()
 }
 
 pub(crate) async fn configure(

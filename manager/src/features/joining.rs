@@ -7,12 +7,13 @@ use super::keys::{new_ids, new_join_secret};
 use super::retry::retry_on_conflict;
 use crate::cluster::voters::{self, VoterError};
 use crate::cluster::{ClusterError, ClusterHandle};
+use common::cluster::KeyDigest;
 use common::cluster::token::{JoinToken, SECRET_LENGTH, role_of};
 use common::node::{Availability, Node, NodeKind, NodeSpec, Role};
 use common::secret::Secret;
 use common::{Name, NodeId};
 use manager_core::requests::replications;
-use manager_core::requests::{RequestError, joining};
+use manager_core::requests::{RequestError, joining, thefts};
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use std::net::SocketAddr;
@@ -49,6 +50,7 @@ pub(crate) enum JoinError {
 #[derive(Debug)]
 pub(crate) struct ValidToken {
     role: Role,
+    secret: Secret,
 }
 
 /// A machine that asks to join.
@@ -100,9 +102,14 @@ pub(crate) async fn rotate_token(cluster: &ClusterHandle, role: Role) -> Result<
 }
 
 pub(crate) fn check_token(cluster: &ClusterHandle, secret: &[u8]) -> Result<ValidToken, JoinError> {
+    thefts::check_keys_replaced(&cluster.state())?;
+
     let record = cluster.record()?;
     let role = role_of(secret, &record).ok_or(JoinError::InvalidToken)?;
-    Ok(ValidToken { role })
+    Ok(ValidToken {
+        role,
+        secret: Secret::new(secret.to_vec()),
+    })
 }
 
 pub(crate) async fn join(
@@ -113,6 +120,8 @@ pub(crate) async fn join(
     let cluster_id = cluster.record()?.id;
     if applicant.is_rejoin {
         wait_until_missed(cluster, token.role, &applicant).await;
+        // The token may have been replaced meanwhile.
+        check_token(cluster, token.secret.reveal())?;
     }
     let state = cluster.state();
     let chosen_name = applicant.name.as_ref();
@@ -138,11 +147,12 @@ pub(crate) async fn join(
         return Err(JoinError::AgentOnlyManager);
     }
     let certificate_pem = certificates::issue(&state, &applicant.csr_der, subject)?;
+    let key = ca::key_of_issued(&certificate_pem);
 
     let name = match state.node(subject.node) {
         Some(known) => {
             cluster
-                .commit(vec![certificates::revocation_before(subject)])
+                .commit(vec![certificates::revocation_before(subject, key)])
                 .await?;
             voters::remove(cluster, subject.node).await?;
             fail_over_lost_volumes(cluster, subject.node).await?;
@@ -150,7 +160,7 @@ pub(crate) async fn join(
         }
         None => {
             let node = new_node(subject.node, subject.role, &applicant);
-            admit(cluster, &node, chosen_name).await?
+            admit(cluster, &node, chosen_name, &key).await?
         }
     };
 
@@ -211,10 +221,17 @@ async fn admit(
     cluster: &ClusterHandle,
     node: &Node,
     chosen: Option<&Name>,
+    key: &KeyDigest,
 ) -> OperationResult<Name> {
     // Another node may take the name before the commit.
     let attempt = || async {
-        let (name, changes) = joining::admit(&cluster.state(), node, chosen)?;
+        let (name, mut changes) = joining::admit(&cluster.state(), node, chosen)?;
+        // This only records the key.
+        changes.push(Change::RevokeCertificates {
+            node: node.id,
+            below: 0,
+            key: key.clone(),
+        });
         cluster.commit(changes).await?;
         Ok(name)
     };

@@ -42,6 +42,7 @@ pub(crate) mod services;
 pub(crate) mod split_brain;
 pub(crate) mod stacks;
 pub(crate) mod task_access;
+pub(crate) mod thefts;
 mod time_zones;
 pub(crate) mod usage;
 pub(crate) mod volumes;

@@ -61,6 +61,7 @@ impl LocalManager {
     fn calls_as(&self, caller: Caller, visitor: Visitor) -> Calls {
         let client = Client {
             caller,
+            key: None,
             address: None,
             user: None,
         };

@@ -99,7 +99,7 @@ impl From<CertificateError> for Status {
     fn from(error: CertificateError) -> Status {
         let code = match &error {
             CertificateError::NotAMember => Code::PermissionDenied,
-            CertificateError::StillAVoter => Code::Unavailable,
+            CertificateError::StillAVoter | CertificateError::KeyPinned => Code::Unavailable,
             CertificateError::NotSigned(_) => Code::InvalidArgument,
             CertificateError::NoNewAuthority(_) => Code::FailedPrecondition,
             CertificateError::Cluster(cause) => cluster_code(cause),

@@ -11,6 +11,7 @@ use common::node::Role;
 use common::{NodeId, OperatorId};
 use manager_core::state::State;
 use proto::metadata::REPLACED;
+use runtime::net::Client;
 use runtime::tls::{Caller, Member};
 use tonic::Status;
 use tonic::metadata::MetadataValue;
@@ -115,6 +116,23 @@ fn check_member(
     if matches!(access, Access::Users | Access::Managers) && !is_manager {
         return Err(denied(
             "only managers may do this; run the command on a manager",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses a certificate that the thief of the CA may have signed. TLS does that too, but only once
+/// this manager has renewed its own certificate.
+pub(super) fn check_key(state: &State, client: &Client) -> Reply<()> {
+    if let Some(member) = client.caller.member()
+        && !client
+            .key
+            .as_ref()
+            .is_some_and(|it| state.accepts_key(member.node, it))
+    {
+        return Err(denied(
+            "the CA of this node's certificate is stolen: run `skep rejoin --manager-token TOKEN \
+             MANAGER`",
         ));
     }
     Ok(())

@@ -216,6 +216,12 @@ table::calls! {
             = ca::status, Users, Leader, OnlyReads;
         rotate_ca(RotateCaRequest) -> Empty
             = ca::rotate, Users, Leader, Privileged;
+        report_theft(ReportTheftRequest) -> Empty
+            = thefts::report, Users, Leader, Privileged;
+        get_theft_status(Empty) -> TheftStatus
+            = thefts::status, Users, Leader, OnlyReads;
+        finish_theft_steps(FinishTheftStepsRequest) -> Empty
+            = thefts::finish_steps, Users, Leader, Privileged;
         autolock(AutolockRequest) -> AutolockResponse
             = autolock::change, Users, Leader, Privileged;
         get_backup(Empty) -> Backup

@@ -29,6 +29,7 @@ pub(crate) async fn renew(call: &Context, request: v1::RenewRequest) -> Reply<v1
         certificate_pem: renewed.certificate_pem,
         role: v1::Role::from(renewed.role).into(),
         authority_pem: state.trusted_authorities(),
+        pinned_keys: state.pinned_keys().into_iter().map(|it| it.0).collect(),
     })
 }
 
@@ -38,6 +39,7 @@ pub(crate) async fn status(call: &Context, _: v1::Empty) -> Reply<v1::CaStatus> 
 
     let step = match state.ca_rotation().step {
         None => ca_status::Step::Unspecified,
+        Some(Step::PinKeys { .. }) => ca_status::Step::PinKeys,
         Some(Step::TrustNew { .. }) => ca_status::Step::TrustNew,
         Some(Step::Reissue { .. }) => ca_status::Step::Reissue,
         Some(Step::DistrustOld) => ca_status::Step::DistrustOld,

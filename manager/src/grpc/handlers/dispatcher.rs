@@ -62,6 +62,7 @@ pub(crate) async fn session(
     let id = SessionId(NEXT_SESSION.fetch_add(1, Ordering::Relaxed));
     let hello = Box::new(hello?);
     access::check_serial(&cluster.state(), node, member.serial)?;
+    access::check_key(&cluster.state(), call.client())?;
     if let Err(refusal) = check_same_history(cluster, &past) {
         let cause = SessionRefusal::NewerHistory;
         leader.send(Input::SessionRefused { node, cause }).await?;
@@ -87,7 +88,9 @@ pub(crate) async fn session(
         hello,
     };
     let commands = leader.open_session(id, opened).await?;
-    certificates::revoke_earlier(cluster, member);
+    if let Some(key) = call.client().key.clone() {
+        certificates::revoke_earlier(cluster, member, key);
+    }
     let requests = cluster.streams().connect(node, id);
 
     let session = Session {

@@ -2,6 +2,7 @@
 
 use super::convert::read_name;
 use crate::features::joining::{self, Applicant};
+use crate::features::thefts;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid};
 use common::node::{NodeKind, Role};
@@ -14,6 +15,9 @@ pub(crate) async fn token(
 ) -> Reply<v1::GetJoinTokenResponse> {
     let cluster = call.cluster();
     let role = Role::try_from(request.role())?;
+
+    // A token with the stolen CA would make a machine send the new secret to the thief.
+    thefts::check_keys_replaced(cluster)?;
     if request.rotate {
         joining::rotate_token(cluster, role).await?;
     }

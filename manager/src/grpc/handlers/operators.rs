@@ -2,6 +2,7 @@
 
 use super::convert::{read_name, read_names};
 use crate::features::operators::{self, NewOperator};
+use crate::features::thefts;
 use crate::grpc::context::Context;
 use crate::grpc::errors::Reply;
 use proto::v1;
@@ -10,6 +11,8 @@ pub(crate) async fn add(
     call: &Context,
     request: v1::AddOperatorRequest,
 ) -> Reply<v1::AddOperatorResponse> {
+    thefts::check_keys_replaced(call.cluster())?;
+
     let new = NewOperator {
         name: read_name(&request.name)?,
         is_read_only: request.is_read_only,

@@ -85,6 +85,11 @@ pub(super) async fn admit(
     let is_raft_peer = |member: &Member| voters::is_raft_peer(cluster, member);
     access::check(rule.access, caller, &state, is_raft_peer)?;
 
+    // A follower that catches up passes through old states, with keys that its leader has replaced.
+    if rule.access != Access::Managers || cluster.raft_node().leads() {
+        access::check_key(&state, &client)?;
+    }
+
     // Only the internal headers that another manager has set are trusted.
     if request.headers().contains_key(FORWARDED) && has_manager_certificate(caller) {
         // A demoted manager may still have a manager certificate, so check its role in the state.

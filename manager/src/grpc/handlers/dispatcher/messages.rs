@@ -230,6 +230,7 @@ fn write_membership(membership: &Membership) -> v1::Membership {
         managers: managers.collect(),
         role: v1::Role::from(membership.role).into(),
         first_serial: membership.first_serial,
+        are_keys_pinned: membership.are_keys_pinned,
         is_autolock_on: membership.is_autolock_on,
         unlock_key: unlock_key.map(|it| it.reveal().to_vec()),
     }
