@@ -19,6 +19,8 @@ pub struct CaStatus {
 /// What all nodes must do before a rotation continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RotationStep {
+    /// Only a rotation after a theft has this step.
+    PinKeys,
     TrustNew,
     Reissue,
     DistrustOld,
@@ -31,6 +33,7 @@ impl Client {
         let status = self.read(response);
         let rotation = match status.step() {
             Step::Unspecified => None,
+            Step::PinKeys => Some(RotationStep::PinKeys),
             Step::TrustNew => Some(RotationStep::TrustNew),
             Step::Reissue => Some(RotationStep::Reissue),
             Step::DistrustOld => Some(RotationStep::DistrustOld),

@@ -31,7 +31,7 @@ pub(super) enum BackupCommand {
     /// exists, and makes a first backup. Settings that you leave out stay as they are.
     #[command(after_help = "\
 Examples:
-  skep backup setup --ssh-key ~/.ssh/nas sftp:pi@nas:/backups/skep
+  skep backup setup --ssh-key ~/.ssh/nas sftp:skep@nas:/backups/skep
   skep backup setup s3:https://s3.example.com/skep   # with the keys in AWS_* variables
   skep backup setup /mnt/usb/skep                    # one node, or a folder that all nodes share
   skep backup setup --schedule @hourly --keep-last 24")]

@@ -1,9 +1,11 @@
 //! `skep ca`: the certificate authority of the cluster.
 
+use super::confirmation::ConfirmFlag;
+use super::thefts;
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::{CaStatus, Client, RotationStep};
+use client::{CaStatus, Client, Force, RotationStep};
 use std::time::Duration;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
@@ -16,8 +18,8 @@ pub(super) enum CaCommand {
     Show,
     /// Replace the CA, the certificates of all nodes, and the join tokens
     ///
-    /// Run it if an unencrypted backup or a manager's disk was lost or stolen. Services keep
-    /// running. If a rotation is in progress already, the command waits for that one.
+    /// Services keep running. If a rotation is in progress already, the command waits for that one.
+    /// After a theft, use --stolen, or `skep node rm --stolen`.
     Rotate(Rotate),
 }
 
@@ -26,6 +28,9 @@ pub(super) struct Rotate {
     /// Exit immediately instead of waiting until all nodes have new certificates
     #[arg(long, short)]
     detach: bool,
+    /// Replace all that a manager has, because a backup, an old card or a removed node is stolen
+    #[arg(long, conflicts_with = "detach")]
+    stolen: bool,
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
@@ -36,6 +41,11 @@ pub(super) async fn run(client: &Client, command: CaCommand) -> Result<(), CliEr
     let CaCommand::Rotate(given) = command else {
         return out::write(status.certificate_pem);
     };
+
+    if given.stolen {
+        let confirm = ConfirmFlag { yes: given.yes };
+        return thefts::report(client, &[], Force::No, confirm).await;
+    }
 
     if status.rotation.is_none() {
         start_rotation(client, &status, given.yes).await?;
@@ -60,7 +70,7 @@ async fn start_rotation(
     client.check_ca_rotation().await?;
 
     out::line("All nodes get new certificates. The current join tokens become invalid.")?;
-    out::line("A stolen key of the old CA gives full access until the rotation is complete.")?;
+    out::line("This does not lock out a thief of the old CA: use --stolen for that.")?;
     if !status.nodes_down.is_empty() {
         let names = status.nodes_down.join(", ");
         out::line(&format!(
@@ -107,6 +117,7 @@ async fn wait(client: &Client) -> Result<(), CliError> {
 
 fn describe(step: RotationStep) -> &'static str {
     match step {
+        RotationStep::PinKeys => "[0/3] nodes lock out the thief of the old CA",
         RotationStep::TrustNew => "[1/3] nodes add the new CA",
         RotationStep::Reissue => "[2/3] nodes get certificates from the new CA",
         RotationStep::DistrustOld => "[3/3] nodes remove the old CA",

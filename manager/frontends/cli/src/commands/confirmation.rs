@@ -9,7 +9,7 @@ use client::Risks;
 pub(super) struct ConfirmFlag {
     /// Do not ask if a task would start without its data, or stop because it cannot move
     #[arg(long, short)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 impl ConfirmFlag {

@@ -40,6 +40,7 @@ mod stats;
 mod swarm;
 mod takeover;
 mod tasks;
+mod thefts;
 mod top;
 mod volume;
 mod waiting;

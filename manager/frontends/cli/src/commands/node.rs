@@ -4,6 +4,7 @@ use super::confirmation::ConfirmFlag;
 use super::reboot::{self, Reboot};
 use super::recovery;
 use super::tasks::TaskListFlags;
+use super::thefts;
 use super::volume::moves;
 use super::waiting::{WaitFlags, WaitTarget};
 use crate::args::choices::{AVAILABILITIES, ROLES, choice};
@@ -83,11 +84,20 @@ Examples:
         /// Also remove nodes that are not down
         #[arg(long, short)]
         force: bool,
+        /// Also replace all keys that the nodes had, and list what only you can change
+        #[arg(long)]
+        stolen: bool,
         #[command(flatten)]
         confirm: ConfirmFlag,
         /// Name, ID or ID prefix of a node
         #[arg(value_name = "NODE", required = true)]
         nodes: Vec<String>,
+    },
+    /// List what is left to do after a theft
+    Stolen {
+        /// Mark the steps with these numbers as done
+        #[arg(long, value_name = "NUMBER", num_args = 1..)]
+        done: Vec<u32>,
     },
 }
 
@@ -162,7 +172,15 @@ pub(super) async fn run(client: &Client, command: NodeCommand) -> Result<(), Cli
         NodeCommand::Reboot(given) => reboot::run(client, given).await,
         NodeCommand::Promote(given) => set_role(client, given, Role::Manager).await,
         NodeCommand::Demote(given) => set_role(client, given, Role::Worker).await,
+        NodeCommand::Stolen { done } => thefts::list(client, done).await,
         NodeCommand::Rm {
+            stolen: true,
+            force,
+            confirm,
+            nodes,
+        } => thefts::report(client, &nodes, Force::from(force), confirm).await,
+        NodeCommand::Rm {
+            stolen: false,
             force,
             confirm,
             nodes,

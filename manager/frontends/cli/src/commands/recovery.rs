@@ -21,7 +21,7 @@ pub(super) enum RecoveryCommand {
     /// Restore a cluster from a backup, with this machine as its only manager
     #[command(after_help = "\
 Examples:
-  skep restore --from sftp:pi@nas:/backups/skep --ssh-key ~/.ssh/nas   # with the volumes
+  skep restore --from sftp:skep@nas:/backups/skep --ssh-key ~/.ssh/nas   # with the volumes
   skep restore cluster.backup                                          # from `skep backup save`")]
     Restore {
         /// Use the target of `skep backup setup`, and also restore the volumes that nodes lack

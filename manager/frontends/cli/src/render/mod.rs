@@ -33,6 +33,7 @@ pub(super) mod services;
 pub(super) mod stacks;
 pub(super) mod status;
 pub(super) mod tasks;
+pub(super) mod thefts;
 pub(super) mod top;
 pub(super) mod usage;
 pub(super) mod volumes;
