@@ -20,7 +20,10 @@ use tonic::{Code, Status};
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
-async fn connect(to: &Node, identity: Option<&Identity>) -> Result<Channel, ConnectError> {
+pub(crate) async fn connect(
+    to: &Node,
+    identity: Option<&Identity>,
+) -> Result<Channel, ConnectError> {
     let credentials =
         identity.map(|it| Credentials::new(it.clone()).expect("the identity is valid"));
     let expect = match identity {
@@ -40,7 +43,7 @@ fn digest(manager: &Node) -> [u8; 32] {
     manager::features::ca::digest(&authority(manager))
 }
 
-fn authority(manager: &Node) -> CertificateAuthority {
+pub(crate) fn authority(manager: &Node) -> CertificateAuthority {
     let authority = |it: &manager::cluster::ClusterHandle| {
         it.state()
             .cluster()
@@ -51,7 +54,7 @@ fn authority(manager: &Node) -> CertificateAuthority {
     manager.manager(authority).expect("the node is a manager")
 }
 
-fn identity(node: &Node) -> Identity {
+pub(crate) fn identity(node: &Node) -> Identity {
     node.identities()
         .load()
         .expect("the identity is valid")
@@ -416,7 +419,7 @@ async fn a_cluster_recovers_after_all_certificates_have_expired() {
     assert_eq!(nodes.len(), 4);
 }
 
-async fn ca_status(cluster: &Cluster) -> v1::CaStatus {
+pub(crate) async fn ca_status(cluster: &Cluster) -> v1::CaStatus {
     let status = async {
         cluster
             .client(0)

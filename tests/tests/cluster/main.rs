@@ -14,4 +14,5 @@ mod quorum;
 mod scale;
 mod status;
 mod streams;
+mod thefts;
 mod writes;

@@ -153,7 +153,7 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
 }
 
 /// Returns the arguments for an SFTP target on the `server`, for a user on the `client`.
-fn start_sftp_server(lab: &Lab, server: &Host, client: &Host) -> String {
+pub(crate) fn start_sftp_server(lab: &Lab, server: &Host, client: &Host) -> String {
     let create_key = "ssh-keygen -q -t ed25519 -N '' -f /root/nas && cat /root/nas.pub";
     let key = client.shell(create_key).ok();
     let create_user = format!(

@@ -66,6 +66,7 @@ mod stacks;
 mod status;
 mod swarm_tools;
 mod templates;
+mod thefts;
 mod torture_disks;
 mod torture_kills;
 mod traffic;
