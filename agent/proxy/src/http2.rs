@@ -121,13 +121,20 @@ async fn serve_stream(
 ) {
     let (head, received) = request.into_parts();
 
-    let answered = if received.is_end_stream() {
-        answer(open, Request::from_parts(head, None), &mut respond).await
+    let (filler, upload) = if received.is_end_stream() {
+        (None, None)
     } else {
         let (filler, body) = queue::open(received, &head.headers, &open, window);
-        let upload = Upload::new(Either::Right(body), &open);
-        let answering = answer(open, Request::from_parts(head, upload), &mut respond);
-        filler.fill_during(Box::pin(answering)).await
+        (Some(filler), Upload::new(Either::Right(body), &open))
+    };
+
+    let request = Request::from_parts(head, upload);
+    let answering = Box::pin(answer(Arc::clone(&open), request, &mut respond));
+    open.charge.grow(size_of_val(&*answering));
+
+    let answered = match filler {
+        Some(filler) => filler.fill_during(answering).await,
+        None => answering.await,
     };
 
     if let Err(error) = answered {

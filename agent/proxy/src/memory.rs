@@ -28,7 +28,7 @@ pub(crate) const CONNECTION_BYTES: usize = 24 << 10;
 pub(crate) const TLS_BYTES: usize = 12 << 10;
 /// The larger buffers of h2, and its two tables of headers.
 pub(crate) const HTTP2_BYTES: usize = 24 << 10;
-/// Its future and the head of its answer.
+/// Its state and the head of its answer.
 pub(crate) const REQUEST_BYTES: usize = 8 << 10;
 /// A head exists as it was received, as the copy for an attempt, and as it is sent.
 pub(crate) const COPIES_PER_HEAD: usize = 3;
