@@ -5,6 +5,7 @@ mod interfaces;
 pub mod ledger;
 pub mod map;
 pub mod ports;
+pub mod proxies;
 pub mod report;
 mod spec;
 mod subnet;

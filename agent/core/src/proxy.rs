@@ -6,10 +6,11 @@ mod routing;
 
 pub use routing::{Decision, Refusal, RequestFacts};
 
+use crate::network::LocalView;
 use crate::network::plan::ipv4;
-use crate::network::{LocalView, tunnel};
 use common::domains::{AllowedClients, Auth, DomainName, ForwardAuth, ProxyConfig, Route, TlsMode};
 use common::network::map::{MappedRoute, MappedService, MappedTask};
+use common::network::proxies::ProxyAddresses;
 use common::{ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -58,6 +59,8 @@ pub struct SiteRoute {
 pub struct Target {
     pub task: TaskId,
     pub address: SocketAddr,
+    /// The address from which the proxy connects. With `None`, the kernel chooses it.
+    pub source: Option<Ipv4Addr>,
     pub state: TargetState,
 }
 
@@ -130,17 +133,11 @@ pub fn connections_to(view: &LocalView, tasks: &[TaskId]) -> Vec<ProxyConnection
             .any(|it| target_state(view, it) == TargetState::Serving);
 
         for route in &service.routes {
-            let gateway = view
-                .map
-                .segments
-                .get(&route.network)
-                .and_then(|it| ipv4(it.gateway));
-
             for target in selected.iter().filter_map(|it| route.target(it)) {
                 found.extend(ipv4(target.ip()).map(|address| ProxyConnections {
                     address,
                     port: target.port(),
-                    sources: tunnel_addresses(view).chain(gateway).collect(),
+                    sources: proxy_addresses(view).collect(),
                     drain_limit: if has_substitute {
                         DRAIN_LIMIT
                     } else {
@@ -154,14 +151,11 @@ pub fn connections_to(view: &LocalView, tasks: &[TaskId]) -> Vec<ProxyConnection
 }
 
 /// Leaves out the nodes that would never close their connections.
-fn tunnel_addresses(view: &LocalView) -> impl Iterator<Item = Ipv4Addr> {
+fn proxy_addresses(view: &LocalView) -> impl Iterator<Item = Ipv4Addr> {
     let peers = view.map.peers.iter();
     let responsive = peers.filter(|(node, _)| !view.unresponsive.contains(node));
 
-    responsive.flat_map(|(_, peer)| {
-        let encrypted = tunnel::encrypted_tunnel_address(peer.number);
-        ipv4(peer.inner).into_iter().chain([encrypted])
-    })
+    responsive.flat_map(|(_, peer)| ProxyAddresses::of_node(peer.number).both())
 }
 
 fn add_route(sites: &mut BTreeMap<DomainName, Site>, added: SiteRoute) {
@@ -211,6 +205,7 @@ fn site_route(
         Some(Target {
             task: task.id,
             address: mapped.target(task)?,
+            source: source_address(view, mapped),
             state: target_state(view, task),
         })
     };
@@ -222,6 +217,17 @@ fn site_route(
         can_sleep: mapped.can_sleep,
         has_logins: service.routes.iter().any(|it| it.route.auth.is_some()),
         targets: service.tasks.iter().filter_map(target).collect(),
+    }
+}
+
+fn source_address(view: &LocalView, mapped: &MappedRoute) -> Option<Ipv4Addr> {
+    let own = ProxyAddresses::of_node(view.map.peers.get(&view.own)?.number);
+    let segment = view.map.segments.get(&mapped.network);
+
+    if segment.is_some_and(|it| it.encrypted) {
+        Some(own.encrypted)
+    } else {
+        Some(own.plain)
     }
 }
 

@@ -17,6 +17,8 @@ use std::path::Path;
 /// Routing protocol number that marks skep's routes and rules (`proto 73`).
 const PROTOCOL: u8 = 73;
 const DEFAULT_MTU: u32 = 1_500;
+/// The index of `lo` in every network namespace.
+const LOOPBACK_DEVICE: u32 = 1;
 /// The kernel's routing tables.
 const TABLE_MAIN: u32 = 254;
 const TABLE_LOCAL: u32 = 255;
@@ -357,6 +359,12 @@ impl Routes {
                 table: TABLE_LOCAL,
                 ..to(subnet)?
             },
+            RouteEntry::ProxyAddress(address) => Route {
+                kind: RTN_LOCAL,
+                device: Some(LOOPBACK_DEVICE),
+                table: TABLE_LOCAL,
+                ..route(address, 32)
+            },
             RouteEntry::ReturnPath {
                 number,
                 through: node,
@@ -483,6 +491,9 @@ fn read_route(
     }
 
     let device = route.device?;
+    if route.table == TABLE_LOCAL && device == LOOPBACK_DEVICE {
+        return Some(RouteEntry::ProxyAddress(route.to));
+    }
     if route.table == TABLE_LOCAL {
         return Some(RouteEntry::VirtualIps { subnet, device });
     }

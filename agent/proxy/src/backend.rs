@@ -3,6 +3,8 @@
 //! A task's node stops it only when no proxy has a connection to it. So a backend that drains keeps
 //! no idle ones.
 
+mod transport;
+
 use crate::memory::{self, CHUNK_BYTES, HEAD_BYTES_MAX, ShortReads, TASK_WINDOW_BYTES};
 use crate::server::{Executor, Shared};
 use crate::silence::LimitSilence;
@@ -22,11 +24,10 @@ use runtime::net::budget::{Account, Charge};
 use runtime::net::observed::Observed;
 use runtime::supervisor::{OnFailure, Scope};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
@@ -45,6 +46,7 @@ pub(crate) type RequestBody = Either<Upload, Empty<Bytes>>;
 pub(crate) struct BackendKey {
     pub(crate) task: TaskId,
     address: SocketAddr,
+    source: Option<Ipv4Addr>,
     protocol: RouteProtocol,
     pub(crate) idle_timeout: Duration,
 }
@@ -96,6 +98,7 @@ impl BackendKey {
         BackendKey {
             task: target.task,
             address: target.address,
+            source: target.source,
             protocol: route.protocol,
             idle_timeout: route.idle_timeout,
         }
@@ -217,8 +220,7 @@ impl Backend {
     }
 
     async fn connect(self: &Arc<Backend>, scope: &Scope) -> io::Result<Sender> {
-        let stream = timeout(CONNECT_LIMIT, TcpStream::connect(self.key.address)).await??;
-        stream.set_nodelay(true)?;
+        let stream = timeout(CONNECT_LIMIT, transport::connect(&self.key)).await??;
         let stream = LimitSilence::new(stream, self.key.idle_timeout);
         let stream = TokioIo::new(Observed::new(stream, ShortReads));
 

@@ -5,6 +5,7 @@ mod listeners;
 
 use crate::control::{self, Identity, Instruction, Link, Started};
 use crate::server::Server;
+use common::network::proxies;
 use listeners::Listeners;
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
 use runtime::child_process;
@@ -22,8 +23,6 @@ use tokio::time::timeout;
 
 /// An internal subcommand, with the run directory and the two ports as its arguments.
 const SUBCOMMAND: &str = "serve-domains";
-/// The user and the group that own nothing.
-const UNPRIVILEGED_ID: u32 = 65_534;
 /// The budget keeps the proxy far below this. After a leak, it ends and is started again.
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
 /// A proxy that has stopped serves its remaining connections for so long.
@@ -131,8 +130,8 @@ fn give_up_privileges() -> io::Result<()> {
 
     if Uid::effective().is_root() {
         setgroups(&[])?;
-        setgid(Gid::from_raw(UNPRIVILEGED_ID))?;
-        setuid(Uid::from_raw(UNPRIVILEGED_ID))?;
+        setgid(Gid::from_raw(proxies::USER_ID))?;
+        setuid(Uid::from_raw(proxies::USER_ID))?;
     }
     Ok(())
 }

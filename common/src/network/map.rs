@@ -197,6 +197,10 @@ impl<K, V> Default for Edits<K, V> {
 }
 
 impl NetworkMap {
+    pub fn routes(&self) -> impl Iterator<Item = &MappedRoute> {
+        self.services.values().flat_map(|it| &it.routes)
+    }
+
     /// Returns the complete map, for a new session.
     pub fn complete(&self, keeps_peers: bool) -> MapUpdate {
         let peers = if keeps_peers {

@@ -18,7 +18,7 @@ services:
 "#;
 
 fn proxies(host: &Host) -> String {
-    host.shell("pgrep -u 65534 -f 'serve-domain[s]'").stdout
+    host.shell("pgrep -u 65521 -f 'serve-domain[s]'").stdout
 }
 
 /// Sends one request after the other to the first node while the work runs. None may fail.

@@ -49,7 +49,7 @@ pub enum RouteEntry {
     },
     /// Route to a node's tunnel address.
     Node { inner: Ipv4Addr },
-    /// Route to another node's containers on a network.
+    /// Route to another node's containers on a network, or to its proxy.
     Block { subnet: Subnet, through: Ipv4Addr },
     /// Route to own addresses that lie inside another node's subnet.
     LocalSubnet { subnet: Subnet, device: u32 },
@@ -58,6 +58,8 @@ pub enum RouteEntry {
     Unreachable { subnet: Subnet },
     /// Local route for virtual IPs: the node accepts packets to them on this device.
     VirtualIps { subnet: Subnet, device: u32 },
+    /// Local route for an address of this node's proxy.
+    ProxyAddress(Ipv4Addr),
     /// Rule and table that send replies back through the node by which a connection came in.
     ReturnPath { number: u16, through: Ipv4Addr },
 }
@@ -101,6 +103,8 @@ pub enum Element {
         port: u16,
         source: Subnet,
     },
+    /// A TCP port of a task on any node to which a domain leads.
+    RouteTarget(Ipv4Addr, u16),
     /// A published port that only its allowed sources may use.
     LimitedPort(Protocol, u16),
     AllowedSource(Protocol, u16, Subnet),

@@ -1,6 +1,8 @@
 //! Computes the desired network configuration of the node's kernel: routes, firewall sets and load
 //! balancing for every service that its containers or outside clients may use.
 
+mod proxies;
+
 use super::balancing::{SLOTS, Target};
 use super::kernel_state::{Element, Frontend, NetworkSetup, RouteEntry, TunnelDevice};
 use super::tunnel::{self, Tunnel, WIREGUARD_OVERHEAD, WireGuardConfig, WireGuardPeer};
@@ -71,6 +73,7 @@ impl DesiredNetworkState {
         plan.add_tunnels();
         plan.add_networks();
         plan.add_services();
+        plan.add_proxies();
         // The sysctls come last, because they depend on which tunnels have a device.
         plan.add_sysctls();
         plan.desired

@@ -4,7 +4,7 @@ use super::LocalView;
 use super::kernel_state::Element;
 use super::tunnel::encrypted_tunnel_address;
 use common::network::map::PublishedPort;
-use common::network::{Protocol, Subnet};
+use common::network::{Protocol, Subnet, proxies};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -45,21 +45,25 @@ pub(super) fn of_local_task(
     ports: &[PublishedPort],
     route_ports: impl Iterator<Item = u16>,
 ) -> Vec<Element> {
-    // The port of a route is open only to the proxies of the nodes.
     let mut limited = sources_by(ports.iter(), |it| it.target);
-    for port in route_ports {
-        limited.entry((Protocol::Tcp, port)).or_default();
-    }
 
-    let mut elements = Vec::new();
-    for ((protocol, port), mut sources) in limited {
-        // Clients on other nodes arrive with the tunnel address of the node that has checked them.
+    // Clients on other nodes arrive with the tunnel address of the node that has checked them.
+    for sources in limited.values_mut() {
         for peer in view.map.peers.values() {
             let encrypted = encrypted_tunnel_address(peer.number);
             sources.insert(Subnet::single(peer.inner));
             sources.insert(Subnet::single(encrypted.into()));
         }
+    }
 
+    // The port of a route is open only to the proxies of the nodes.
+    for port in route_ports {
+        let sources = limited.entry((Protocol::Tcp, port)).or_default();
+        sources.insert(proxies::subnet());
+    }
+
+    let mut elements = Vec::new();
+    for ((protocol, port), sources) in limited {
         for source in without_nested(sources) {
             elements.push(Element::LimitedTarget {
                 task,

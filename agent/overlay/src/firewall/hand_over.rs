@@ -3,14 +3,13 @@
 //! The new holder would reset them, because it has not seen their beginning.
 
 use super::rule_builder::{Field, RuleBuilder};
-use super::rules::{DESTINATION, PRIORITY_MANGLE, PROTOCOL, STATE, TCP, TCP_FLAGS};
+use super::rules::{DESTINATION, PRIORITY_MANGLE, PROTOCOL, STATE, SYN, TCP, TCP_FLAGS};
 use crate::error::{Context as _, KernelError};
 use netlink::nftables::{Family, Hook, Nftables, Table, Transaction};
 use nix::libc::{NF_INET_PRE_ROUTING, NFT_PAYLOAD_NETWORK_HEADER};
 use std::net::Ipv4Addr;
 
 const CHAIN: &str = "prerouting";
-const SYN: u32 = u32::from_ne_bytes([0x02, 0, 0, 0]);
 const INVALID_OR_NEW: u32 = 0x1 | 0x8;
 const TTL: Field = Field::Payload {
     header: NFT_PAYLOAD_NETWORK_HEADER,

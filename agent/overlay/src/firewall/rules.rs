@@ -12,20 +12,21 @@ use super::set_names::{
     ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, GATEWAY_MACS, HAIRPIN_PAIRS, INGRESS_NODE_MARKS,
     INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS, NO_ENDPOINT_DROP_IPS,
     NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS, OPEN_TO_CONTAINERS,
-    PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS, SECONDARY_NODE_IPS, STICKY_IPS,
-    STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+    PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS, ROUTE_TARGETS,
+    SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES,
+    VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
 };
 use agent_core::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
 use agent_core::network::{BRIDGE_PREFIX, DNS_PORT};
-use common::network::ports;
+use common::network::{ports, proxies};
 use netlink::conntrack::{DST_NAT, DYING};
 use netlink::nftables::{Family, Hook};
 use nix::libc::{
     NF_INET_FORWARD, NF_INET_LOCAL_IN, NF_INET_LOCAL_OUT, NF_INET_POST_ROUTING,
     NF_INET_PRE_ROUTING, NFT_CT_DIRECTION, NFT_CT_DST_IP, NFT_CT_MARK, NFT_CT_PROTO_SRC,
     NFT_CT_SRC_IP, NFT_CT_STATE, NFT_CT_STATUS, NFT_META_IIF, NFT_META_IIFNAME, NFT_META_L4PROTO,
-    NFT_META_MARK, NFT_META_OIFNAME, NFT_META_PKTTYPE, NFT_META_PROTOCOL, NFT_PAYLOAD_LL_HEADER,
-    NFT_PAYLOAD_NETWORK_HEADER, NFT_PAYLOAD_TRANSPORT_HEADER,
+    NFT_META_MARK, NFT_META_OIFNAME, NFT_META_PKTTYPE, NFT_META_PROTOCOL, NFT_META_SKUID,
+    NFT_PAYLOAD_LL_HEADER, NFT_PAYLOAD_NETWORK_HEADER, NFT_PAYLOAD_TRANSPORT_HEADER,
 };
 
 /// Connection mark for published ports, if the connection came in through another node. The lower
@@ -56,6 +57,9 @@ const UDP: u8 = 17;
 const STANDARD_DNS_PORT: u16 = 53;
 /// These flags answer a refused SYN. Established connections are reset by RST alone.
 const RST_ACK: u8 = 0x14;
+// These are masks for the flags of TCP.
+pub(super) const SYN: u32 = u32::from_ne_bytes([0x02, 0, 0, 0]);
+const ACK: u32 = u32::from_ne_bytes([0x10, 0, 0, 0]);
 /// The first byte of all loopback addresses.
 const LOOPBACK: u8 = 127;
 /// The EtherType of IPv4.
@@ -64,6 +68,10 @@ const IPV4: [u8; 2] = [0x08, 0x00];
 const OTHER_HOST: u8 = 3;
 /// Every address of this node has this type.
 const LOCAL: [u8; 4] = 2_u32.to_ne_bytes();
+
+// These are IDs of users.
+const ROOT: [u8; 4] = [0; 4];
+const PROXY_USER: [u8; 4] = proxies::USER_ID.to_ne_bytes();
 
 // These are states of connections.
 const ESTABLISHED_OR_RELATED: u32 = 0x2 | 0x4;
@@ -119,6 +127,8 @@ const DESTINATION_FIRST_BYTE: Field = Field::Payload {
 const ORIGINAL_DESTINATION: Field = Field::Original(NFT_CT_DST_IP);
 const PACKET_MARK: Field = Field::Meta(NFT_META_MARK);
 const CONNECTION_MARK: Field = Field::Connection(NFT_CT_MARK);
+/// The owner of the socket. No condition on it matches a forwarded packet.
+const USER: Field = Field::Meta(NFT_META_SKUID);
 const INPUT: Field = Field::Meta(NFT_META_IIFNAME);
 const OUTPUT: Field = Field::Meta(NFT_META_OIFNAME);
 pub(super) const PROTOCOL: Field = Field::Meta(NFT_META_L4PROTO);
@@ -199,6 +209,7 @@ fn chains(has_zones: bool) -> Vec<Chain> {
     let dnat_out = nat_hook(NF_INET_LOCAL_OUT, PRIORITY_DNAT);
     let forward = filter_hook(NF_INET_FORWARD, PRIORITY_FILTER);
     let input = filter_hook(NF_INET_LOCAL_IN, PRIORITY_FILTER);
+    let output = filter_hook(NF_INET_LOCAL_OUT, PRIORITY_FILTER);
     let snat = nat_hook(NF_INET_POST_ROUTING, PRIORITY_SNAT);
 
     vec![
@@ -222,6 +233,9 @@ fn chains(has_zones: bool) -> Vec<Chain> {
         Chain::regular("dns_input", dns_input()),
         Chain::regular("reject_connection", reject_connection()),
         Chain::hooked("filter_input", input, filter_input()),
+        // These filter the connections of the node's own programs.
+        Chain::regular("from_other_users", from_other_users()),
+        Chain::hooked("filter_output", output, filter_output()),
         // These replace the source address.
         Chain::regular("snat_after_dnat", snat_after_dnat()),
         Chain::hooked("nat_postrouting", snat, nat_postrouting()),
@@ -269,6 +283,15 @@ impl RuleBuilder {
     fn goes_to_this_node(self) -> RuleBuilder {
         self.is(DESTINATION_TYPE, &LOCAL)
             .not_in_set(&[DESTINATION], VIRTUAL_IPS)
+    }
+
+    /// The local network may use the rest of the proxies' subnet.
+    fn comes_from_proxy_address(self) -> RuleBuilder {
+        let first = proxies::FIRST_ADDRESS.to_bits();
+        let mask = !(u32::MAX >> proxies::PREFIX_BITS);
+
+        self.masked(SOURCE, first.to_be(), mask.to_be())
+            .in_set(&[SOURCE], CLUSTER_SUBNETS)
     }
 
     /// Matches if the mark shows that the connection came in through another node.
@@ -633,6 +656,31 @@ fn filter_input() -> Vec<RuleBuilder> {
             .drop(),
         // The host's own firewall may not expect packets from a tunnel.
         from(TUNNELS).not(PROTOCOL, &[ICMP]).drop(),
+    ]
+}
+
+fn filter_output() -> Vec<RuleBuilder> {
+    let new_connection = rule()
+        .is(PROTOCOL, &[TCP])
+        .masked(TCP_FLAGS, SYN, SYN | ACK);
+    vec![
+        new_connection
+            .not(USER, &PROXY_USER)
+            .jump("from_other_users"),
+    ]
+}
+
+/// Applications trust the headers of the proxy. So no other program may use its addresses, and
+/// ordinary users reach the port of a domain only if it is published too.
+fn from_other_users() -> Vec<RuleBuilder> {
+    let to_published_port = rule().is(CONNECTION_MARK, &LOCAL_INGRESS_MARK.to_ne_bytes());
+    let to_route_target = rule().in_set(&[DESTINATION, DESTINATION_PORT], ROUTE_TARGETS);
+
+    vec![
+        rule().comes_from_proxy_address().jump("reject_connection"),
+        rule().is(USER, &ROOT).accept(),
+        to_published_port.accept(),
+        to_route_target.jump("reject_connection"),
     ]
 }
 

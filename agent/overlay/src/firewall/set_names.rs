@@ -31,6 +31,8 @@ pub(super) const INGRESS_NODE_MARKS: &str = "ingress_node_marks";
 pub(super) const PUBLISHED_TARGETS: &str = "published_targets";
 /// The ports of local tasks that only some sources may use, each with those sources.
 pub(super) const LIMITED_TARGETS: &str = "limited_targets";
+/// The TCP ports of the tasks on all nodes to which a domain leads.
+pub(super) const ROUTE_TARGETS: &str = "route_targets";
 /// The published ports that only some sources may use.
 pub(super) const LIMITED_PORTS: &str = "limited_ports";
 /// The limited ports, each with its allowed sources.

@@ -7,8 +7,9 @@ use super::set_names::{
     ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, GATEWAY_MACS, HAIRPIN_PAIRS, INGRESS_NODE_MARKS,
     INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS, NO_ENDPOINT_DROP_IPS,
     NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS, OPEN_TO_CONTAINERS,
-    PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS, SECONDARY_NODE_IPS, STICKY_IPS,
-    STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+    PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS, ROUTE_TARGETS,
+    SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES,
+    VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
 };
 use agent_core::network::balancing::Target;
 use agent_core::network::kernel_state::{Element, Frontend};
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 /// The name has the version of the rules: a new version is loaded beside the old one and then
 /// replaces it.
-pub(crate) const TABLE: &str = "skep-6";
+pub(crate) const TABLE: &str = "skep-7";
 
 /// How long a client's first refused attempt is remembered. TCP retries after 1 and 3 seconds.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);
@@ -146,6 +147,7 @@ pub(super) fn all() -> Vec<KernelSet> {
         ingress_node_marks(),
         published_targets(),
         limited_targets(),
+        route_targets(),
         ports(LIMITED_PORTS, Element::LimitedPort),
         allowed_sources(),
         ports(OPEN_TO_CONTAINERS, Element::OpenToContainers),
@@ -226,6 +228,15 @@ fn limited_targets() -> KernelSet {
             port: key.port()?,
             source: key.subnet()?,
         })
+    })
+}
+
+fn route_targets() -> KernelSet {
+    let set = set(ROUTE_TARGETS, &[IPV4, PORT]);
+    with_decoder(set, |key, _| {
+        let task = key.address()?;
+        let port = key.port()?;
+        Some(Element::RouteTarget(task, port))
     })
 }
 
@@ -346,6 +357,9 @@ pub(super) fn encode(element: &Element) -> EncodedElement {
             .address(task)
             .port(protocol, port)
             .subnet(source),
+        Element::RouteTarget(task, port) => in_set(ROUTE_TARGETS)
+            .address(task)
+            .field(fields::port(port)),
         Element::LimitedPort(protocol, port) => in_set(LIMITED_PORTS).port(protocol, port),
         Element::AllowedSource(protocol, port, source) => {
             in_set(ALLOWED_SOURCES).port(protocol, port).subnet(source)

@@ -47,6 +47,7 @@ impl World {
         for number in 0..2 {
             let task = Task::start(&scope, number, protocol == RouteProtocol::H2c).await;
             targets.push(Target {
+                source: None,
                 task: TaskId(number as u64),
                 address: task.address,
                 state: TargetState::Serving,

@@ -27,7 +27,7 @@ pub(super) fn upgrade_and_drain(lab: &Lab<'_>) {
     for machine in &lab.machines {
         wait_for("only the new proxy runs", || {
             let programs =
-                "for it in $(pgrep -u 65534 -f 'serve-domain[s]'); do readlink /proc/$it/exe; done";
+                "for it in $(pgrep -u 65521 -f 'serve-domain[s]'); do readlink /proc/$it/exe; done";
             let programs = machine.shell(programs).stdout;
             programs.lines().count() == 1 && !programs.contains("deleted")
         });

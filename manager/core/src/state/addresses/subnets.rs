@@ -4,7 +4,7 @@ use super::allocation::{NetworkAllocation, ipv4_pool};
 use super::{Allocated, AllocationError};
 use crate::state::State;
 use common::NetworkId;
-use common::network::{NetworkSpec, Subnet};
+use common::network::{NetworkSpec, Subnet, proxies};
 use common::node::Node;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -68,6 +68,12 @@ impl State {
                     reserved: overlay_node_subnet(),
                 });
             }
+            Some(pool) if pool.subnet.overlaps(proxies::subnet()) => {
+                return Err(AllocationError::SubnetOfNodes {
+                    network: spec.name.clone(),
+                    reserved: proxies::subnet(),
+                });
+            }
             // No network has the subnet, but the addresses of further nodes may be in it.
             Some(pool) if self.is_allocated(pool.subnet) => {
                 return Err(AllocationError::NoSubnet {
@@ -97,7 +103,10 @@ impl State {
 
     fn free_subnet(&self, spec: &NetworkSpec) -> Allocated<u32> {
         let of_networks = self.networks().flat_map(|it| self.subnets_of(it));
-        let taken: Vec<Subnet> = of_networks.chain(self.used_second_node_subnet()).collect();
+        let taken: Vec<Subnet> = of_networks
+            .chain(self.used_second_node_subnet())
+            .chain([proxies::subnet()])
+            .collect();
         let of_nodes: Vec<Vec<Subnet>> = self.nodes().map(|it| subnets_of_node(it)).collect();
 
         let overlaps = |all: &[Subnet], index| all.iter().any(|it| it.overlaps(subnet(index)));
