@@ -357,8 +357,8 @@ impl NetworkController {
         self.update_availability();
         self.view.engine_name_servers = dns::engine_name_servers();
 
-        if !self.kernel.is_open() && self.view.map.segments.is_empty() {
-            // Without a network there is nothing to program.
+        if !self.kernel.is_open() && !self.view.map.needs_overlay() {
+            // Without a network or a domain there is nothing to program.
             self.proxy.publish(&self.view);
             self.peers.mark_applied(self.observed_version);
             return;

@@ -87,7 +87,7 @@ impl LocalView {
     pub fn has_service_on(&self, network: NetworkId) -> bool {
         self.map.services.values().any(|service| {
             let has_port = service.ports.iter().any(|it| it.network == network);
-            let has_route = service.routes.iter().any(|it| it.network == network);
+            let has_route = service.routes.iter().any(|it| it.network == Some(network));
             has_port || has_route || service.endpoints.contains_key(&network)
         })
     }

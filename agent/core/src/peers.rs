@@ -88,7 +88,7 @@ impl Peers {
     pub fn update_map(&mut self, map: &NetworkMap, now: BootTime) {
         self.check_delay(now);
         self.ended_tasks.update_map(map, now);
-        self.has_networks = !map.segments.is_empty();
+        self.has_networks = map.needs_overlay();
 
         self.update_peers(map);
 

@@ -222,7 +222,7 @@ fn site_route(
 
 fn source_address(view: &LocalView, mapped: &MappedRoute) -> Option<Ipv4Addr> {
     let own = ProxyAddresses::of_node(view.map.peers.get(&view.own)?.number);
-    let segment = view.map.segments.get(&mapped.network);
+    let segment = mapped.network.and_then(|it| view.map.segments.get(&it));
 
     if segment.is_some_and(|it| it.encrypted) {
         Some(own.encrypted)

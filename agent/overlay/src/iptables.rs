@@ -4,6 +4,7 @@
 use crate::firewall::{INGRESS_MARK_MASK, LOCAL_INGRESS_MARK};
 use agent_core::network::tunnel::{Tunnel, WIREGUARD_DEVICE, WIREGUARD_PORT};
 use agent_core::network::{BRIDGE_PREFIX, DNS_PORT};
+use common::network::proxies;
 use tokio::process::Command;
 
 const PROGRAM: &str = "iptables";
@@ -78,6 +79,8 @@ fn input_rules() -> Vec<String> {
         format!("-i {BRIDGE_PREFIX}+ -p tcp --dport {DNS_PORT}"),
         // `skep doctor` pings other nodes through the tunnels.
         format!("-i {}+ -p icmp", plain.device()),
+        // The proxies of other nodes connect to the tasks on the host's network.
+        format!("-s {} -i {} -p tcp", proxies::subnet(), plain.device()),
         // The nftables rules have already dropped packets from other hosts than cluster nodes.
         format!("-p udp --dport {}", plain.port()),
         format!("-p udp --dport {WIREGUARD_PORT}"),

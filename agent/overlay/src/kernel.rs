@@ -95,7 +95,7 @@ impl KernelNetwork {
     pub async fn repair(&mut self, view: &LocalView) -> Result<(), KernelError> {
         self.last = None;
         // Without any network so far, no kernel modules are needed and nothing is changed.
-        if view.map.segments.is_empty() && self.firewall.tables().await?.is_empty() {
+        if !view.map.needs_overlay() && self.firewall.tables().await?.is_empty() {
             return Ok(());
         }
 

@@ -63,7 +63,7 @@ fn peers(diagnostics: &NetworkDiagnostics) -> BTreeMap<IpAddr, Target> {
     let view = &diagnostics.view;
     let is_large = view.map.peers.len() > FULL_MESH_NODES_MAX;
     let has_tunnel =
-        |tunnel: Tunnel| !view.map.segments.is_empty() && machine::mtu(tunnel.device()).is_some();
+        |tunnel: Tunnel| view.map.needs_overlay() && machine::mtu(tunnel.device()).is_some();
     let has_plain = has_tunnel(Tunnel::Plain);
     let has_encrypted = has_tunnel(Tunnel::Encrypted);
 

@@ -132,8 +132,10 @@ pub struct PublishedPort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedRoute {
     pub route: Route,
-    /// The network through which the proxies reach the tasks.
-    pub network: NetworkId,
+    /// The network through which the proxies reach the tasks, if they are on one.
+    pub network: Option<NetworkId>,
+    /// The addresses of the tasks that use the network of their node or of another task.
+    pub shared_addresses: BTreeMap<TaskId, IpAddr>,
     /// The tasks of an earlier version in which the route had another port.
     pub previous_ports: BTreeMap<TaskId, u16>,
     /// Whether the service has tasks only while it has requests.
@@ -147,7 +149,9 @@ impl MappedRoute {
             .previous_ports
             .get(&task.id)
             .unwrap_or(&self.route.port);
-        Some(SocketAddr::new(*task.addresses.get(&self.network)?, *port))
+        let own = self.network.and_then(|it| task.addresses.get(&it));
+        let address = own.or(self.shared_addresses.get(&task.id))?;
+        Some(SocketAddr::new(*address, *port))
     }
 }
 
@@ -197,6 +201,11 @@ impl<K, V> Default for Edits<K, V> {
 }
 
 impl NetworkMap {
+    /// Whether the nodes need tunnels and firewall rules.
+    pub fn needs_overlay(&self) -> bool {
+        !self.segments.is_empty() || self.routes().next().is_some()
+    }
+
     pub fn routes(&self) -> impl Iterator<Item = &MappedRoute> {
         self.services.values().flat_map(|it| &it.routes)
     }

@@ -48,9 +48,7 @@ pub fn needed_paths(map: &NetworkMap, own: NodeId) -> BTreeSet<Path> {
     let mut paths = BTreeSet::new();
     for service in map.services.values() {
         let is_needed = |network: NetworkId| {
-            own_networks.contains(&network)
-                || service.ports.iter().any(|it| it.network == network)
-                || service.routes.iter().any(|it| it.network == network)
+            own_networks.contains(&network) || service.ports.iter().any(|it| it.network == network)
         };
 
         for task in service
@@ -59,15 +57,23 @@ pub fn needed_paths(map: &NetworkMap, own: NodeId) -> BTreeSet<Path> {
             .filter(|it| it.node != own && it.serves)
         {
             let networks = task.addresses.keys().filter(|it| is_needed(**it));
-            paths.extend(networks.filter_map(|it| path(map, task.node, *it)));
+            paths.extend(networks.filter_map(|it| path(map, task.node, Some(*it))));
+
+            let routes = service.routes.iter().filter(|it| it.target(task).is_some());
+            paths.extend(routes.filter_map(|it| path(map, task.node, it.network)));
         }
     }
     paths
 }
 
-fn path(map: &NetworkMap, node: NodeId, network: NetworkId) -> Option<Path> {
+fn path(map: &NetworkMap, node: NodeId, network: Option<NetworkId>) -> Option<Path> {
     let peer = map.peers.get(&node)?;
-    let address = if map.segments.get(&network)?.encrypted {
+    let is_encrypted = match network {
+        Some(network) => map.segments.get(&network)?.encrypted,
+        None => false,
+    };
+
+    let address = if is_encrypted {
         encrypted_tunnel_address(peer.number)
     } else {
         ipv4(peer.inner)?

@@ -55,9 +55,9 @@ pub struct Bridge {
 }
 
 impl DesiredNetworkState {
-    /// Computes the desired state. It is empty if the cluster has no networks.
+    /// Computes the desired state. It is empty if the cluster has no networks and no domains.
     pub fn new(view: &LocalView, host: &HostNetwork) -> DesiredNetworkState {
-        if view.map.segments.is_empty() {
+        if !view.map.needs_overlay() {
             return DesiredNetworkState::default();
         }
 
@@ -455,21 +455,13 @@ impl Plan<'_> {
                 self.desired.reachable.insert(address);
             }
             if task.node == self.view.own {
-                let targets = service.routes.iter().filter_map(|it| it.target(task));
-                let route_ports = targets.filter(|it| it.ip() == address).map(|it| it.port());
-                self.add_local_task(address, &service.ports, route_ports);
+                self.add_local_task(address, &service.ports);
             }
         }
     }
 
-    /// Opens the firewall for the ports of a task on this node to which published ports or
-    /// routes lead.
-    fn add_local_task(
-        &mut self,
-        address: Ipv4Addr,
-        ports: &[PublishedPort],
-        route_ports: impl Iterator<Item = u16>,
-    ) {
+    /// Opens the firewall for the ports of a task on this node to which published ports lead.
+    fn add_local_task(&mut self, address: Ipv4Addr, ports: &[PublishedPort]) {
         self.add_element(Element::LocalTask(address));
 
         for port in ports {
@@ -481,7 +473,7 @@ impl Plan<'_> {
                 ));
             }
         }
-        for limit in source_limits::of_local_task(self.view, address, ports, route_ports) {
+        for limit in source_limits::of_local_task(self.view, address, ports) {
             self.add_element(limit);
         }
     }
@@ -603,8 +595,7 @@ fn routed_networks(view: &LocalView, host: &HostNetwork) -> BTreeSet<NetworkId> 
     let ports = view.map.services.values().flat_map(|it| &it.ports);
     let with_ports = ports.map(|port| port.network);
 
-    let routes = view.map.services.values().flat_map(|it| &it.routes);
-    let with_domains = routes.map(|route| route.network);
+    let with_domains = view.map.routes().filter_map(|route| route.network);
 
     let networks = view.map.segments.keys().copied();
     let with_bridge = networks.filter(|network| host.has_bridge(*network));

@@ -4,7 +4,7 @@ use super::LocalView;
 use super::kernel_state::Element;
 use super::tunnel::encrypted_tunnel_address;
 use common::network::map::PublishedPort;
-use common::network::{Protocol, Subnet, proxies};
+use common::network::{Protocol, Subnet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -43,27 +43,16 @@ pub(super) fn of_local_task(
     view: &LocalView,
     task: Ipv4Addr,
     ports: &[PublishedPort],
-    route_ports: impl Iterator<Item = u16>,
 ) -> Vec<Element> {
-    let mut limited = sources_by(ports.iter(), |it| it.target);
-
-    // Clients on other nodes arrive with the tunnel address of the node that has checked them.
-    for sources in limited.values_mut() {
+    let mut elements = Vec::new();
+    for ((protocol, port), mut sources) in sources_by(ports.iter(), |it| it.target) {
+        // Clients on other nodes arrive with the tunnel address of the node that has checked them.
         for peer in view.map.peers.values() {
             let encrypted = encrypted_tunnel_address(peer.number);
             sources.insert(Subnet::single(peer.inner));
             sources.insert(Subnet::single(encrypted.into()));
         }
-    }
 
-    // The port of a route is open only to the proxies of the nodes.
-    for port in route_ports {
-        let sources = limited.entry((Protocol::Tcp, port)).or_default();
-        sources.insert(proxies::subnet());
-    }
-
-    let mut elements = Vec::new();
-    for ((protocol, port), sources) in limited {
         for source in without_nested(sources) {
             elements.push(Element::LimitedTarget {
                 task,

@@ -272,11 +272,20 @@ fn has_dnat() -> RuleBuilder {
     rule().any_of(STATUS, DST_NAT)
 }
 
+fn from_proxy_to_task() -> RuleBuilder {
+    rule().comes_from_proxy_address().goes_to_route_target()
+}
+
 /// Conditions that several chains use.
 impl RuleBuilder {
     fn goes_to_port(self, protocol: u8, port: u16) -> RuleBuilder {
         self.is(PROTOCOL, &[protocol])
             .is(DESTINATION_PORT, &port.to_be_bytes())
+    }
+
+    fn goes_to_route_target(self) -> RuleBuilder {
+        self.is(PROTOCOL, &[TCP])
+            .in_set(&[DESTINATION, DESTINATION_PORT], ROUTE_TARGETS)
     }
 
     /// Virtual IPs have local routes too, but are not addresses of the node.
@@ -591,7 +600,7 @@ fn from_containers() -> Vec<RuleBuilder> {
 }
 
 /// Packets from a tunnel reach only the containers of this node: from the same network, or at a
-/// port to which a published port leads.
+/// port to which a published port or a domain leads.
 fn from_nodes() -> Vec<RuleBuilder> {
     const TARGET: [Field; 3] = [DESTINATION, PROTOCOL, DESTINATION_PORT];
     const TARGET_AND_CLIENT: [Field; 4] = [DESTINATION, PROTOCOL, DESTINATION_PORT, SOURCE];
@@ -605,6 +614,7 @@ fn from_nodes() -> Vec<RuleBuilder> {
         // network that forge a tunnel packet with their own address inside.
         rule().in_set(&TARGET, PUBLISHED_TARGETS).accept(),
         rule().in_set(&TARGET_AND_CLIENT, LIMITED_TARGETS).accept(),
+        from_proxy_to_task().accept(),
         rule().drop(),
     ]
 }
@@ -654,6 +664,8 @@ fn filter_input() -> Vec<RuleBuilder> {
         from(BRIDGES)
             .goes_to_port(UDP, ports::PEER_HEARTBEAT)
             .drop(),
+        // The task of a domain may be on the host's network.
+        from_proxy_to_task().accept(),
         // The host's own firewall may not expect packets from a tunnel.
         from(TUNNELS).not(PROTOCOL, &[ICMP]).drop(),
     ]
@@ -674,7 +686,7 @@ fn filter_output() -> Vec<RuleBuilder> {
 /// ordinary users reach the port of a domain only if it is published too.
 fn from_other_users() -> Vec<RuleBuilder> {
     let to_published_port = rule().is(CONNECTION_MARK, &LOCAL_INGRESS_MARK.to_ne_bytes());
-    let to_route_target = rule().in_set(&[DESTINATION, DESTINATION_PORT], ROUTE_TARGETS);
+    let to_route_target = rule().goes_to_route_target();
 
     vec![
         rule().comes_from_proxy_address().jump("reject_connection"),

@@ -195,7 +195,7 @@ impl Store {
             return self.replace_or_erase(TASKS, tasks);
         };
 
-        let has_networks = !map.segments.is_empty() || map.floating != Default::default();
+        let has_networks = map.needs_overlay() || map.floating != Default::default();
         let is_needed = has_networks || !tasks.assignments.is_empty();
 
         if !is_needed || from_leader.autolock == Autolock::OnManager {

@@ -18,6 +18,7 @@ use common::task::{DesiredState, Task, TaskState};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The last map that was sent, and the keys of entries that may have changed since.
@@ -120,7 +121,14 @@ impl NetworkMapBuilder {
     /// Returns the changes since the last map, if there are any.
     pub fn update(&mut self, state: &State) -> Option<MapUpdate> {
         let key = state.cluster()?.peer_key.clone();
-        let services = std::mem::take(&mut self.services);
+        let mut services = std::mem::take(&mut self.services);
+
+        // The routes of a sidecar have the addresses of another service, which may be gone.
+        if !services.is_empty() {
+            let with_domains = state.sidecars().filter(|it| !it.spec.domains.is_empty());
+            services.extend(with_domains.map(|it| it.id));
+        }
+
         for id in &services {
             // A new task may have allocated another address block of a network to its node.
             if let Some(old) = self.map.services.get(id) {
@@ -267,10 +275,7 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
         return None;
     }
 
-    let is_mapped = |it: &&Arc<Task>| !it.addresses.is_empty() && !it.status.state.is_terminal();
-    let mut tasks: Vec<&Arc<Task>> = state.tasks_of(service.id).filter(is_mapped).collect();
-    tasks.sort_by_key(|it| (it.slot, it.id));
-    let tasks: Vec<MappedTask> = tasks.into_iter().filter_map(|it| task(state, it)).collect();
+    let tasks = tasks(state, service);
     if is_removing && tasks.is_empty() {
         return None;
     }
@@ -278,9 +283,15 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
     let endpoints = endpoints(service, &tasks);
     let network = port_network(state, service, &tasks).filter(|_| !is_removing);
     let ports = network.map(|it| ports(service, it)).unwrap_or_default();
-    let routes = network
-        .map(|it| routes(state, service, it))
-        .unwrap_or_default();
+    let routes = if is_removing || service.spec.domains.is_empty() {
+        Vec::new()
+    } else {
+        routes(
+            state,
+            service,
+            network.or_else(|| network_of_owner(state, service)),
+        )
+    };
     if endpoints.is_empty() && ports.is_empty() && routes.is_empty() {
         return None;
     }
@@ -295,6 +306,19 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
         name_servers: service.spec.task.container.dns.servers.clone(),
         listening_ports: None,
     })
+}
+
+fn tasks(state: &State, service: &Service) -> Vec<MappedTask> {
+    let has_domains = !service.spec.domains.is_empty();
+    let mut tasks: Vec<MappedTask> = state
+        .tasks_of(service.id)
+        .filter(|it| has_domains || !it.addresses.is_empty())
+        .filter(|it| !it.status.state.is_terminal())
+        .filter_map(|it| task(state, it))
+        .collect();
+
+    tasks.sort_by_key(|it| (it.slot, it.id));
+    tasks
 }
 
 fn task(state: &State, task: &Task) -> Option<MappedTask> {
@@ -347,7 +371,13 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
 }
 
 /// An update may change the port together with the image. Until then, the old tasks keep theirs.
-fn routes(state: &State, service: &Service, network: NetworkId) -> Vec<MappedRoute> {
+fn routes(state: &State, service: &Service, network: Option<NetworkId>) -> Vec<MappedRoute> {
+    let shared_addresses: BTreeMap<TaskId, IpAddr> = state
+        .tasks_of(service.id)
+        .filter(|it| !it.status.state.is_terminal())
+        .filter_map(|it| Some((it.id, state.shared_address(it, network)?)))
+        .collect();
+
     let previous_port = |route: &Route, task: &Task| {
         let version = service
             .history
@@ -371,6 +401,7 @@ fn routes(state: &State, service: &Service, network: NetworkId) -> Vec<MappedRou
         MappedRoute {
             route: route.clone(),
             network,
+            shared_addresses: shared_addresses.clone(),
             previous_ports: outdated.filter_map(|it| previous_port(route, it)).collect(),
             can_sleep: service.can_sleep(),
         }
@@ -392,6 +423,11 @@ fn ports(service: &Service, network: NetworkId) -> Vec<PublishedPort> {
         .collect::<BTreeSet<PublishedPort>>()
         .into_iter()
         .collect()
+}
+
+fn network_of_owner(state: &State, sidecar: &Service) -> Option<NetworkId> {
+    let owner = state.network_owner_of(sidecar)?;
+    port_network(state, owner, &tasks(state, owner))
 }
 
 /// Returns the network through which published ports and routes reach the tasks. While an update

@@ -46,7 +46,7 @@ enum SpecError {
     StartFirst { action: &'static str },
     #[error("a job cannot have a domain, because its tasks end")]
     DomainOfJob,
-    #[error("a service with a domain needs its own network, not `host`, `none` or `service:NAME`")]
+    #[error("a service with a domain needs a network, not `none`")]
     DomainWithoutNetwork,
     #[error("a service cannot use its own network with `service:NAME`")]
     SidecarOfItself,
@@ -363,7 +363,7 @@ fn check_domains(spec: &ServiceSpec) -> Checked {
         if spec.mode.is_job() {
             return Err(SpecError::DomainOfJob);
         }
-        if spec.task.container.network != ContainerNetwork::Engine {
+        if spec.task.container.network == ContainerNetwork::None {
             return Err(SpecError::DomainWithoutNetwork);
         }
         if route.redirect_from.contains(&route.name) {

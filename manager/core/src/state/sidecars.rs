@@ -5,9 +5,13 @@
 
 use crate::state::State;
 use crate::state::outcome::Conflict;
+use common::NetworkId;
+use common::container::ContainerNetwork;
+use common::network::proxies::ProxyAddresses;
 use common::service::{Service, ServicePhase, UPDATE_HOOK_LABEL};
 use common::task::assignment::container_name;
 use common::task::{DesiredState, Task, TaskState};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 impl State {
@@ -56,6 +60,19 @@ impl State {
             owner.slot,
             owner.id,
         ))
+    }
+
+    /// Returns the address at which the proxies reach a task without a network of its own. That of
+    /// a node is in the tunnel, so that the task sees the address of the proxy.
+    pub(crate) fn shared_address(&self, task: &Task, network: Option<NetworkId>) -> Option<IpAddr> {
+        let owner = task.network_owner.and_then(|it| self.task(it));
+        let spec = self.task_spec(owner.map_or(task, |it| &**it))?;
+
+        if spec.container.network == ContainerNetwork::Host {
+            let (_, number) = self.overlay_node_address(task.placement.node()?)?;
+            return Some(ProxyAddresses::of_node(number).plain.into());
+        }
+        owner?.addresses.get(&network?).copied()
     }
 
     /// Chooses the owner for a sidecar's task that has just got its node.

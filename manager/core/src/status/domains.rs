@@ -5,8 +5,9 @@ use super::{ClusterView, network};
 use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::State;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
-use crate::state::obstacles;
+use crate::state::{networks, obstacles};
 use common::WallTime;
+use common::container::ContainerNetwork;
 use common::domains::traffic::REPORT_EVERY;
 use common::domains::{Auth, DomainName, Route, TlsMode};
 use common::formats::text::quoted;
@@ -140,7 +141,8 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
 
 fn problem_of_answers(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
     let domain = &service.spec.domains.first()?.name;
-    let summary = format!("{domain}: {}", of_answers(view, service)?);
+    let fault = of_network_owner(view.state, service).or_else(|| of_answers(view, service))?;
+    let summary = format!("{domain}: {fault}");
     let command = format!("skep domain logs {}", quoted(domain));
 
     Some(Problem {
@@ -299,6 +301,7 @@ fn of_name(
         .or_else(|| of_certificate(view, name).filter(|_| has_tls))
         .or_else(|| of_auth(view, route).filter(|_| !is_redirect))
         .or_else(|| of_tasks(view, service).filter(|_| !is_redirect))
+        .or_else(|| of_network_owner(view.state, service).filter(|_| !is_redirect))
         .or_else(|| of_network(view, service).filter(|_| !is_redirect))
         .or_else(|| of_answers(view, service).filter(|_| !is_redirect))
         .or_else(|| of_proxies(view));
@@ -420,6 +423,19 @@ fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {
         Some(remark) => format!("{name}: {remark}"),
         None => format!("no task runs: see `skep why {name}`"),
     })
+}
+
+/// Returns a text if the service is a sidecar, and no proxy can reach the network that it uses.
+fn of_network_owner(state: &State, service: &Service) -> Option<String> {
+    let owner = &state.network_owner_of(service)?.spec;
+    let is_reachable = owner.task.container.network == ContainerNetwork::Host
+        || networks::attachments(&owner.task)
+            .filter_map(|(id, _)| state.network(id))
+            .any(|it| !it.spec.internal);
+
+    let name = &owner.name;
+    (!is_reachable)
+        .then(|| format!("the proxy cannot reach {name}: give it a network that is not internal"))
 }
 
 fn of_network(view: ClusterView<'_>, service: &Service) -> Option<String> {

@@ -4,6 +4,7 @@ use crate::state::State;
 use crate::state::outcome::{Conflict, Event};
 use crate::state::ports;
 use common::Name;
+use common::container::ContainerNetwork;
 use common::domains::{DomainName, Route};
 use common::network::Protocol;
 use common::service::Service;
@@ -45,6 +46,15 @@ pub enum DomainConflict {
         port: u16,
         name: DomainName,
     },
+    #[error(
+        "{name} would lead to port {port} of a node, which is the proxy itself: let {service} \
+         listen on another port, and name that one in its domain"
+    )]
+    Loop {
+        service: Name,
+        port: u16,
+        name: DomainName,
+    },
 }
 
 type ServiceRoute<'a> = (&'a Service, &'a Route);
@@ -69,6 +79,7 @@ impl State {
         let conflict = self
             .route_conflict()
             .or_else(|| self.proxy_port_conflict())
+            .or_else(|| self.routes().find_map(|it| self.loop_conflict(it)))
             .or_else(|| {
                 self.active_services()
                     .find_map(|it| self.dashboard_port_conflict(it))
@@ -108,6 +119,18 @@ impl State {
                 service: service.spec.name.clone(),
                 name: name.clone(),
             })
+        })
+    }
+
+    fn loop_conflict(&self, (service, route): ServiceRoute<'_>) -> Option<DomainConflict> {
+        let owner = self.network_owner_of(service).map_or(service, |it| &**it);
+        let leads_to_node = owner.spec.task.container.network == ContainerNetwork::Host;
+        let has_proxy_port = self.domains().proxy.ports().contains(&route.port);
+
+        (leads_to_node && has_proxy_port).then(|| DomainConflict::Loop {
+            service: service.spec.name.clone(),
+            port: route.port,
+            name: route.name.clone(),
         })
     }
 
