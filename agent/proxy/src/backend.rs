@@ -12,7 +12,7 @@ use crate::upload::Upload;
 use agent_core::proxy::{Target, TargetState};
 use bytes::Bytes;
 use common::TaskId;
-use common::domains::{Route, RouteProtocol};
+use common::domains::{DomainName, Route, RouteProtocol};
 use common::network::ledger::{Destination, Owner};
 use futures_util::future::select;
 use http::{Request, Response};
@@ -28,10 +28,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+/// A router or a small NAS needs seconds for several handshakes at once.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 const IDLE_CONNECTIONS_MAX: usize = 64;
 /// Servers close idle connections after as little as two seconds. A request that crosses this
 /// would fail, and not every request can be repeated.
@@ -42,12 +45,14 @@ static TURNS: AtomicU64 = AtomicU64::new(1);
 
 pub(crate) type RequestBody = Either<Upload, Empty<Bytes>>;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BackendKey {
     pub(crate) task: TaskId,
     address: SocketAddr,
     source: Option<Ipv4Addr>,
     protocol: RouteProtocol,
+    /// The name for TLS, without which some servers find no certificate.
+    server_name: Option<DomainName>,
     pub(crate) idle_timeout: Duration,
 }
 
@@ -100,6 +105,7 @@ impl BackendKey {
             address: target.address,
             source: target.source,
             protocol: route.protocol,
+            server_name: (route.protocol == RouteProtocol::Https).then(|| route.name.clone()),
             idle_timeout: route.idle_timeout,
         }
     }
@@ -222,18 +228,13 @@ impl Backend {
     async fn connect(self: &Arc<Backend>, scope: &Scope) -> io::Result<Sender> {
         let stream = timeout(CONNECT_LIMIT, transport::connect(&self.key)).await??;
         let stream = LimitSilence::new(stream, self.key.idle_timeout);
-        let stream = TokioIo::new(Observed::new(stream, ShortReads));
 
         match self.key.protocol {
-            RouteProtocol::Http => {
-                let mut builder = http1::Builder::new();
-                builder.max_buf_size(HEAD_BYTES_MAX);
-
-                let (sender, connection) =
-                    builder.handshake(stream).await.map_err(io::Error::other)?;
-                let (_exists, dropped) = oneshot::channel();
-                self.drive(scope, select(connection.with_upgrades(), dropped));
-                Ok(Sender::Http1 { sender, _exists })
+            RouteProtocol::Http => self.start_http1(scope, stream).await,
+            RouteProtocol::Https => {
+                let handshake = Box::pin(transport::start_tls(&self.key, stream));
+                let encrypted = timeout(HANDSHAKE_LIMIT, handshake).await??;
+                self.start_http1(scope, encrypted).await
             }
             RouteProtocol::H2c => {
                 let mut builder = http2::Builder::new(Executor(scope.clone()));
@@ -242,12 +243,29 @@ impl Backend {
                     .initial_stream_window_size(TASK_WINDOW_BYTES)
                     .initial_connection_window_size(TASK_WINDOW_BYTES);
 
-                let (sender, connection) =
-                    builder.handshake(stream).await.map_err(io::Error::other)?;
+                let (sender, connection) = builder
+                    .handshake(TokioIo::new(Observed::new(stream, ShortReads)))
+                    .await
+                    .map_err(io::Error::other)?;
                 self.drive(scope, connection);
                 Ok(Sender::Http2(sender))
             }
         }
+    }
+
+    async fn start_http1(
+        &self,
+        scope: &Scope,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> io::Result<Sender> {
+        let mut builder = http1::Builder::new();
+        builder.max_buf_size(HEAD_BYTES_MAX);
+
+        let handshake = builder.handshake(TokioIo::new(Observed::new(stream, ShortReads)));
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+        let (_exists, dropped) = oneshot::channel();
+        self.drive(scope, select(connection.with_upgrades(), dropped));
+        Ok(Sender::Http1 { sender, _exists })
     }
 
     /// The request on the connection gets its error too.

@@ -282,7 +282,7 @@ impl<'a> Forwarding<'a> {
         }
 
         let version = match route.protocol {
-            RouteProtocol::Http => {
+            RouteProtocol::Http | RouteProtocol::Https => {
                 if let Some((protocol, _)) = &self.upgrade {
                     headers::set_upgrade(&mut headers, protocol.clone());
                 }

@@ -95,6 +95,10 @@ pub(crate) fn of_fields(fields: &HeaderMap) -> usize {
 pub(crate) fn of_task_connection(protocol: RouteProtocol) -> usize {
     match protocol {
         RouteProtocol::Http => CONNECTION_BYTES,
+        // TLS holds a record before and after its decryption, and the output.
+        RouteProtocol::Https => {
+            CONNECTION_BYTES + TLS_BYTES + 2 * CHUNK_BYTES + TLS_OUTPUT_BYTES_MAX
+        }
         RouteProtocol::H2c => CONNECTION_BYTES + HTTP2_BYTES + TASK_WINDOW_BYTES as usize,
     }
 }

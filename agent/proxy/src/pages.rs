@@ -95,7 +95,8 @@ impl ErrorPage {
             ),
             ErrorPage::BrokenAnswer => (
                 StatusCode::BAD_GATEWAY,
-                "The application of this site has not completed its answer.",
+                "The application of this site has not completed its answer. If it is yours and \
+                 speaks only HTTPS, its domain needs `protocol: https`.",
             ),
             ErrorPage::NoAnswer => (
                 StatusCode::GATEWAY_TIMEOUT,

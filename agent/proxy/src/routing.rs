@@ -36,7 +36,7 @@ impl Routing {
             for target in &route.targets {
                 let key = BackendKey::new(&route.route, target);
                 let known = self.backends.get(&key).cloned();
-                let backend = known.unwrap_or_else(|| Arc::new(Backend::new(key)));
+                let backend = known.unwrap_or_else(|| Arc::new(Backend::new(key.clone())));
 
                 backend.set_state(target.state);
                 backends.insert(key, backend);

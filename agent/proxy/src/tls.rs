@@ -98,7 +98,7 @@ fn is_challenge(hello: &ClientHello<'_>) -> bool {
 }
 
 /// ChaCha20 is several times faster than AES on a Raspberry Pi before the model 5.
-fn provider() -> CryptoProvider {
+pub(crate) fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
     if !has_aes_instructions() {
         provider

@@ -56,6 +56,8 @@ string_enum! {
         Http = "http",
         /// HTTP/2 without TLS, which gRPC needs.
         H2c = "h2c",
+        /// HTTP/1.1 with TLS, for applications that offer nothing else.
+        Https = "https",
     }
 }
 

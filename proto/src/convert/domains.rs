@@ -25,7 +25,7 @@ same_messages! {
 }
 
 enums! {
-    "route.protocol": v1::route::Protocol = RouteProtocol { Http H2c }
+    "route.protocol": v1::route::Protocol = RouteProtocol { Http H2c Https }
     "route.tls": v1::route::Tls = TlsMode { Auto Off }
 }
 
