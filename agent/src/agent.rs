@@ -289,6 +289,9 @@ fn watch_network(
         let managers = network_watch::watch_managers(membership.subscribe(), report.clone());
         scope.spawn_until_cancelled("manager watch", OnFailure::Log, managers);
 
+        let machines = network_watch::watch_machines(networks.watch_map(), report.clone());
+        scope.spawn_until_cancelled("machine watch", OnFailure::Log, machines);
+
         let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report);
         scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);
     }

@@ -57,6 +57,7 @@ pub struct SiteRoute {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
+    /// A machine outside the cluster has the number of its service's ID here.
     pub task: TaskId,
     pub address: SocketAddr,
     /// The address from which the proxy connects. With `None`, the kernel chooses it.
@@ -210,13 +211,23 @@ fn site_route(
         })
     };
 
+    let targets = match mapped.route.machine() {
+        Some(address) => vec![Target {
+            task: TaskId(id.0),
+            address,
+            source: None,
+            state: TargetState::Serving,
+        }],
+        None => service.tasks.iter().filter_map(target).collect(),
+    };
+
     SiteRoute {
         route: mapped.route.clone(),
         service: id,
         is_sticky: service.sticky,
         can_sleep: mapped.can_sleep,
         has_logins: service.routes.iter().any(|it| it.route.auth.is_some()),
-        targets: service.tasks.iter().filter_map(target).collect(),
+        targets,
     }
 }
 

@@ -1,5 +1,5 @@
 //! Watches the network for `skep status`: the tunnels to other nodes, the ways between managers,
-//! and the ports of this node's tasks. Only a change is sent to the leader.
+//! the ports of this node's tasks, and what domains need. Only a change is sent to the leader.
 
 use super::ping::{self, Ping};
 use crate::engine::docker::Docker;
@@ -85,9 +85,10 @@ pub(crate) async fn watch_managers(
     loop {
         let needed = managers_to_probe(&membership.borrow_and_update());
         for address in monitor.next_round(&needed) {
-            match timeout(CONNECT_LIMIT, TcpStream::connect(address)).await {
-                Ok(Ok(_)) => monitor.answered(address),
-                Ok(Err(_)) | Err(_) => monitor.missed(address),
+            if accepts_connection(address).await {
+                monitor.answered(address);
+            } else {
+                monitor.missed(address);
             }
         }
         publish(&report, |it| it.unreachable_managers = monitor.blocked());
@@ -111,6 +112,50 @@ fn managers_to_probe(membership: &Membership) -> BTreeSet<SocketAddr> {
         .filter_map(|it| it.parse::<SocketAddr>().ok())
         .filter(|it| *it != membership.address)
         .collect()
+}
+
+/// Connects to the machines outside the cluster to which domains lead. Sleeps without any.
+pub(crate) async fn watch_machines(
+    mut map: watch::Receiver<NetworkMap>,
+    report: watch::Sender<NetworkReport>,
+) {
+    let mut monitor = PathMonitor::default();
+    let mut results = BTreeMap::new();
+
+    loop {
+        let needed = machines(&map.borrow_and_update());
+        results.retain(|address, _| needed.contains(address));
+
+        for address in monitor.next_round(&needed) {
+            if accepts_connection(address).await {
+                monitor.answered(address);
+                results.insert(address, true);
+            } else {
+                monitor.missed(address);
+            }
+        }
+        results.extend(monitor.blocked().into_iter().map(|it| (it, false)));
+        publish(&report, |it| it.machines.clone_from(&results));
+
+        let next_round_at = nearest_timer_tick(Instant::now() + monitor.pause());
+        tokio::select! {
+            () = sleep_until(next_round_at), if !needed.is_empty() => {}
+            changed = map.wait_for(|it| machines(it) != needed) => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+fn machines(map: &NetworkMap) -> BTreeSet<SocketAddr> {
+    map.routes().filter_map(|it| it.route.machine()).collect()
+}
+
+async fn accepts_connection(address: SocketAddr) -> bool {
+    let connected = timeout(CONNECT_LIMIT, TcpStream::connect(address)).await;
+    matches!(connected, Ok(Ok(_)))
 }
 
 /// Checks that the tasks with a published port or a domain listen. Sleeps without such tasks.

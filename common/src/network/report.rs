@@ -1,10 +1,10 @@
 //! What a node has found out about the ways to the tasks and to the managers.
 
 use crate::{NodeId, TaskId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// The faults of the network that a node has measured. It is empty while all is well.
+/// What a node has measured in the network. It does not change while all is well.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NetworkReport {
     /// The nodes whose tasks this one needs, and that do not answer through their tunnel.
@@ -13,4 +13,7 @@ pub struct NetworkReport {
     pub unreachable_managers: BTreeSet<SocketAddr>,
     /// The node's tasks that have opened none of the ports to which clients are sent.
     pub closed_tasks: BTreeSet<TaskId>,
+    /// Whether each machine outside the cluster to which a domain leads accepts connections. One
+    /// without a result yet is missing.
+    pub machines: BTreeMap<SocketAddr, bool>,
 }

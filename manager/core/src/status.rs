@@ -12,6 +12,7 @@ mod expectations;
 mod failover;
 mod floating_addresses;
 mod kept_copies;
+mod machines;
 pub(crate) mod network;
 mod node;
 mod operations;

@@ -20,6 +20,9 @@ enums! {
     "period": v1::HistoryPeriod = HistoryPeriod { Hour Day }
 }
 
+/// The leader keeps the report of each node, so a node must not make it large.
+const MACHINES_MAX: usize = 1_024;
+
 impl From<&NetworkReport> for v1::NetworkReport {
     fn from(report: &NetworkReport) -> v1::NetworkReport {
         v1::NetworkReport {
@@ -28,6 +31,11 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .unreachable_managers
                 .iter()
                 .map(ToString::to_string)
+                .collect(),
+            machines: report
+                .machines
+                .iter()
+                .map(|(address, answers)| (address.to_string(), *answers))
                 .collect(),
             closed_tasks: report.closed_tasks.iter().map(|it| it.0).collect(),
         }
@@ -42,6 +50,12 @@ impl From<v1::NetworkReport> for NetworkReport {
         NetworkReport {
             unreachable_nodes: nodes.into_iter().map(NodeId).collect(),
             unreachable_managers: managers.iter().filter_map(|it| it.parse().ok()).collect(),
+            machines: wire
+                .machines
+                .into_iter()
+                .take(MACHINES_MAX)
+                .filter_map(|(address, answers)| Some((address.parse().ok()?, answers)))
+                .collect(),
             closed_tasks: tasks.into_iter().map(TaskId).collect(),
         }
     }

@@ -148,7 +148,8 @@ pub fn find(
         .map(|it| &it.spec.task.container.image)
         .filter(is_same);
     let keeps_current = resolve == ResolveImage::Changed && current.is_some();
-    if keeps_current || resolve == ResolveImage::Never || image.repository_and_tag().is_none() {
+    let has_versions = image.repository_and_tag().is_some() && !spec.is_outside();
+    if keeps_current || resolve == ResolveImage::Never || !has_versions {
         return version(current.unwrap_or(image), Origin::Fixed);
     }
 

@@ -1,7 +1,7 @@
 //! Whether each domain works, and if not, why.
 
 use super::operations::Operation;
-use super::{ClusterView, network};
+use super::{ClusterView, machines, network};
 use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::State;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
@@ -156,7 +156,7 @@ fn problem_of_answers(view: ClusterView<'_>, service: &Service) -> Option<Proble
     })
 }
 
-/// Returns a text if tasks run, and all the last requests have failed nevertheless.
+/// Returns a text if tasks run or the machines answer, and all the last requests have failed.
 fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
     let errors = view.reported.errors_in_a_row(service.id)?;
     if errors.count < ERRORS_MIN || view.now.at.since(errors.last_at) > ERRORS_SHOWN_FOR {
@@ -167,7 +167,11 @@ fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
     let tasks = view.state.tasks_of(service.id);
     let running =
         tasks.filter(|it| it.status.state == TaskState::Running && view.is_on_up_node(it));
-    let started_at = running.map(|it| it.status.since.at).max()?;
+    let started_at = if service.spec.is_outside() && machines::problem(view, service).is_none() {
+        service.updated.at
+    } else {
+        running.map(|it| it.status.since.at).max()?
+    };
     if errors.last_at < started_at.max(service.updated.at) + 3 * REPORT_EVERY {
         return None;
     }
@@ -287,7 +291,10 @@ fn of_name(
             format!("redirect to {}", route.name),
         )
     } else {
-        let target = format!("{}:{}", service.spec.name, route.port);
+        let target = match route.machine() {
+            Some(machine) => machine.to_string(),
+            None => format!("{}:{}", service.spec.name, route.port),
+        };
         (format!("{scheme}://{name}{}", route.path), target)
     };
 
@@ -300,6 +307,7 @@ fn of_name(
     let problem = of_proxy_ports(view)
         .or_else(|| of_certificate(view, name).filter(|_| has_tls))
         .or_else(|| of_auth(view, route).filter(|_| !is_redirect))
+        .or_else(|| machines::of_route(view, route).filter(|_| !is_redirect))
         .or_else(|| of_tasks(view, service).filter(|_| !is_redirect))
         .or_else(|| of_network_owner(view.state, service).filter(|_| !is_redirect))
         .or_else(|| of_network(view, service).filter(|_| !is_redirect))
@@ -405,7 +413,7 @@ fn of_auth(view: ClusterView<'_>, route: &Route) -> Option<String> {
 }
 
 fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {
-    if service.is_asleep() {
+    if service.is_asleep() || service.spec.is_outside() {
         return None;
     }
 

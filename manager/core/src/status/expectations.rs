@@ -6,7 +6,7 @@
 
 use super::{
     ClusterView, Quorum, backups, data, deployment, domains, failover, floating_addresses,
-    kept_copies, network, problems, reboots, receivers, replications, thefts,
+    kept_copies, machines, network, problems, reboots, receivers, replications, thefts,
 };
 use crate::state::deployments::Deployment;
 use crate::state::volume_groups::VolumeGroup;
@@ -34,6 +34,8 @@ pub(super) enum Expectation<'a> {
     Schedule(&'a Service),
     /// The tasks listen where the service's published ports and domains lead.
     Ports(&'a Service),
+    /// The machines outside the cluster to which the service's domains lead accept connections.
+    Machines(&'a Service),
     /// Each node reaches the tasks that it needs on other nodes.
     Paths,
     /// The volumes are at their home, or on the way to a new one.
@@ -155,6 +157,9 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         if !service.spec.ports.is_empty() || !service.spec.domains.is_empty() {
             all.push(Expectation::Ports(service));
         }
+        if service.spec.is_outside() {
+            all.push(Expectation::Machines(service));
+        }
         if service.spec.schedule.is_some() {
             all.push(Expectation::Schedule(service));
         }
@@ -188,6 +193,7 @@ impl Expectation<'_> {
             Self::Replicas(service) => problems::of_service(view, service),
             Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
             Self::Ports(service) => Vec::from_iter(network::problem_of_ports(view, service)),
+            Self::Machines(service) => Vec::from_iter(machines::problem(view, service)),
             Self::Paths => network::problems_of_paths(view),
             Self::Data(group) => data::problems(view, group),
             Self::Standbys(group) => Vec::from_iter(replications::problem(view, group)),
@@ -233,6 +239,15 @@ impl Expectation<'_> {
                 what: format!("the next run of job {}", service.spec.name),
                 awaited_for: delay(service.schedule.next_run),
                 command: "skep cron ls".to_owned(),
+            },
+            Self::Machines(service) => match machines::unchecked(view, service) {
+                Some(machine) => Evidence::Periodic {
+                    subject: Subject::Service(service.spec.name.clone()),
+                    what: format!("a check of {machine}"),
+                    awaited_for: age(service.updated.at),
+                    command: "skep domain ls".to_owned(),
+                },
+                None => Evidence::Heartbeats,
             },
             Self::Domains => match domains::next_renewal(state) {
                 Some((due_at, name)) => Evidence::Periodic {
