@@ -292,6 +292,9 @@ fn watch_network(
         let machines = network_watch::watch_machines(networks.watch_map(), report.clone());
         scope.spawn_until_cancelled("machine watch", OnFailure::Log, machines);
 
+        let proxy = network_watch::watch_proxy(networks.proxy_health.subscribe(), report.clone());
+        scope.spawn_until_cancelled("proxy watch", OnFailure::Log, proxy);
+
         let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report);
         scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);
     }

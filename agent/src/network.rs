@@ -109,6 +109,7 @@ pub(crate) fn start(
         map: networks.map.subscribe(),
         observations: peers.observations(),
         is_leaving: networks.is_leaving.subscribe(),
+        proxy_health: networks.proxy_health.subscribe(),
         held: networks.floating_addresses.clone(),
         kernel: floating_addresses::kernel(run_dir),
     };

@@ -5,6 +5,9 @@
 //! one without an answer takes it. So it stays on a node whose agent restarts, and no node takes it
 //! from another device.
 //!
+//! A node whose proxy is down releases the address, and probes after all others. So it gets the
+//! address back only if no other node can serve, and published ports always have a holder.
+//!
 //! All nodes serve the same sites. So two holders only reset connections, but none is an outage.
 
 pub mod arp;
@@ -39,6 +42,16 @@ pub struct Election {
     candidates: Vec<u16>,
     role: Role,
     listens_until: BootTime,
+    proxy: ProxyHealth,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ProxyHealth {
+    /// The proxy answers, or the node needs none.
+    #[default]
+    Fine,
+    /// The proxy hangs or cannot start.
+    Down,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,6 +104,7 @@ impl Election {
             candidates: Vec::new(),
             role,
             listens_until: now + LISTEN_FOR,
+            proxy: ProxyHealth::Fine,
         }
     }
 
@@ -113,6 +127,19 @@ impl Election {
             Role::Probing { sent: 1.., .. } => self.role,
             Role::Outside | Role::Following { .. } | Role::Probing { .. } => self.probe_from(now),
         };
+    }
+
+    pub fn set_proxy_health(&mut self, health: ProxyHealth, now: BootTime) -> Option<Action> {
+        let has_failed = self.proxy == ProxyHealth::Fine && health == ProxyHealth::Down;
+        self.proxy = health;
+
+        let has_others = self.candidates.iter().any(|it| *it != self.own);
+        if !(has_failed && has_others && self.is_holding()) {
+            return None;
+        }
+
+        self.role = self.probe_from(now);
+        Some(Action::Release)
     }
 
     pub fn receive(&mut self, heard: Heard, now: BootTime) -> Option<Action> {
@@ -141,7 +168,7 @@ impl Election {
             }
             (Role::Following { .. } | Role::Probing { .. }, Heard::Release(holder)) => {
                 let next = self.candidates.iter().find(|it| **it != holder);
-                self.role = if next == Some(&self.own) {
+                self.role = if next == Some(&self.own) && self.proxy == ProxyHealth::Fine {
                     Role::Holding { claim_at: now }
                 } else {
                     self.probe_from(now)
@@ -200,10 +227,15 @@ impl Election {
     }
 
     fn probe_from(&self, time: BootTime) -> Role {
-        let rank = self
+        let position = self
             .candidates
             .partition_point(|it| *it < self.own)
             .min(RANK_MAX);
+        let rank = match self.proxy {
+            ProxyHealth::Fine => position,
+            ProxyHealth::Down => RANK_MAX + 1 + position,
+        };
+
         Role::Probing {
             sent: 0,
             next_at: time.max(self.listens_until) + DELAY_PER_RANK * rank as u32,

@@ -6,6 +6,7 @@ use crate::engine::docker::Docker;
 use crate::membership::Membership;
 use crate::usage::sampler::Targets;
 use agent_core::container::ContainerId;
+use agent_core::floating::ProxyHealth;
 use agent_core::network::paths::{Path, PathMonitor, needed_paths};
 use common::network::map::NetworkMap;
 use common::network::report::NetworkReport;
@@ -156,6 +157,21 @@ fn machines(map: &NetworkMap) -> BTreeSet<SocketAddr> {
 async fn accepts_connection(address: SocketAddr) -> bool {
     let connected = timeout(CONNECT_LIMIT, TcpStream::connect(address)).await;
     matches!(connected, Ok(Ok(_)))
+}
+
+/// Passes on what the supervisor of the proxy finds.
+pub(crate) async fn watch_proxy(
+    mut health: watch::Receiver<ProxyHealth>,
+    report: watch::Sender<NetworkReport>,
+) {
+    loop {
+        let is_down = *health.borrow_and_update() == ProxyHealth::Down;
+        publish(&report, |it| it.is_proxy_down = is_down);
+
+        if health.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Checks that the tasks with a published port or a domain listen. Sleeps without such tasks.

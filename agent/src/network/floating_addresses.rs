@@ -2,7 +2,7 @@
 
 use crate::engine::host;
 use crate::waiting::{send_if_new, sleep_until};
-use agent_core::floating::{Action, Election, HAND_OVER_TIME, Heard, arp};
+use agent_core::floating::{Action, Election, HAND_OVER_TIME, Heard, ProxyHealth, arp};
 use agent_core::network::plan::ipv4;
 use agent_core::peers::PeerObservations;
 use common::NodeId;
@@ -30,6 +30,7 @@ pub(super) struct FloatingAddresses {
     pub(super) map: watch::Receiver<NetworkMap>,
     pub(super) observations: watch::Receiver<Arc<PeerObservations>>,
     pub(super) is_leaving: watch::Receiver<bool>,
+    pub(super) proxy_health: watch::Receiver<ProxyHealth>,
     pub(super) held: watch::Sender<BTreeSet<Ipv4Addr>>,
     pub(super) kernel: Addresses,
 }
@@ -99,7 +100,9 @@ impl FloatingAddresses {
                     .election
                     .set_candidates(self.candidates(participant), now);
 
-                let action = participant.election.poll(now);
+                let health = *self.proxy_health.borrow();
+                let release = participant.election.set_proxy_health(health, now);
+                let action = release.or_else(|| participant.election.poll(now));
                 participant.act(action, &self.kernel).await;
             }
             let holders = participants.iter().filter(|it| it.election.is_holding());
@@ -112,6 +115,7 @@ impl FloatingAddresses {
                 Ok(()) = self.map.changed() => {}
                 Ok(()) = self.observations.changed() => {}
                 Ok(()) = self.is_leaving.changed() => {}
+                Ok(()) = self.proxy_health.changed() => {}
                 (index, heard) = next_heard(&participants) => {
                     self.receive(&mut participants[index], heard).await;
                 }

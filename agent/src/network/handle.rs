@@ -4,6 +4,7 @@ use super::bridges::AttachmentsReply;
 use crate::engine::{NetworkAttachments, OperationResult};
 use crate::waiting::send_if_new;
 use agent_core::container::{ContainerId, OperationFailure};
+use agent_core::floating::ProxyHealth;
 use agent_core::network::LocalView;
 use agent_core::proxy::DRAIN_LIMIT;
 use common::domains::traffic::TrafficReport;
@@ -72,6 +73,7 @@ pub(crate) struct Networks {
     pub(crate) floating_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// The node leaves the cluster or shuts down, so it gives its floating addresses away.
     pub(super) is_leaving: watch::Sender<bool>,
+    pub(crate) proxy_health: watch::Sender<ProxyHealth>,
     /// The last report of the proxy.
     pub(crate) traffic: watch::Sender<TrafficReport>,
 }
@@ -114,6 +116,7 @@ impl Networks {
             foreign_ports: watch::Sender::default(),
             floating_addresses: watch::Sender::default(),
             is_leaving: watch::Sender::default(),
+            proxy_health: watch::Sender::default(),
             traffic: watch::Sender::default(),
         };
         (networks, received_requests)

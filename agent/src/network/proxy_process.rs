@@ -1,9 +1,11 @@
 //! Keeps a proxy running while the cluster has a domain, sends it each new table, and takes its
-//! reports. A proxy that hangs is replaced like one that has crashed.
+//! reports. A proxy that hangs soon counts as down, and is later replaced like one that has
+//! crashed. It may only be slow, and its connections would break.
 
 use super::Networks;
 use crate::usage::Usage;
 use crate::waiting::send_if_new;
+use agent_core::floating::ProxyHealth;
 use agent_core::network::LocalView;
 use agent_core::proxy::ProxyTable;
 use common::network::Protocol;
@@ -29,8 +31,11 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 /// This is a part of [`ANSWER_LIMIT`].
 const IDENTIFY_LIMIT: Duration = Duration::from_secs(18);
 const PING_EVERY: Duration = Duration::from_secs(10);
+/// This applies after a ping without an answer, and while the node holds a floating address.
+const URGENT_PING_EVERY: Duration = Duration::from_secs(2);
 /// Pings are counted instead of the time, because the whole machine may have been frozen.
-const UNANSWERED_PINGS_MAX: u32 = 3;
+const UNANSWERED_PINGS_MAX: u32 = 15;
+const UNANSWERED_PINGS_UNTIL_DOWN: u32 = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Wanted {
@@ -77,9 +82,15 @@ struct Pings {
 }
 
 impl Pings {
-    fn new() -> Pings {
+    fn new(held_addresses: &BTreeSet<Ipv4Addr>) -> Pings {
+        let pause = if held_addresses.is_empty() {
+            PING_EVERY
+        } else {
+            URGENT_PING_EVERY
+        };
+
         Pings {
-            next_at: Instant::now() + PING_EVERY,
+            next_at: Instant::now() + pause,
             unanswered: 0,
         }
     }
@@ -90,7 +101,7 @@ impl Pings {
         }
 
         self.unanswered += 1;
-        self.next_at = Instant::now() + PING_EVERY;
+        self.next_at = Instant::now() + URGENT_PING_EVERY;
         instruct(link, &Instruction::Ping).await
     }
 }
@@ -151,6 +162,7 @@ impl Supervisor {
             let Wanted::Proxy(table) = wanted else {
                 send_if_new(&self.foreign_ports, BTreeSet::new());
                 self.usage.forget_traffic();
+                self.set_health(ProxyHealth::Fine);
                 if wanted == Wanted::NoProxy
                     && let Err(error) = stop(&self.run_dir).await
                 {
@@ -170,6 +182,7 @@ impl Supervisor {
             {
                 Ok(mut link) => {
                     self.last_error.clear();
+                    self.set_health(ProxyHealth::Fine);
                     send_if_new(&self.foreign_ports, BTreeSet::new());
 
                     if let Err(error) = self.send_tables(&mut link, ports).await {
@@ -193,11 +206,16 @@ impl Supervisor {
                     // A port that another program uses is a problem of its own.
                     if self.foreign_ports.borrow().is_empty() {
                         self.usage.add_proxy_failure();
+                        self.set_health(ProxyHealth::Down);
                     }
                     tokio::time::sleep(RETRY_AFTER).await;
                 }
             }
         }
+    }
+
+    fn set_health(&self, health: ProxyHealth) {
+        send_if_new(&self.networks.proxy_health, health);
     }
 
     /// Takes over the proxy of the previous agent, unless it is another program or has other ports.
@@ -249,7 +267,7 @@ impl Supervisor {
 
     /// Returns when this proxy is no longer the right one.
     async fn send_tables(&mut self, link: &mut Link, ports: [u16; 2]) -> io::Result<()> {
-        let mut pings = Pings::new();
+        let mut pings = Pings::new(&self.floating_addresses.borrow());
 
         loop {
             let wanted = self.wanted.borrow_and_update().clone();
@@ -271,15 +289,20 @@ impl Supervisor {
                 Ok(()) = self.wanted.changed() => return Ok(()),
                 Ok(()) = self.floating_addresses.changed() => {
                     self.announce_released_addresses(link).await?;
+                    pings.next_at = pings.next_at.min(Instant::now() + URGENT_PING_EVERY);
                     continue;
                 }
                 () = sleep_until(nearest_timer_tick(pings.next_at)) => {
+                    if pings.unanswered == UNANSWERED_PINGS_UNTIL_DOWN {
+                        self.set_health(ProxyHealth::Down);
+                    }
                     pings.send(link).await?;
                     continue;
                 }
                 report = link.receive() => report?,
             };
-            *pings = Pings::new();
+            *pings = Pings::new(&self.floating_addresses.borrow());
+            self.set_health(ProxyHealth::Fine);
 
             if report.was_full {
                 self.usage.set_proxy_full();

@@ -16,4 +16,6 @@ pub struct NetworkReport {
     /// Whether each machine outside the cluster to which a domain leads accepts connections. One
     /// without a result yet is missing.
     pub machines: BTreeMap<SocketAddr, bool>,
+    /// Whether the node's proxy hangs or cannot start.
+    pub is_proxy_down: bool,
 }

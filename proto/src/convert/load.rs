@@ -37,6 +37,7 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .iter()
                 .map(|(address, answers)| (address.to_string(), *answers))
                 .collect(),
+            is_proxy_down: report.is_proxy_down,
             closed_tasks: report.closed_tasks.iter().map(|it| it.0).collect(),
         }
     }
@@ -56,6 +57,7 @@ impl From<v1::NetworkReport> for NetworkReport {
                 .take(MACHINES_MAX)
                 .filter_map(|(address, answers)| Some((address.parse().ok()?, answers)))
                 .collect(),
+            is_proxy_down: wire.is_proxy_down,
             closed_tasks: tasks.into_iter().map(TaskId).collect(),
         }
     }

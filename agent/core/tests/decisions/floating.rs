@@ -1,6 +1,6 @@
 //! The election of a floating address's holder, with the real frames on a simulated switch.
 
-use agent_core::floating::{Action, Election, Heard, arp};
+use agent_core::floating::{Action, Election, Heard, ProxyHealth, arp};
 use agent_core::lease::BootTime;
 use common::IdGen;
 use std::net::Ipv4Addr;
@@ -17,6 +17,7 @@ struct Node {
     is_plugged_in: bool,
     has_agent: bool,
     is_drained: bool,
+    proxy: ProxyHealth,
 }
 
 struct Lan {
@@ -35,6 +36,7 @@ impl Lan {
             is_plugged_in: true,
             has_agent: true,
             is_drained: false,
+            proxy: ProxyHealth::Fine,
         };
         Lan {
             nodes: (0..NODES).map(node).collect(),
@@ -80,7 +82,8 @@ impl Lan {
 
         let node = &mut self.nodes[index];
         node.election.set_candidates(candidates, self.now);
-        let frame = match node.election.poll(self.now) {
+        let release = node.election.set_proxy_health(node.proxy, self.now);
+        let frame = match release.or_else(|| node.election.poll(self.now)) {
             Some(Action::Probe) => arp::probe(ADDRESS, [0; 6]),
             Some(Action::Claim) => arp::claim(ADDRESS, [0; 6], node.number),
             Some(Action::Release) => arp::release(ADDRESS, [0; 6], node.number),
@@ -127,6 +130,23 @@ fn the_address_moves_when_its_holder_fails_or_is_drained_and_never_back() {
 
     lan.nodes[1].is_plugged_in = false;
     assert_eq!(lan.run(170), [0]);
+}
+
+#[test]
+fn it_leaves_a_node_whose_proxy_is_down_unless_all_are() {
+    let mut lan = Lan::new();
+    assert_eq!(lan.run(1_000), [0]);
+
+    lan.nodes[0].proxy = ProxyHealth::Down;
+    assert_eq!(lan.run(20), [1]);
+    lan.nodes[1].proxy = ProxyHealth::Down;
+    assert_eq!(lan.run(500), [2]);
+
+    lan.nodes[2].proxy = ProxyHealth::Down;
+    lan.nodes[3].proxy = ProxyHealth::Down;
+    let holders = lan.run(2_000);
+    assert_eq!(holders.len(), 1);
+    assert_eq!(lan.run(60_000), holders);
 }
 
 #[test]

@@ -184,17 +184,22 @@ fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
 }
 
 pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
-    let load = view.reported.node_load(node.id)?;
-    let failures = load.proxy_failures;
+    let load = view.reported.node_load(node.id);
+    let failures = load.map_or(0, |it| it.proxy_failures);
+    let network = view.reported.networks.get(&node.id);
     let name = &node.name;
+    let read_journal = format!("ssh {name} journalctl -u 'skep*' --grep proxy");
 
     let summary;
     let command;
     if failures >= PROXY_FAILURES_MIN {
         let period = display_age(PROXY_FAILURES_PERIOD);
         summary = format!("the proxy of node {name} has failed {failures} times within {period}");
-        command = format!("ssh {name} journalctl -u 'skep*' --grep proxy");
-    } else if load.was_proxy_full {
+        command = read_journal;
+    } else if network.is_some_and(|it| it.is_proxy_down) {
+        summary = format!("the proxy of node {name} does not answer");
+        command = read_journal;
+    } else if load?.was_proxy_full {
         summary = format!("the proxy of node {name} refuses requests, because too many are open");
         command = "skep domain logs".to_owned();
     } else {
