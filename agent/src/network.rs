@@ -128,6 +128,7 @@ pub(crate) fn start(
     let view = LocalView {
         own: owner.node,
         map,
+        engine_subnets: host::engine_subnets(),
         ..LocalView::default()
     };
     let controller = NetworkController {
@@ -357,6 +358,9 @@ impl NetworkController {
     async fn reconcile(&mut self) {
         self.update_availability();
         self.view.engine_name_servers = dns::engine_name_servers();
+        if self.view.map.has_domains() {
+            self.view.engine_subnets = host::engine_subnets();
+        }
 
         if !self.kernel.is_open() && !self.view.map.needs_overlay() {
             // Without a network or a domain there is nothing to program.

@@ -1,6 +1,7 @@
 //! The decisions of the proxy: which sites the node serves, and what becomes of a request.
 
 mod clients;
+pub mod cluster_clients;
 mod paths;
 mod routing;
 
@@ -8,6 +9,7 @@ pub use routing::{Decision, Refusal, RequestFacts};
 
 use crate::network::LocalView;
 use crate::network::plan::ipv4;
+use cluster_clients::ClusterClients;
 use common::domains::{AllowedClients, Auth, DomainName, ForwardAuth, ProxyConfig, Route, TlsMode};
 use common::network::map::{MappedRoute, MappedService, MappedTask};
 use common::network::proxies::ProxyAddresses;
@@ -31,6 +33,7 @@ pub struct ProxyTable {
     pub sites: BTreeMap<DomainName, Site>,
     /// The routes to the services that check logins for others.
     pub auth_routes: BTreeMap<ForwardAuth, SiteRoute>,
+    pub cluster_clients: ClusterClients,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,10 +117,11 @@ impl ProxyTable {
             sites.insert(name.clone(), site);
         }
 
-        (!sites.is_empty()).then_some(ProxyTable {
+        (!sites.is_empty()).then(|| ProxyTable {
             config,
             sites,
             auth_routes,
+            cluster_clients: ClusterClients::new(view),
         })
     }
 }

@@ -56,6 +56,11 @@ impl ErrorPage {
                 "This site is only for the local network, and the request came through a proxy. If \
                  that is yours, name it with `skep domain config --trusted-add`.",
             ),
+            ErrorPage::Refused(Refusal::FromCluster) => (
+                StatusCode::FORBIDDEN,
+                "This site is only for the local network, and the request came from a container or \
+                 a user of a node. If the site is yours, `allow: [local, cluster]` admits them.",
+            ),
             ErrorPage::Refused(Refusal::NoCertificate) => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "This site has no certificate yet. If it is yours, `skep domain ls` says why.",

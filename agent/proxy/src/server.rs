@@ -304,8 +304,8 @@ async fn accept(
         let Ok(own) = stream.local_addr() else {
             continue;
         };
-        let peer = peer.ip().to_canonical();
         let own = own.ip().to_canonical();
+        let peer = shared.routing().table.cluster_clients.identify(peer, own);
 
         let owner = shared.owner(peer, own, Destination::Server);
         let account = shared.budget.open(owner);

@@ -4,7 +4,7 @@ use agent_core::doctor::facts::Route;
 use agent_core::{lease::BootTime, worker::AgentStart};
 use common::image::platform::Platform;
 use common::network::Subnet;
-use common::network::{is_own_interface, is_virtual_interface};
+use common::network::{is_engine_bridge, is_own_interface, is_virtual_interface};
 use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription};
 use std::io::{self, ErrorKind};
@@ -100,6 +100,14 @@ const NO_INTERFACE: &str = "*";
 pub(crate) fn subnets() -> Vec<Subnet> {
     let distinct: BTreeSet<Subnet> = routes().iter().map(|it| it.subnet).collect();
     distinct.into_iter().collect()
+}
+
+/// Returns the subnets of the containers that are on no network of the cluster.
+pub(crate) fn engine_subnets() -> BTreeSet<Subnet> {
+    let of_engine = routes()
+        .into_iter()
+        .filter(|it| is_engine_bridge(&it.device));
+    of_engine.map(|it| it.subnet).collect()
 }
 
 pub(crate) fn routes() -> Vec<Route> {

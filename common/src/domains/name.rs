@@ -54,6 +54,11 @@ impl DomainName {
         format!("_acme-challenge.{}", self.0.trim_start_matches(WILDCARD))
     }
 
+    /// Whether browsers resolve the name to their own machine.
+    pub fn is_localhost(&self) -> bool {
+        self.0.ends_with(".localhost")
+    }
+
     pub fn is_local(&self) -> bool {
         let is_below = |domain: &&str| {
             let rest = self.0.strip_suffix(*domain);

@@ -59,16 +59,18 @@ impl Route {
 
 impl AllowedClients {
     fn covers(self, other: AllowedClients) -> bool {
-        use AllowedClients::{All, Local, Subnet};
+        use AllowedClients::{All, Cluster, Local, Subnet};
 
         match (self, other) {
-            (All, _) | (Local, Local) => true,
+            (All, _) | (Local, Local) | (Cluster, Cluster) => true,
             (Subnet(own), Subnet(other)) => own.covers(other),
             (Local, Subnet(other)) => match other.first() {
                 IpAddr::V4(first) => first.is_private(),
                 IpAddr::V6(first) => first.is_unique_local(),
             },
-            (Local | Subnet(_), All) | (Subnet(_), Local) => false,
+            (Local | Subnet(_), All | Cluster)
+            | (Subnet(_), Local)
+            | (Cluster, All | Local | Subnet(_)) => false,
         }
     }
 }

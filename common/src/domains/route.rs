@@ -78,8 +78,10 @@ string_enum! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AllowedClients {
     All,
-    /// Clients with private addresses, and those in the node's own IPv6 network.
+    /// Clients with private addresses, and those in the node's own IPv6 network, except `Cluster`.
     Local,
+    /// The containers and the ordinary users of the nodes.
+    Cluster,
     Subnet(Subnet),
 }
 
@@ -93,7 +95,7 @@ pub enum BadRoute {
     Port(String),
     #[error("`{0}` is not a path: use whole segments, such as /api/v1")]
     Path(String),
-    #[error("`{0}` names no clients: use local, all, an address or a subnet")]
+    #[error("`{0}` names no clients: use local, cluster, all, an address or a subnet")]
     Clients(String),
     #[error("`{0}` is not SERVICE:PORT/PATH, such as authelia:9091/api/authz/forward-auth")]
     ForwardAuth(String),
@@ -251,6 +253,10 @@ impl AllowedClients {
     /// anyone can ask for a local name, so that is closed.
     pub fn or_default<'a>(given: &'a [AllowedClients], name: &DomainName) -> &'a [AllowedClients] {
         match given {
+            [] if name.is_localhost() => &[
+                AllowedClients::Local,
+                AllowedClients::Subnet(Subnet::LOOPBACK),
+            ],
             [] if name.is_local() => &[AllowedClients::Local],
             [] => &[AllowedClients::All],
             _ => given,
@@ -264,6 +270,7 @@ impl FromStr for AllowedClients {
     fn from_str(text: &str) -> Result<AllowedClients, BadRoute> {
         match text {
             "all" => Ok(AllowedClients::All),
+            "cluster" => Ok(AllowedClients::Cluster),
             "local" => Ok(AllowedClients::Local),
             _ => Subnet::parse_subnet_or_address(text)
                 .map(AllowedClients::Subnet)
@@ -276,6 +283,7 @@ impl fmt::Display for AllowedClients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             AllowedClients::All => f.write_str("all"),
+            AllowedClients::Cluster => f.write_str("cluster"),
             AllowedClients::Local => f.write_str("local"),
             AllowedClients::Subnet(subnet) => subnet.fmt(f),
         }

@@ -21,6 +21,12 @@ pub fn is_own_interface(interface: &str) -> bool {
     is_bridge || starts_with_any(interface, OWN_PREFIXES)
 }
 
+/// Whether Docker Engine has named the interface. Users have bridges such as `br-lan`.
+pub fn is_engine_bridge(interface: &str) -> bool {
+    let is_network_id = |it: &str| it.len() == 12 && it.bytes().all(|it| it.is_ascii_hexdigit());
+    interface.starts_with("docker") || interface.strip_prefix("br-").is_some_and(is_network_id)
+}
+
 fn starts_with_any(interface: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| interface.starts_with(prefix))
 }

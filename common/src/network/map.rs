@@ -203,7 +203,11 @@ impl<K, V> Default for Edits<K, V> {
 impl NetworkMap {
     /// Whether the nodes need tunnels and firewall rules.
     pub fn needs_overlay(&self) -> bool {
-        !self.segments.is_empty() || self.routes().next().is_some()
+        !self.segments.is_empty() || self.has_domains()
+    }
+
+    pub fn has_domains(&self) -> bool {
+        self.routes().next().is_some() || self.proxy.dashboard_domain().is_some()
     }
 
     pub fn routes(&self) -> impl Iterator<Item = &MappedRoute> {

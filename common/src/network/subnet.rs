@@ -18,6 +18,11 @@ pub struct Subnet {
 pub struct BadSubnet(pub String);
 
 impl Subnet {
+    pub const LOOPBACK: Subnet = Subnet {
+        first: IpAddr::V4(Ipv4Addr::new(127, 0, 0, 0)),
+        prefix_bits: 8,
+    };
+
     /// Returns the subnet that contains `address`, or `None` if the prefix is too long.
     pub fn new(address: IpAddr, prefix_bits: u8) -> Option<Subnet> {
         let host_bits = address_bits(address).checked_sub(prefix_bits)?;

@@ -111,7 +111,7 @@ fn prometheus_scrapes_all_nodes() {
         .filter_map(|it| it["targets"][0]["expr"].as_str());
     for expression in expressions.filter(|it| ABSENT.iter().all(|name| !it.contains(name))) {
         lab.wait_for(expression, WAIT_LIMIT, || {
-            host.shell("curl -sk --connect-to ::localhost: https://site.local");
+            host.shell("curl -sk --connect-to ::127.0.0.1: https://site.local");
             query(host, &expression.replace("$__rate_interval", "10s")).is_some()
         });
     }

@@ -10,11 +10,13 @@ const IPV6_NETWORK_BITS: u32 = 64;
 impl ProxyTable {
     pub fn is_trusted(&self, peer: IpAddr) -> bool {
         let trusted = &self.config.settings.trusted_proxies;
-        trusted.iter().any(|it| it.contains(peer))
+        trusted
+            .iter()
+            .any(|it| self.cluster_clients.is_meant(*it, peer))
     }
 
     pub fn is_local(&self, client: IpAddr, own: IpAddr) -> bool {
-        is_local(client, own)
+        is_local(client, own) && !self.cluster_clients.contains(client)
     }
 
     /// Follows the entries of `X-Forwarded-For` from the last one back, for as long as a trusted
@@ -43,20 +45,25 @@ impl ProxyTable {
         clients: &[AllowedClients],
         request: RequestFacts<'_>,
     ) -> Result<(), Refusal> {
+        let client = request.client;
+        let cluster = &self.cluster_clients;
         let mut refusal = Refusal::NotAllowed;
 
         for allowed in clients {
             match allowed {
                 AllowedClients::All => return Ok(()),
-                AllowedClients::Subnet(subnet) if subnet.contains(request.client) => return Ok(()),
-                AllowedClients::Local if is_local(request.client, request.own) => {
-                    // A tunnel in the local network may bring visitors from anywhere.
-                    if !request.is_relayed {
-                        return Ok(());
-                    }
+                AllowedClients::Subnet(subnet) if cluster.is_meant(*subnet, client) => {
+                    return Ok(());
+                }
+                AllowedClients::Local if cluster.contains(client) => refusal = Refusal::FromCluster,
+                AllowedClients::Local if !is_local(client, request.own) => {}
+                AllowedClients::Cluster if !cluster.contains(client) => {}
+                // A tunnel may bring visitors from anywhere.
+                AllowedClients::Local | AllowedClients::Cluster if request.is_relayed => {
                     refusal = Refusal::UntrustedProxy;
                 }
-                AllowedClients::Subnet(_) | AllowedClients::Local => {}
+                AllowedClients::Local | AllowedClients::Cluster => return Ok(()),
+                AllowedClients::Subnet(_) => {}
             }
         }
         Err(refusal)

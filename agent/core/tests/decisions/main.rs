@@ -2,6 +2,7 @@
 
 mod any_order;
 mod bridges;
+mod cluster_clients;
 mod floating;
 mod leases;
 mod network;

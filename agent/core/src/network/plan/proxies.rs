@@ -2,21 +2,23 @@
 
 use super::{Plan, ipv4};
 use crate::network::kernel_state::{Element, RouteEntry};
+use crate::network::source_limits::without_nested;
 use crate::network::tunnel::Tunnel;
-use common::network::Subnet;
 use common::network::map::{MappedRoute, MappedTask};
 use common::network::proxies::ProxyAddresses;
+use common::network::{Protocol, Subnet};
 use std::net::Ipv4Addr;
 
 impl Plan<'_> {
     pub(super) fn add_proxies(&mut self) {
         let map = &self.view.map;
-        if map.routes().next().is_none() {
+        if !map.has_domains() {
             return;
         }
 
         self.add_own_proxy();
         self.add_other_proxies();
+        self.add_cluster_clients();
 
         for service in map.services.values() {
             for route in &service.routes {
@@ -58,6 +60,19 @@ impl Plan<'_> {
         let subnet = Subnet::single(address.into());
         self.add_route(RouteEntry::Block { subnet, through });
         self.add_element(Element::ClusterSubnet(subnet));
+    }
+
+    /// Adds what the firewall needs to recognize connections from this node to any proxy.
+    fn add_cluster_clients(&mut self) {
+        for port in self.view.map.proxy.settings.ports() {
+            self.add_element(Element::ProxyPort(Protocol::Tcp, port));
+        }
+        for mapped in &self.view.map.floating.all {
+            self.add_element(Element::FloatingAddress(mapped.floating.address));
+        }
+        for subnet in without_nested(self.view.engine_subnets.clone()) {
+            self.add_element(Element::EngineSubnet(subnet));
+        }
     }
 
     fn add_route_target(&mut self, route: &MappedRoute, task: &MappedTask) {

@@ -1,0 +1,88 @@
+//! Recognizes the containers and the ordinary users of the nodes, which are not the local network.
+//! Otherwise, a public application that fetches URLs would open all local sites.
+//!
+//! A container of this node has its own address. The others have that of their node, whose firewall
+//! gives them certain source ports. The proxy replaces such an address by the node's tunnel address
+//! when it accepts the connection, so rules, logs and applications all see the same client.
+
+use crate::network::LocalView;
+use common::network::Subnet;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
+
+/// The source ports of a node's containers and ordinary users.
+pub const CLUSTER_PORTS: RangeInclusive<u16> = 1_024..=32_767;
+/// The source ports of root, which counts as its machine. These are the usual ones of clients.
+pub const ROOT_PORTS: RangeInclusive<u16> = 32_768..=u16::MAX;
+/// The address of ordinary users who connect to `localhost`.
+const LOOPBACK_USER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterClients {
+    /// The networks of containers.
+    subnets: Vec<Subnet>,
+    /// The tunnel address of each node, by each of its other addresses.
+    of_nodes: BTreeMap<IpAddr, IpAddr>,
+    of_this_node: Option<IpAddr>,
+    /// All addresses that [`ClusterClients::identify`] gives to clients.
+    assigned: BTreeSet<IpAddr>,
+}
+
+impl ClusterClients {
+    pub(super) fn new(view: &LocalView) -> ClusterClients {
+        let mut of_nodes = BTreeMap::new();
+        for peer in view.map.peers.values() {
+            let addresses = peer.other_addresses.iter().chain([&peer.address]);
+            of_nodes.extend(addresses.map(|it| (*it, peer.inner)));
+        }
+
+        let of_networks = view.map.segments.values().map(|it| it.subnet);
+        ClusterClients {
+            subnets: of_networks.chain(view.engine_subnets.clone()).collect(),
+            assigned: of_nodes.values().copied().chain([LOOPBACK_USER]).collect(),
+            of_nodes,
+            of_this_node: view.map.peers.get(&view.own).map(|it| it.inner),
+        }
+    }
+
+    /// Returns the address that stands for the peer of a connection to the address `own`.
+    pub fn identify(&self, peer: SocketAddr, own: IpAddr) -> IpAddr {
+        let address = peer.ip().to_canonical();
+        let Some(of_this_node) = self.of_this_node else {
+            return address;
+        };
+
+        // The firewall has no rules for IPv6, so root cannot be recognized there.
+        if address.is_ipv4() && ROOT_PORTS.contains(&peer.port()) {
+            address
+        } else if address.is_loopback() {
+            LOOPBACK_USER
+        } else if address == own.to_canonical() {
+            of_this_node
+        } else {
+            self.of_nodes.get(&address).copied().unwrap_or(address)
+        }
+    }
+
+    pub(super) fn contains(&self, client: IpAddr) -> bool {
+        self.network_of(client).is_some()
+    }
+
+    /// Whether a subnet in a user's rule means this client. One that is wider than a network of
+    /// the cluster, such as 10.0.0.0/8, includes its containers only by accident.
+    pub(super) fn is_meant(&self, subnet: Subnet, client: IpAddr) -> bool {
+        subnet.contains(client) && self.network_of(client).is_none_or(|it| it.covers(subnet))
+    }
+
+    fn network_of(&self, client: IpAddr) -> Option<Subnet> {
+        if !self.assigned.contains(&client) {
+            self.subnets.iter().copied().find(|it| it.contains(client))
+        } else if client.is_loopback() {
+            Some(Subnet::LOOPBACK)
+        } else {
+            Some(Subnet::single(client))
+        }
+    }
+}
