@@ -1,6 +1,6 @@
 //! Requests to domains, and Debian's pebble as their CA.
 
-use crate::cluster::{WAIT_LIMIT, rows, text};
+use crate::cluster::{WAIT_LIMIT, form, rows, skep, text};
 use crate::hosts::{Host, Lab, Output};
 use serde_json::json;
 
@@ -8,6 +8,16 @@ use serde_json::json;
 #[derive(Debug)]
 pub struct Pebble<'a> {
     host: &'a Host,
+}
+
+/// Creates a cluster with one manager, and returns the last host, which is not part of it.
+pub fn form_with_visitor(lab: &Lab) -> &Host {
+    form(lab, 1);
+
+    let visitor = lab.hosts().last().expect("a lab has hosts");
+    visitor.skep(&["leave"]).ok();
+    skep(lab, &format!("node rm --force --yes {}", visitor.name())).ok();
+    visitor
 }
 
 /// Asks the node for the site, and trusts only the CA in `/root/ca.pem`.

@@ -2,7 +2,8 @@
 
 use common::network::ports;
 use std::time::Instant;
-use tests::cluster::{WAIT_LIMIT, boot, form, ready, rows, skep, text};
+use tests::cluster::{WAIT_LIMIT, boot, ready, rows, skep, text};
+use tests::domains::form_with_visitor;
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 
 /// Asks for `wiki.local` as a phone does, and prints the address.
@@ -22,11 +23,8 @@ fn holders(lab: &Lab, address: &str) -> Vec<usize> {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
     let lab = boot("floating", 4);
-    form(&lab, 1);
+    let client = form_with_visitor(&lab);
     let manager = lab.host(1);
-    let client = lab.host(4);
-    client.skep(&["leave"]).ok();
-    skep(&lab, "node rm --force --yes rasp4").ok();
 
     let refusal = skep(&lab, &format!("address add {}", client.address())).refused();
     assert!(refusal.contains("another device uses"), "{refusal}");

@@ -23,6 +23,7 @@ mod engine;
 mod failover;
 mod failures;
 mod floating_addresses;
+mod home_network;
 mod homes;
 mod hostile;
 mod identity;

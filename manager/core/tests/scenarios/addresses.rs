@@ -2,7 +2,7 @@
 
 use crate::invariants;
 use crate::new_cluster::cluster;
-use common::container::ContainerSpec;
+use common::container::{ContainerNetwork, ContainerSpec};
 use common::network::map::{MappedService, NetworkMap};
 use common::network::{
     AddressPool, Attachment, EndpointMode, ListeningPorts, NetworkSpec, Port, PortMode, Protocol,
@@ -739,4 +739,40 @@ fn a_removed_node_is_no_longer_a_peer_of_the_tunnels() {
 
     world.must(vec![Change::RemoveNode { node, base }]);
     assert!(world.received.peers.keys().eq([&NodeId(1)]));
+}
+
+fn site(service: &str, network: &str, port: u16) -> ServiceSpec {
+    let container = ContainerSpec {
+        network: ContainerNetwork::parse_mode(network).unwrap_or_default(),
+        ..ContainerSpec::of_image("box:1".parse().expect("an image"))
+    };
+    let task = TaskSpec::of_container(container);
+
+    ServiceSpec {
+        domains: vec![format!("{service}.local:{port}").parse().expect("a route")],
+        ..ServiceSpec::new(name(service), Mode::Replicated { replicas: 1 }, task)
+    }
+}
+
+#[test]
+fn a_route_leads_to_the_network_that_its_task_shares() {
+    let mut world = World::new(1);
+    world.service(site("hub", "host", 8123)).unwrap();
+    world.service(site("addon", "service:hub", 81)).unwrap();
+    world.service(site("vpn", "", 82)).unwrap();
+    world.service(site("app", "service:vpn", 83)).unwrap();
+    world.settle();
+
+    let target = |service: &str| {
+        let mapped = world.mapped(service);
+        mapped.routes[0].target(&mapped.tasks[0]).unwrap()
+    };
+    assert_eq!(target("hub").to_string(), "10.255.128.1:8123");
+    assert_eq!(target("addon").to_string(), "10.255.128.1:81");
+    assert_eq!(target("app"), (target("vpn").ip(), 83).into());
+
+    let refusal = world.service(site("loop", "host", 80)).unwrap_err();
+    assert!(refusal.contains("the proxy itself"), "{refusal}");
+    let refusal = world.network("taken", "10.255.130.0/24").unwrap_err();
+    assert!(refusal.contains("is reserved"), "{refusal}");
 }

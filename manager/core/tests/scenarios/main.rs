@@ -28,6 +28,7 @@ mod large_clusters;
 mod leases;
 mod liveness;
 mod log_reader;
+mod machines;
 mod measurements;
 mod networks;
 mod new_cluster;

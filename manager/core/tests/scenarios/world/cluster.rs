@@ -66,7 +66,7 @@ impl World {
     }
 
     /// Takes a millisecond, so that the times of commits are ordered.
-    pub(super) fn commit(&mut self, changes: Vec<Change>) {
+    pub(crate) fn commit(&mut self, changes: Vec<Change>) {
         if self.shows_risks {
             self.show_risks(&changes);
         }

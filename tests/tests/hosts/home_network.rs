@@ -1,0 +1,308 @@
+//! The proxy in a home: all kinds of backends, and visitors from all sides. The VPN and the tunnel
+//! are stand-ins for those in `docs/remote-access.md`.
+
+use common::network::proxies;
+use tests::cluster::{WAIT_LIMIT, boot, containers, skep};
+use tests::domains::{domain_status, form_with_visitor};
+use tests::hosts::{Host, Lab, Output};
+use tests::images::Image;
+
+const AS_USER: &str = "setpriv --reuid 1234 --regid 1234 --clear-groups";
+/// Answers with the address of the proxy, and that of its client.
+const PAGE: &str = r#"#!/bin/sh
+printf 'Content-Type: text/plain\r\n\r\n%s %s' "$REMOTE_ADDR" "$HTTP_X_REAL_IP"
+"#;
+
+const HUB: &str = r#"
+x-site: &site
+  image: site:1
+  deploy: {placement: {constraints: [node.hostname == rasp2]}, update_config: {monitor: 1ms}}
+services:
+  hub:
+    <<: *site
+    command: [httpd, -f, -p, "0.0.0.0:8123"]
+    network_mode: host
+    x-domain: hub.local:8123
+"#;
+
+/// These continue [`HUB`].
+const OTHER_BACKENDS: &str = r#"
+  vpn:
+    <<: *site
+    networks: [private]
+    x-domain: vpn.local
+  sidecar:
+    <<: *site
+    command: [httpd, -f, -p, "0.0.0.0:81"]
+    network_mode: service:vpn
+    x-domain: sidecar.local:81
+  nas:
+    x-domain: {name: nas.local, address: NAS, port: 5001, protocol: https}
+networks:
+  private: {driver_opts: {encrypted: ""}}
+"#;
+
+const SITES: &str = r#"
+x-site: &site
+  image: site:1
+  deploy: {placement: {constraints: [node.hostname == rasp2]}, update_config: {monitor: 1ms}}
+services:
+  web:
+    <<: *site
+    ports: ["8080:80"]
+    x-domain:
+      - {name: lan.internal, tls: "off"}
+      - {name: shared.internal, tls: "off", allow: [local, cluster]}
+      - {name: vpn.internal, tls: "off", allow: [local, 100.64.0.0/10]}
+      - {name: blog.example.com, tls: "off"}
+  tunnel:
+    <<: *site
+    networks: [tunnel]
+networks:
+  tunnel:
+    ipam: {config: [{subnet: 10.77.0.0/20, gateway: 10.77.0.1}]}
+"#;
+
+/// Connects a phone to the node, which forwards and masquerades like a subnet router of Tailscale.
+const VPN: &str = "ip netns add phone
+    ip link add tailscale0 up type veth peer name vpn netns phone
+    ip addr add 100.64.0.1/10 dev tailscale0
+    nsenter --net=/run/netns/phone sh -ec 'ip link set vpn up
+        ip addr add 100.64.0.7/10 dev vpn; ip route add default via 100.64.0.1'
+    iptables -I FORWARD -i tailscale0 -j ACCEPT; iptables -I FORWARD -o tailscale0 -j ACCEPT
+    iptables -t nat -A POSTROUTING -s 100.64.0.0/10 -o eth0 -j MASQUERADE";
+
+/// Two nodes with a floating address, which the leader holds, and a machine beside them.
+struct House<'a> {
+    lab: &'a Lab,
+    visitor: &'a Host,
+    floating: String,
+}
+
+impl House<'_> {
+    fn new(lab: &Lab) -> House<'_> {
+        let image = Image::new("site:1")
+            .installed("/bin/busybox")
+            .link("/bin/sh", "busybox")
+            .file("/cgi-bin/index.cgi", PAGE)
+            .entrypoint(&["/bin/busybox"])
+            .command(&["httpd", "-f", "-p", "0.0.0.0:80"]);
+        lab.load_image(&image.archive());
+        let visitor = form_with_visitor(lab);
+
+        let floating = visitor.address_beside(50);
+        skep(lab, "node update --availability drain rasp2").ok();
+        skep(lab, &format!("address add {floating}")).ok();
+        lab.wait_for("the leader holds it", WAIT_LIMIT, || {
+            lab.host(1).holds_address(&floating)
+        });
+        skep(lab, "node update --availability active rasp2").ok();
+
+        House {
+            lab,
+            visitor,
+            floating,
+        }
+    }
+
+    fn deploy(&self, compose: &str) {
+        let manager = self.lab.host(1);
+        manager.write_file("/root/compose.yml", compose.as_bytes());
+        manager.shell("skep stack deploy -q house").ok();
+    }
+
+    /// Waits until the site answers the visitor at the floating address.
+    fn visit(&self, url: &str) -> String {
+        let request = format!("curl -sSfk -m 3 --connect-to ::{}: {url}", self.floating);
+        self.lab
+            .wait_for(url, WAIT_LIMIT, || self.visitor.shell(&request).is_ok());
+        self.visitor.shell(&request).ok()
+    }
+
+    #[track_caller]
+    fn assert_called_by_proxy(&self, name: &str) {
+        let page = self.visit(&format!("https://{name}.local"));
+        assert!(is_from_proxy(&page), "{name}: {page}");
+        assert!(page.ends_with(self.visitor.address()), "{name}: {page}");
+    }
+
+    fn assert_all_backends_answer(&self) {
+        for name in ["hub", "vpn", "sidecar"] {
+            self.assert_called_by_proxy(name);
+        }
+        assert!(self.visit("https://nas.local").contains("s_server"));
+    }
+
+    fn wait_for_problem(&self, part: &str) {
+        let is_shown = || skep(self.lab, "status").stdout.contains(part);
+        self.lab.wait_for(part, 2 * WAIT_LIMIT, is_shown);
+    }
+}
+
+fn is_from_proxy(page: &str) -> bool {
+    let (peer, _) = page.split_once(' ').expect("the page has two parts");
+    proxies::subnet().contains(peer.parse().expect("an address"))
+}
+
+/// `client` is the command that runs the request as another user or in another network.
+fn get(host: &Host, client: &str, address: &str, name: &str, options: &str) -> Output {
+    host.shell(&format!(
+        "{client} curl -sSf -m 5 --connect-to ::{address}: {options} http://{name}"
+    ))
+}
+
+/// Returns a `client` for [`get`] in the network of a container.
+fn in_container(host: &Host, container: &str) -> String {
+    let process = host.docker(&["inspect", "-f", "{{.State.Pid}}", container]);
+    format!("nsenter -n -t {}", process.ok())
+}
+
+#[track_caller]
+fn assert_forbidden(answer: Output) {
+    let error = answer.refused();
+    assert!(error.contains("error: 403"), "{error}");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn all_backends_answer_before_and_after_the_address_leaves_a_hung_proxy() {
+    let lab = boot("backends", 3);
+    let house = House::new(&lab);
+    let manager = lab.host(1);
+    let nas = house.visitor;
+
+    // So far, the cluster has no network at all.
+    house.deploy(HUB);
+    house.assert_called_by_proxy("hub");
+
+    nas.shell("openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=nas")
+        .ok();
+    nas.start_script(
+        "nas",
+        "openssl s_server -www -port 5001 -key key -cert cert",
+    );
+    house.deploy(&[HUB, &OTHER_BACKENDS.replace("NAS", nas.address())].concat());
+    house.assert_all_backends_answer();
+    lab.wait_for("the NAS is checked", WAIT_LIMIT, || {
+        domain_status(manager, "nas.local") == "ready"
+    });
+
+    // The check of a wrong port runs while the address moves.
+    let typo = format!(
+        "services: {{nas: {{x-domain: {{name: typo.local, address: {}, port: 5002}}}}}}",
+        nas.address()
+    );
+    manager.write_file("/root/typo.yml", typo.as_bytes());
+    manager.shell("skep stack deploy -q -c typo.yml typo").ok();
+    assert_ne!(domain_status(manager, "typo.local"), "ready");
+
+    let find_proxy = format!("pgrep -u {} -f 'serve-domain[s]'", proxies::USER_ID);
+    let proxy = manager.shell(&find_proxy).ok();
+    manager.shell(&format!("kill -STOP {proxy}")).ok();
+    house.wait_for_problem("the proxy of node rasp1 does not answer");
+    lab.wait_for("the address moves", WAIT_LIMIT, || {
+        lab.host(2).holds_address(&house.floating) && !manager.holds_address(&house.floating)
+    });
+    house.assert_all_backends_answer();
+
+    manager.shell(&format!("kill -CONT {proxy}")).ok();
+    lab.wait_for("the proxy is back", WAIT_LIMIT, || {
+        domain_status(manager, "hub.local") == "ready"
+    });
+    house.wait_for_problem(":5002 accepts no connection");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_client_is_local_or_trusted_only_if_the_owner_says_so() {
+    let lab = boot("clients", 3);
+    let house = House::new(&lab);
+
+    house.deploy(SITES);
+    house.visit("http://lan.internal");
+    let worker = lab.host(2);
+    lab.wait_for("the worker serves too", WAIT_LIMIT, || {
+        get(house.visitor, "", worker.address(), "lan.internal", "").is_ok()
+    });
+
+    containers_and_users_are_not_local(&house);
+    a_user_is_not_the_proxy(&lab);
+    a_vpn_needs_its_range(&house);
+    a_tunnel_names_its_visitors(&lab);
+}
+
+fn containers_and_users_are_not_local(house: &House<'_>) {
+    let manager = house.lab.host(1);
+    let worker = house.lab.host(2);
+    let task = in_container(worker, &containers(worker, "house_web")[0]);
+    let plain = in_container(worker, &worker.docker(&["run", "-d", "box:1"]).ok());
+
+    for address in [worker.address(), manager.address(), &house.floating] {
+        get(worker, "", address, "lan.internal", "").ok();
+
+        for client in [AS_USER, &task, &plain] {
+            assert_forbidden(get(worker, client, address, "lan.internal", ""));
+            get(worker, client, address, "shared.internal", "").ok();
+        }
+    }
+
+    for address in ["127.0.0.1", &house.floating] {
+        get(manager, "", address, "lan.internal", "").ok();
+
+        let like_root = "--local-port 40000-40100";
+        assert_forbidden(get(manager, AS_USER, address, "lan.internal", like_root));
+    }
+}
+
+fn a_user_is_not_the_proxy(lab: &Lab) {
+    let worker = lab.host(2);
+    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
+    let container = containers(worker, "house_web").remove(0);
+    let task = worker.docker(&["inspect", "-f", format, &container]).ok();
+    assert!(!is_from_proxy(&get(worker, "", &task, "web", "").ok()));
+
+    for node in [lab.host(1), worker] {
+        get(node, AS_USER, &task, "web", "").refused();
+
+        let published = get(node, AS_USER, node.address(), "web:8080", "").ok();
+        assert!(!is_from_proxy(&published), "{published}");
+
+        let page = get(node, "", node.address(), "lan.internal", "").ok();
+        let (proxy, _) = page.split_once(' ').expect("the page has two parts");
+        get(node, "", &task, "web", &format!("--interface {proxy}")).refused();
+    }
+}
+
+fn a_vpn_needs_its_range(house: &House<'_>) {
+    let router = house.lab.host(2);
+    let phone = "nsenter --net=/run/netns/phone";
+    router.shell(VPN).ok();
+
+    assert_forbidden(get(router, phone, "100.64.0.1", "lan.internal", ""));
+    let page = get(router, phone, "100.64.0.1", "vpn.internal", "").ok();
+    assert!(page.ends_with(" 100.64.0.7"), "{page}");
+
+    let routed = get(router, phone, &house.floating, "vpn.internal", "").ok();
+    assert!(routed.ends_with(router.address()), "{routed}");
+}
+
+fn a_tunnel_names_its_visitors(lab: &Lab) {
+    let worker = lab.host(2);
+    let tunnel = in_container(worker, &containers(worker, "house_tunnel")[0]);
+    let stranger = "-H 'X-Forwarded-For: 203.0.113.9'";
+    let is_named = |client: &str| {
+        let page = get(worker, client, "10.77.0.1", "blog.example.com", stranger);
+        page.ok().ends_with(" 203.0.113.9")
+    };
+    assert!(!is_named(&tunnel));
+
+    skep(lab, "domain config --trusted-add 10.77.0.0/20").ok();
+    lab.wait_for("the tunnel is trusted", WAIT_LIMIT, || is_named(&tunnel));
+
+    for headers in [stranger, ""] {
+        assert_forbidden(get(worker, &tunnel, "10.77.0.1", "lan.internal", headers));
+    }
+    let other_task = in_container(worker, &containers(worker, "house_web")[0]);
+    assert!(!is_named(&other_task));
+    assert!(!is_named(AS_USER));
+}
