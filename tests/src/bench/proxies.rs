@@ -31,8 +31,8 @@ http {
     }
 }";
 
-/// The number of connections is that of Debian's configuration.
-const NGINX: &str = "daemon off; pid /root/nginx.pid; error_log stderr emerg;
+/// The number of connections is that of Debian's configuration. Only root reaches the task.
+const NGINX: &str = "daemon off; user root; pid /root/nginx.pid; error_log stderr emerg;
 events { worker_connections 768; }
 http {
     access_log off; keepalive_requests 1000000; client_max_body_size 0; proxy_max_temp_file_size 0;
