@@ -9,6 +9,7 @@ pub mod dns;
 pub mod doctor;
 pub mod engine_health;
 pub mod floating;
+pub mod foreign_data;
 pub mod health;
 pub mod lease;
 pub mod leased_state;
