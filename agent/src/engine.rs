@@ -2,6 +2,7 @@
 
 pub mod docker;
 pub mod fake;
+pub(crate) mod foreign_data;
 pub(crate) mod host;
 pub(crate) mod mount_namespace;
 pub(crate) mod mount_points;

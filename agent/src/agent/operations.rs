@@ -4,6 +4,7 @@
 
 use crate::agent::paths::Inspections;
 use crate::agent::task_io::TaskIo;
+use crate::engine::foreign_data::ForeignData;
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::mount_points::MountPoints;
 use crate::engine::{
@@ -66,6 +67,8 @@ pub(crate) struct Job {
     pub(crate) start_check: Option<StartCheck>,
     /// The paths on this node that have the task's data.
     pub(crate) data_paths: Vec<String>,
+    /// All paths on this node that the task mounts.
+    pub(crate) mount_sources: Vec<String>,
     pub(crate) placeholder_context: PlaceholderContext,
     pub(crate) is_one_off: bool,
     pub(crate) stop_grace: Option<Duration>,
@@ -127,7 +130,7 @@ impl<C: ContainerEngine> Operations<C> {
         extras: Option<DockerExtras>,
         networks: Networks,
         owner: Owner,
-        mount_points: MountPoints,
+        data_dir: &Path,
         overload: watch::Sender<Option<Overload>>,
     ) -> Operations<C> {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
@@ -144,7 +147,8 @@ impl<C: ContainerEngine> Operations<C> {
             owner,
             progress: sender,
             inspections: Mutex::default(),
-            mount_points,
+            mount_points: MountPoints::at(data_dir),
+            foreign_data: ForeignData::at(data_dir),
         };
 
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
@@ -410,6 +414,7 @@ struct Executor<C> {
     progress: mpsc::Sender<PullProgress>,
     inspections: Mutex<Inspections>,
     mount_points: MountPoints,
+    foreign_data: ForeignData,
 }
 
 impl<C: ContainerEngine> Executor<C> {
@@ -439,7 +444,7 @@ impl<C: ContainerEngine> Executor<C> {
     }
 
     async fn create(&self, assignment: &Assignment, job: &Job) -> OperationResult<ContainerId> {
-        self.check_disks(job)?;
+        self.check_mounts(job).await?;
         let attachments = self.attachments(job).await?;
 
         let mut assignment = job.expand_placeholders(assignment)?;
@@ -482,7 +487,7 @@ impl<C: ContainerEngine> Executor<C> {
                 })?;
         }
 
-        self.check_disks(job)?;
+        self.check_mounts(job).await?;
         self.check_writers(job).await?;
 
         let started = job
@@ -501,7 +506,7 @@ impl<C: ContainerEngine> Executor<C> {
         let assignment = job.expand_placeholders(assignment)?;
 
         // Without its disk, Docker would create an empty directory, and a database in it.
-        self.check_disks(job)?;
+        self.check_mounts(job).await?;
         let paths = job.data_paths.clone();
         let missing = self.inspections.lock().await.find_missing(paths).await;
         if let Some(path) = missing {
@@ -521,6 +526,12 @@ impl<C: ContainerEngine> Executor<C> {
         tracing::info!(task = %assignment.container_name(), "restarted a task without a leader");
         self.networks.tasks_started(vec![(job.task, id.clone())]);
         Ok(health)
+    }
+
+    /// Fails unless each mount leads to what the user has meant.
+    async fn check_mounts(&self, job: &Job) -> OperationResult {
+        self.check_disks(job)?;
+        self.foreign_data.check_mounts(&job.mount_sources).await
     }
 
     /// Fails unless the disks with the task's data are mounted, and remembers where they are.
@@ -603,7 +614,7 @@ mod tests {
             None,
             networks,
             owner,
-            MountPoints::at(Path::new("")),
+            Path::new(""),
             watch::Sender::default(),
         );
 
@@ -619,6 +630,7 @@ mod tests {
                 guard: None,
                 start_check: None,
                 data_paths: Vec::new(),
+                mount_sources: Vec::new(),
                 placeholder_context: PlaceholderContext {
                     node_name,
                     platform,

@@ -5,7 +5,6 @@ use crate::agent::operations::{DockerExtras, Job, Operations};
 use crate::agent::settings::AgentConfig;
 use crate::docker_sockets::TaskSockets;
 use crate::engine::host;
-use crate::engine::mount_points::MountPoints;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::engine::{ContainerEngine, NetworkAttachment, Owner};
 use crate::waiting::{Running, sleep_until};
@@ -14,6 +13,7 @@ use crate::{agent::configs::ConfigStore, network::Networks};
 use agent_core::container::{
     ContainerEvent, ContainerEventKind, ContainerId, Operation, OperationFailure,
 };
+use agent_core::foreign_data::mount_sources;
 use agent_core::start_check::StartCheck;
 use agent_core::worker::{Input, Worker};
 use agent_core::{health::Probe, leased_state};
@@ -47,7 +47,6 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         config: &AgentConfig,
     ) -> TaskExecutor<C> {
         let run_dir = &config.run_dir;
-        let mount_points = MountPoints::at(&config.data_dir);
         let containers = Arc::clone(containers);
         let overload = engine.slow_operations.clone();
         let socket = containers.docker().map(|it| it.socket().to_owned());
@@ -59,7 +58,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 extras,
                 networks,
                 owner,
-                mount_points,
+                &config.data_dir,
                 overload,
             ),
             containers,
@@ -128,6 +127,10 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             operation,
             placeholder_context,
             start_check,
+            mount_sources: expanded
+                .as_ref()
+                .map(|it| mount_sources(&it.spec.container))
+                .unwrap_or_default(),
             data_paths: expanded.map(|it| data_paths(&it.spec)).unwrap_or_default(),
             is_one_off: assignment.is_some_and(|it| it.is_one_off()),
             stop_grace: assignment.map(|it| it.spec.container.stop_grace),

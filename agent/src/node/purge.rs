@@ -6,7 +6,7 @@
 
 use super::manager_lifecycle::ManagerLifecycle;
 use super::{LocalNode, NodeOptions, stop};
-use crate::engine::{docker::Docker, own_images::OwnImages};
+use crate::engine::{docker::Docker, foreign_data::ForeignData, own_images::OwnImages};
 use anyhow::{Context as _, bail};
 use command_line::DaemonOptions;
 use proto::v1;
@@ -66,6 +66,7 @@ pub async fn run(
 
 fn remove_directories(options: &DaemonOptions) -> io::Result<()> {
     OwnImages::at(&options.data_dir).erase()?;
+    ForeignData::at(&options.data_dir).erase()?;
     files::erase(&options.socket())?;
 
     remove_if_empty(&super::identity_folder(&options.data_dir))?;

@@ -431,3 +431,40 @@ fn a_restored_cluster_finds_a_later_standby_whose_home_has_died() {
     );
     assert!(!skep(&lab, "status").stdout.contains("old data"));
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn no_mount_leads_out_of_data_from_another_node() {
+    const NESTED: &str = "
+services:
+  web:
+    image: box:1
+    stop_grace_period: 1s
+    volumes: [/var/lib/app:/app, /var/lib/app/public:/www:ro]
+";
+    let lab = boot("foreign-symlink", 2);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    let worker = lab.host(2);
+
+    worker
+        .shell("mkdir -p /var/lib/app/public && echo hello >/var/lib/app/public/page")
+        .ok();
+    manager.write_file("/root/app.yml", NESTED.as_bytes());
+    skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
+
+    worker
+        .shell("cd /var/lib/app && mv public old && ln -s /var/lib/skep public")
+        .ok();
+    skep(&lab, "volume mv -d /var/lib/app rasp1").ok();
+    lab.wait_for("the status names the symlink", WAIT_LIMIT, || {
+        let status = skep(&lab, "status --format json").ok();
+        status.contains("the symlink /var/lib/app/public leads out of /var/lib/app")
+    });
+    assert_eq!(containers(manager, "app_web"), [""; 0]);
+
+    manager.shell("ln -sfn old /var/lib/app/public").ok();
+    lab.wait_for("a symlink within the data is mounted", WAIT_LIMIT, || {
+        containers(manager, "app_web").len() == 1
+    });
+}

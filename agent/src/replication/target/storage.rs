@@ -6,6 +6,7 @@
 
 use super::TargetError;
 use crate::engine::docker::Docker;
+use crate::engine::foreign_data::ForeignData;
 use crate::replication::{
     Context, copies_folder, disks, free_bytes, has_data, name_in_copy, on_host_thread,
 };
@@ -39,6 +40,7 @@ pub(super) struct Storage {
     pub(super) docker: Docker,
     pub(super) id: ReplicationId,
     pub(super) link: PathBuf,
+    foreign_data: ForeignData,
 }
 
 impl Storage {
@@ -50,6 +52,7 @@ impl Storage {
                 .data_dir
                 .join(command_line::COPY_LINKS)
                 .join(id.to_string()),
+            foreign_data: ForeignData::at(&context.data_dir),
         }
     }
 
@@ -288,7 +291,10 @@ impl Storage {
             };
 
             let promoted = promoted.clone();
+            let foreign_data = self.foreign_data.clone();
             let install = move || {
+                foreign_data.remember(&path).map_err(disk(&path))?;
+
                 let place = Place {
                     path: &path,
                     aside: &aside,

@@ -1,0 +1,102 @@
+//! Remembers where this node has put data from other nodes and from backups, so that
+//! [`agent_core::foreign_data`] can keep mounts inside it.
+//!
+//! The records outlast `skep leave`, as the data does.
+
+use super::mount_namespace::prefer_host_namespace;
+use agent_core::container::OperationFailure;
+use agent_core::foreign_data::{Files, ForeignSymlink, find_escape};
+use ring::digest::{SHA256, digest};
+use runtime::files::{if_exists, sync_folder_of};
+use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io, thread};
+use tokio::sync::oneshot;
+
+const FOLDER: &str = "foreign-data";
+/// This is enough for a disk to spin up.
+const RESOLVE_LIMIT: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone)]
+pub(crate) struct ForeignData {
+    /// It has an empty file for each path, whose digest is its name.
+    folder: PathBuf,
+}
+
+impl ForeignData {
+    pub(crate) fn at(data_dir: &Path) -> ForeignData {
+        ForeignData {
+            folder: data_dir.join(FOLDER),
+        }
+    }
+
+    /// Call this before the data gets to the path.
+    pub(crate) fn remember(&self, path: &Path) -> io::Result<()> {
+        fs::create_dir_all(&self.folder)?;
+        sync_folder_of(&self.folder)?;
+
+        let record = self.record_of(path);
+        fs::File::create(&record)?;
+        sync_folder_of(&record)
+    }
+
+    /// Fails if one of these sources of mounts leads out of foreign data.
+    pub(crate) async fn check_mounts(&self, sources: &[String]) -> Result<(), OperationFailure> {
+        if sources.is_empty() || matches!(fs::exists(&self.folder), Ok(false)) {
+            return Ok(());
+        }
+
+        for source in sources {
+            let detail = match self.find_escape_on_thread(source.into()).await {
+                Ok(None) => continue,
+                Ok(Some(symlink)) => symlink.to_string(),
+                Err(error) => format!("cannot see where {source} leads: {error}"),
+            };
+            return Err(OperationFailure::Refused { detail });
+        }
+        Ok(())
+    }
+
+    /// A path on a network file system can hang for good, so this takes no thread of a pool.
+    async fn find_escape_on_thread(&self, source: PathBuf) -> io::Result<Option<ForeignSymlink>> {
+        let files = self.clone();
+        let (sender, answer) = oneshot::channel();
+        thread::Builder::new().spawn(move || {
+            let found = prefer_host_namespace(|| find_escape(&files, &source));
+            drop(sender.send(found));
+        })?;
+
+        let answered = tokio::time::timeout(RESOLVE_LIMIT, answer).await?;
+        answered.map_err(io::Error::other)?
+    }
+
+    pub(crate) fn erase(&self) -> io::Result<()> {
+        if_exists(fs::remove_dir_all(&self.folder)).map(drop)
+    }
+
+    fn record_of(&self, path: &Path) -> PathBuf {
+        let normalized: PathBuf = path.components().collect();
+        let name = hex::encode(digest(&SHA256, normalized.as_os_str().as_bytes()));
+        self.folder.join(name)
+    }
+}
+
+impl Files for ForeignData {
+    type Error = io::Error;
+
+    fn symlink_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        match fs::read_link(path) {
+            Ok(target) => Ok(Some(target)),
+            Err(error) if matches!(error.kind(), InvalidInput | NotFound | NotADirectory) => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn is_foreign(&self, path: &Path) -> io::Result<bool> {
+        fs::exists(self.record_of(path))
+    }
+}
