@@ -18,3 +18,14 @@ pub struct LoginView {
     pub user: String,
     pub since: Stamp,
 }
+
+/// A login to the dashboard, without its token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DashboardLoginView {
+    pub id: String,
+    pub user: String,
+    pub is_read_only: bool,
+    pub since: Stamp,
+    /// Such as `Firefox on Android`. It is `None` until the link has been opened.
+    pub browser: Option<String>,
+}

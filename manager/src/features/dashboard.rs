@@ -46,6 +46,7 @@ pub(crate) async fn invite(
         user: new.user,
         operator: new.operator,
         is_read_only: new.is_read_only,
+        browser: None,
     };
 
     let attempt = || async {
@@ -81,7 +82,11 @@ pub(crate) async fn invite(
 }
 
 /// Uses up an invitation, and returns the token of the session.
-pub(crate) async fn log_in(cluster: &ClusterHandle, invitation: &str) -> OperationResult<String> {
+pub(crate) async fn log_in(
+    cluster: &ClusterHandle,
+    invitation: &str,
+    browser: String,
+) -> OperationResult<String> {
     let invitation = digest_of(invitation);
 
     // Any visitor can try a token, which must cause no write.
@@ -100,6 +105,7 @@ pub(crate) async fn log_in(cluster: &ClusterHandle, invitation: &str) -> Operati
         DashboardChange::LogIn {
             invitation,
             session,
+            browser,
         },
     )
     .await?;
@@ -107,8 +113,13 @@ pub(crate) async fn log_in(cluster: &ClusterHandle, invitation: &str) -> Operati
 }
 
 pub(crate) async fn log_out(cluster: &ClusterHandle, token: &str) -> OperationResult {
-    let session = digest_of(token);
-    commit(cluster, DashboardChange::LogOut { session }).await
+    let token = digest_of(token);
+    commit(cluster, DashboardChange::LogOut { token }).await
+}
+
+pub(crate) async fn end_login(cluster: &ClusterHandle, id: &str) -> OperationResult {
+    let change = requests::end_login(&cluster.state(), id, cluster.now())?;
+    commit(cluster, change).await
 }
 
 pub(crate) async fn stop(cluster: &ClusterHandle) -> OperationResult {

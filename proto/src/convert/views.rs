@@ -2,7 +2,7 @@
 
 use super::field::{enums, messages, same_messages};
 use crate::v1;
-use common::status::access::{LoginView, OperatorView};
+use common::status::access::{DashboardLoginView, LoginView, OperatorView};
 use common::status::alert::ReceiverView;
 use common::status::backup::{BackupStatus, SnapshotView};
 use common::status::domains::{CertificateView, DomainOverview, DomainView};
@@ -17,6 +17,7 @@ same_messages! {
     "address": AddressView;
     "backups": BackupStatus;
     "certificate": CertificateView;
+    "dashboard_login": DashboardLoginView;
     "domain": DomainView;
     "login": LoginView;
     "newer_image": NewerImage;

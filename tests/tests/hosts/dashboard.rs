@@ -467,6 +467,22 @@ fn a_worker_leads_to_the_dashboard_and_a_login_survives_a_restart() {
         page.stdout.contains("rasp2")
     });
 
+    // The login of a lost phone ends, and the other one stays.
+    let on_phone = "-L -c phone -A 'Mozilla/5.0 (Linux; Android 14) Chrome/130.0 Safari/537.36'";
+    curl(manager, worker, &login_url(manager, &[]), on_phone).ok();
+    let page_with = |cookies| curl(manager, worker, &overview, cookies).stdout;
+    assert!(page_with("-b phone").contains("rasp2"));
+
+    let logins = rows(manager, &["dashboard", "--logins"]);
+    assert_eq!(text(&logins[1], "Browser"), "Chrome on Android");
+    skep(
+        &lab,
+        &format!("dashboard --logout {}", text(&logins[1], "ID")),
+    )
+    .ok();
+    assert!(!page_with("-b phone").contains("rasp2"));
+    assert!(page_with("-b cookies").contains("rasp2"));
+
     let refusal = skep(&lab, "service create -d --name web -p 7380:80 box:1").refused();
     assert!(refusal.contains("the dashboard"), "{refusal}");
 

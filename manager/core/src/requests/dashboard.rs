@@ -1,11 +1,12 @@
-//! The settings of the dashboard, and the addresses at which it answers.
+//! The settings and logins of the dashboard, and the addresses at which it answers.
 
 use super::{Answer, conflict, invalid};
 use crate::state::State;
-use crate::state::dashboard::DashboardSettings;
-use common::NodeId;
+use crate::state::dashboard::{DashboardChange, DashboardSettings};
 use common::domains::DomainName;
 use common::node::Role;
+use common::status::access::DashboardLoginView;
+use common::{NodeId, Stamp};
 use std::net::{IpAddr, SocketAddr};
 
 const HTTPS_PORT: u16 = 443;
@@ -47,6 +48,26 @@ pub fn settings(state: &State, given: DashboardSettings) -> Answer<DashboardSett
         );
     }
     Ok(settings)
+}
+
+pub fn logins(state: &State, now: Stamp) -> Vec<DashboardLoginView> {
+    let views = state.dashboard_logins(now).map(|it| DashboardLoginView {
+        id: it.id(),
+        user: it.user.clone(),
+        is_read_only: it.is_read_only,
+        since: it.since,
+        browser: it.browser.clone(),
+    });
+    views.collect()
+}
+
+pub fn end_login(state: &State, id: &str, now: Stamp) -> Answer<DashboardChange> {
+    match state.dashboard_logins(now).find(|it| it.id() == id) {
+        Some(login) => Ok(DashboardChange::LogOut { token: login.token }),
+        None => invalid(format!(
+            "no such login: {id} (`skep dashboard --logins` lists them)"
+        )),
+    }
 }
 
 /// Returns the addresses on which a manager listens.

@@ -51,6 +51,8 @@ pub struct Login {
     /// If that user is an operator, the login ends with it.
     pub operator: Option<OperatorId>,
     pub is_read_only: bool,
+    /// The browser that has opened the invitation, so that a user can tell the logins apart.
+    pub browser: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,9 +73,11 @@ pub enum DashboardChange {
     LogIn {
         invitation: Digest,
         session: Digest,
+        browser: String,
     },
+    /// Ends a session, or withdraws an invitation.
     LogOut {
-        session: Digest,
+        token: Digest,
     },
 }
 
@@ -89,6 +93,12 @@ impl DashboardSettings {
 }
 
 impl Login {
+    /// The beginning of the token's digest, which does not help to guess the token.
+    pub fn id(&self) -> String {
+        let [first, second, third, fourth, ..] = self.token.0;
+        format!("{:08x}", u32::from_be_bytes([first, second, third, fourth]))
+    }
+
     fn is_valid(&self, now: Stamp) -> bool {
         let validity = match self.stage {
             LoginStage::Invitation => INVITATION_VALIDITY,
@@ -108,13 +118,19 @@ impl State {
         self.dashboard()?.settings.domain.as_ref()
     }
 
-    /// Finds a login that is still valid.
-    pub fn dashboard_login(&self, stage: LoginStage, token: Digest, now: Stamp) -> Option<&Login> {
-        let mut logins = self.dashboard()?.logins.iter();
-        let login = logins.find(|it| it.stage == stage && it.token == token)?;
+    /// Returns the logins that are still valid.
+    pub fn dashboard_logins(&self, now: Stamp) -> impl Iterator<Item = &Login> {
+        let stored = self.dashboard().into_iter().flat_map(|it| &it.logins);
 
-        let has_user = login.operator.is_none_or(|it| self.operator(it).is_some());
-        (has_user && login.is_valid(now)).then_some(login)
+        stored.filter(move |login| {
+            let has_user = login.operator.is_none_or(|it| self.operator(it).is_some());
+            has_user && login.is_valid(now)
+        })
+    }
+
+    pub fn dashboard_login(&self, stage: LoginStage, token: Digest, now: Stamp) -> Option<&Login> {
+        self.dashboard_logins(now)
+            .find(|it| it.stage == stage && it.token == token)
     }
 
     pub(super) fn dashboard_relay(&self) -> Option<DashboardRelay> {
@@ -150,19 +166,21 @@ impl State {
             DashboardChange::LogIn {
                 invitation,
                 session,
+                browser,
             } => {
                 let invited = self.dashboard_login(LoginStage::Invitation, *invitation, now);
                 let login = Login {
                     stage: LoginStage::Session,
                     token: *session,
                     since: now,
+                    browser: Some(browser.clone()),
                     ..invited.ok_or(Conflict::InvitationInvalid)?.clone()
                 };
 
                 self.remove_login(*invitation)?;
                 self.add_login(login)?;
             }
-            DashboardChange::LogOut { session } => self.remove_login(*session)?,
+            DashboardChange::LogOut { token } => self.remove_login(*token)?,
         }
         Ok(Event::DomainsChanged)
     }
@@ -200,6 +218,7 @@ mod tests {
     const LOG_IN: DashboardChange = DashboardChange::LogIn {
         invitation: INVITATION,
         session: SESSION,
+        browser: String::new(),
     };
 
     fn after(time: Duration) -> Stamp {
@@ -227,6 +246,7 @@ mod tests {
             user: "root".to_owned(),
             operator: None,
             is_read_only: true,
+            browser: None,
         };
         let dashboard = Dashboard {
             settings: DashboardSettings::default(),

@@ -297,7 +297,8 @@ fn of_dashboard(change: &DashboardChange) -> Option<Entry> {
         DashboardChange::Stop => event("stop"),
         DashboardChange::Invite(login) if login.is_read_only => event("login").with("read-only"),
         DashboardChange::Invite(_) => event("login"),
-        DashboardChange::LogIn { .. } | DashboardChange::LogOut { .. } => return None,
+        DashboardChange::LogOut { .. } => event("logout"),
+        DashboardChange::LogIn { .. } => return None,
     })
 }
 

@@ -3,7 +3,9 @@
 use crate::connection::Client;
 use crate::error::Error;
 use crate::operators::Access;
+use crate::views::convert_all;
 use common::domains::{AllowedClients, DomainName};
+use common::status::access::DashboardLoginView;
 use proto::v1;
 use std::net::SocketAddr;
 
@@ -50,9 +52,13 @@ impl Client {
     }
 
     /// Uses up an invitation, and returns the token of a session.
-    pub async fn log_in_to_dashboard(&self, invitation: &str) -> Result<String, Error> {
+    pub async fn log_in_to_dashboard(
+        &self,
+        invitation: &str,
+        browser: String,
+    ) -> Result<String, Error> {
         let token = invitation.to_owned();
-        let request = v1::DashboardToken { token };
+        let request = v1::DashboardToken { token, browser };
         let response = self.control().await?.log_in_to_dashboard(request).await?;
 
         Ok(self.read(response).token)
@@ -60,8 +66,28 @@ impl Client {
 
     pub async fn log_out_of_dashboard(&self, session: &str) -> Result<(), Error> {
         let token = session.to_owned();
-        let request = v1::DashboardToken { token };
+        let request = v1::DashboardToken {
+            token,
+            browser: String::new(),
+        };
         let response = self.control().await?.log_out_of_dashboard(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+
+    pub async fn dashboard_logins(&self) -> Result<Vec<DashboardLoginView>, Error> {
+        let response = self
+            .control()
+            .await?
+            .list_dashboard_logins(v1::Empty {})
+            .await?;
+        Ok(convert_all(self.read(response).logins)?)
+    }
+
+    pub async fn end_dashboard_login(&self, id: &str) -> Result<(), Error> {
+        let request = v1::EndDashboardLoginRequest { id: id.to_owned() };
+        let response = self.control().await?.end_dashboard_login(request).await?;
 
         self.read(response);
         Ok(())

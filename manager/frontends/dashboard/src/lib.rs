@@ -4,6 +4,7 @@
 //! loopback, it only speaks HTTPS.
 
 mod actions;
+mod browser;
 mod deploy;
 mod error;
 mod fields;

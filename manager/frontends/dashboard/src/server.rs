@@ -7,8 +7,9 @@ use crate::fields::Fields;
 use crate::session::Session;
 use crate::shell::Shells;
 use crate::view::View;
-use crate::{LOGIN_PATH, Manager, Site, live, logs, pages};
+use crate::{LOGIN_PATH, Manager, Site, browser, live, logs, pages};
 use client::Client;
+use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
@@ -96,7 +97,8 @@ impl Server {
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         let base = &self.site.base_path;
         let Some(path) = request.uri().path().strip_prefix(base).map(str::to_owned) else {
-            return Box::pin(self.public(request.method(), request.uri().path())).await;
+            let (head, _) = request.into_parts();
+            return Box::pin(self.public(&head)).await;
         };
         let Some(session) = self.find_session(request.headers()) else {
             return not_logged_in();
@@ -130,20 +132,28 @@ impl Server {
     }
 
     /// Serves what needs no session: static files, and the login.
-    async fn public(&self, method: &Method, path: &str) -> Response<Body> {
+    async fn public(&self, request: &Parts) -> Response<Body> {
+        let path = request.uri.path();
         if let Some(file) = FILES.iter().find(|it| it.path == path) {
             return static_file(file);
         }
 
         match path.strip_prefix(LOGIN_PATH) {
-            Some(invitation) if method == Method::GET => self.log_in(invitation).await,
+            Some(invitation) if request.method == Method::GET => {
+                self.log_in(invitation, &request.headers).await
+            }
             Some(_) | None => not_logged_in(),
         }
     }
 
-    async fn log_in(&self, invitation: &str) -> Response<Body> {
+    async fn log_in(&self, invitation: &str, headers: &HeaderMap) -> Response<Body> {
+        let user_agent = headers
+            .get(header::USER_AGENT)
+            .and_then(|it| it.to_str().ok());
+        let browser = browser::describe(user_agent.unwrap_or_default());
+
         let client = Client::in_process(self.manager.own_calls());
-        let Ok(token) = client.log_in_to_dashboard(invitation).await else {
+        let Ok(token) = client.log_in_to_dashboard(invitation, browser).await else {
             return not_logged_in();
         };
 

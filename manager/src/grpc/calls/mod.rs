@@ -203,6 +203,10 @@ table::calls! {
             = dashboard::log_in, Users, Leader, Privileged;
         log_out_of_dashboard(DashboardToken) -> Empty
             = dashboard::log_out, Users, Leader, Privileged;
+        list_dashboard_logins(Empty) -> ListDashboardLoginsResponse
+            = dashboard::list_logins, Users, Leader, OnlyReads;
+        end_dashboard_login(EndDashboardLoginRequest) -> Empty
+            = dashboard::end_login, Users, Leader, Privileged;
         stop_dashboard(Empty) -> Empty
             = dashboard::stop, Users, Leader, Privileged;
 

@@ -4,6 +4,7 @@ use crate::features::dashboard::{self, NewLogin};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid};
 use crate::grpc::headers::{AUTHOR, OPERATOR};
+use manager_core::requests::dashboard::logins;
 use manager_core::state::dashboard::DashboardSettings;
 use proto::v1;
 
@@ -38,12 +39,35 @@ pub(crate) async fn log_in(
     call: &Context,
     request: v1::DashboardToken,
 ) -> Reply<v1::DashboardToken> {
-    let token = dashboard::log_in(call.cluster(), &request.token).await?;
-    Ok(v1::DashboardToken { token })
+    let token = dashboard::log_in(call.cluster(), &request.token, request.browser).await?;
+    Ok(v1::DashboardToken {
+        token,
+        browser: String::new(),
+    })
 }
 
 pub(crate) async fn log_out(call: &Context, request: v1::DashboardToken) -> Reply<v1::Empty> {
     dashboard::log_out(call.cluster(), &request.token).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn list_logins(
+    call: &Context,
+    _: v1::Empty,
+) -> Reply<v1::ListDashboardLoginsResponse> {
+    let cluster = call.cluster();
+    let found = logins(&cluster.state(), cluster.now());
+
+    Ok(v1::ListDashboardLoginsResponse {
+        logins: found.iter().map(Into::into).collect(),
+    })
+}
+
+pub(crate) async fn end_login(
+    call: &Context,
+    request: v1::EndDashboardLoginRequest,
+) -> Reply<v1::Empty> {
+    dashboard::end_login(call.cluster(), &request.id).await?;
     Ok(v1::Empty {})
 }
 

@@ -1,7 +1,8 @@
 //! `skep dashboard`.
 
-use crate::args::format::Format;
+use crate::args::format::{Format, ListFormat};
 use crate::error::CliError;
+use crate::render::operators;
 use crate::terminal::out;
 use clap::Args;
 use client::{Access, Client, DashboardOptions};
@@ -23,6 +24,12 @@ pub(super) struct Dashboard {
     /// [default: its own and the floating addresses, port 7380]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
+    /// List the logins
+    #[arg(long, conflicts_with_all = ["read_only", "listen", "domain", "allow", "logout", "stop"])]
+    logins: bool,
+    /// End the login with this ID, such as that of a lost phone
+    #[arg(long, value_name = "ID", conflicts_with_all = ["read_only", "listen", "domain", "allow", "stop"])]
+    logout: Option<String>,
     /// Stop the dashboard, end all logins, and forget its settings
     #[arg(long, conflicts_with_all = ["read_only", "listen", "domain", "allow"])]
     stop: bool,
@@ -35,6 +42,18 @@ pub(super) async fn run(client: &Client, given: Dashboard) -> Result<(), CliErro
     if given.stop {
         client.stop_dashboard().await?;
         return out::line("The dashboard is off.");
+    }
+
+    if let Some(id) = &given.logout {
+        client.end_dashboard_login(id).await?;
+        return out::line(id);
+    }
+
+    if given.logins {
+        let logins = client.dashboard_logins().await?;
+        return out::write(
+            operators::dashboard_logins(&logins).render(&ListFormat::Plain(given.format))?,
+        );
     }
 
     let access = if given.read_only {
