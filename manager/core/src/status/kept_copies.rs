@@ -110,6 +110,10 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
             ),
         };
 
+        if let Err(obstacle) = view.with_draft(|draft| put_to_use(draft, &id.to_string())) {
+            advice += &format!(". Going back needs another step, because {obstacle}");
+        }
+
         if copy.kept.reason == KeptReason::Emptied {
             advice += ". A copy lacks the files that were deleted before its time";
             if let Some(snapshot) = view
