@@ -200,7 +200,7 @@ pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Pro
         summary = format!("the proxy of node {name} does not answer");
         command = read_journal;
     } else if load?.was_proxy_full {
-        summary = format!("the proxy of node {name} refuses requests, because too many are open");
+        summary = format!("the proxy of node {name} closes connections for lack of memory");
         command = "skep domain logs".to_owned();
     } else {
         return None;
