@@ -228,6 +228,9 @@ impl State {
         self.hold_backups();
         if role == Role::Manager {
             self.tables.operators.clear();
+            if let Some(dashboard) = &mut self.tables.dashboard {
+                Arc::make_mut(dashboard).logins.clear();
+            }
             self.pin_keys(offline);
         }
     }
