@@ -83,7 +83,8 @@ pub(crate) async fn set_up(
 
     let has_target = update.repository.is_some();
     if let Some(given) = update.repository {
-        if confirmation == Confirmation::Missing || cluster.state().backups().are_held() {
+        let has_had_theft = !cluster.state().backups().stolen.locations.is_empty();
+        if confirmation == Confirmation::Missing || has_had_theft {
             check_has_no_other_cluster(cluster, given).await?;
         }
 

@@ -74,6 +74,7 @@ fn with_repository(
         ..given.clone()
     };
     let Some(current) = &state.backups().settings else {
+        thefts::check_keys_replaced(state)?;
         return Ok(BackupSettings::new(repository, passphrase));
     };
 
@@ -116,7 +117,7 @@ pub fn start(state: &State) -> Answer<Change> {
 
 /// Call this if a new target has backups already. It may be a stolen repository or a copy of one.
 pub fn check_may_reuse_repository(state: &State) -> Answer<()> {
-    if state.backups().are_held() {
+    if !state.backups().stolen.locations.is_empty() {
         return conflict(
             "this repository has backups already, so a thief may have its key: choose an empty \
              folder or bucket",
