@@ -101,9 +101,17 @@ fn paths(state: &State, service: &Service, spec: &TaskSpec) -> Vec<VolumeName> {
         return Vec::new();
     }
 
-    homes::volumes(state, service, spec, FIRST_SLOT)
-        .into_iter()
+    // A folder within the task's own data moves with that data.
+    let volumes = homes::volumes(state, service, spec, FIRST_SLOT);
+    let is_in_own_data = |path: &VolumeName| {
+        let mut with_home = volumes.iter().filter(|it| it.tie == Tie::Home);
+        with_home.any(|it| homes::contains_path(&it.name, path))
+    };
+
+    volumes
+        .iter()
         .filter(|it| it.tie == Tie::PreferContent && it.name.kind() == VolumeKind::Bind)
-        .map(|it| it.name)
+        .filter(|it| !is_in_own_data(&it.name))
+        .map(|it| it.name.clone())
         .collect()
 }
