@@ -140,7 +140,8 @@ impl House<'_> {
 }
 
 fn is_from_proxy(page: &str) -> bool {
-    let (peer, _) = page.split_once(' ').expect("the page has two parts");
+    // Without the proxy, the page has no second address.
+    let peer = page.split_once(' ').map_or(page, |(it, _)| it);
     proxies::subnet().contains(peer.parse().expect("an address"))
 }
 
