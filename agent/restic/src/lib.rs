@@ -11,7 +11,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::{fs, io};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
@@ -43,6 +43,9 @@ pub enum ResticError {
     NoFolder(String),
     #[error("restic: {0}")]
     Failed(String),
+    /// It has printed no error, as when the kernel has ended it for lack of memory.
+    #[error("restic: {0}")]
+    Ended(ExitStatus),
     #[error("restic has printed no valid result (install version 0.14 or newer)")]
     UnexpectedOutput,
     #[error("cannot run restic: {0}")]
@@ -249,10 +252,18 @@ impl Restic {
         self.run(command, &[]).await.map(drop)
     }
 
-    pub async fn check(&self, reads_data: bool) -> Result<(), ResticError> {
+    /// Returns the first errors that restic finds in the repository. Fails if it cannot look.
+    pub async fn check(&self, reads_data: bool) -> Result<Option<String>, ResticError> {
         let mut command = self.command(&["check", "--quiet"]);
         command.args(reads_data.then_some("--read-data"));
-        self.run(command, &[]).await.map(drop)
+
+        match self.run(command, &[]).await {
+            Ok(_) => Ok(None),
+            Err(ResticError::Failed(errors)) if !errors.contains("unable to create lock") => {
+                Ok(Some(errors))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// restic sorts the snapshots by their time, with the oldest first.
@@ -346,7 +357,7 @@ impl Restic {
             return Ok(output.stdout);
         }
         match errors?.trim() {
-            "" => Err(ResticError::Failed(output.status.to_string())),
+            "" => Err(ResticError::Ended(output.status)),
             errors => Err(self.explain(errors)),
         }
     }

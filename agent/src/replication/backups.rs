@@ -164,7 +164,11 @@ impl Backup {
         match &self.job.work {
             BackupWork::Prepare(passphrase) => restic.prepare(passphrase).await?,
             BackupWork::Forget(expired) => restic.forget(&expired.snapshots).await?,
-            BackupWork::Check { reads_data } => restic.check(*reads_data).await?,
+            BackupWork::Check { reads_data } => {
+                if let Some(errors) = restic.check(*reads_data).await? {
+                    return Ok(frame::Of::RepositoryDamage(errors));
+                }
+            }
             BackupWork::FindState => {
                 if let Some(id) = restic.newest(STATE_TAG).await? {
                     return Ok(saved(SavedSnapshot::of(id)));

@@ -15,7 +15,7 @@ use common::{IdGen, NodeId};
 use manager_core::features::backups::{Assignment, Step, next_step};
 use manager_core::planner::draft::Draft;
 use manager_core::requests::backups::{self as requests, VolumeRestore};
-use manager_core::state::backups::{BackupChange, PartResult};
+use manager_core::state::backups::{BackupChange, BackupPart, CheckResult, PartResult};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
 use proto::v1::{self, frame, open_stream::Request};
@@ -209,10 +209,49 @@ pub(crate) async fn start(cluster: &ClusterHandle) -> OperationResult<u64> {
 
 pub(crate) async fn check(cluster: &ClusterHandle, reads_data: bool) -> OperationResult {
     let repository = requests::repository_to_check(&cluster.state())?;
-    let work = BackupWork::Check { reads_data };
-    ask_own_agent(cluster, repository, work, JOB_LIMIT).await?;
+    let location = repository.location.clone();
+    let result = run_check(cluster, repository, reads_data).await?;
+
+    let change = BackupChange::Checked {
+        location,
+        result: result.clone(),
+    };
+    cluster.commit(vec![Change::Backup(change)]).await?;
+    requests::check_no_damage(&result)?;
 
     Ok(requests::check_none_lost(&update_records(cluster).await?)?)
+}
+
+async fn run_check(
+    cluster: &ClusterHandle,
+    repository: BackupRepository,
+    reads_data: bool,
+) -> OperationResult<CheckResult> {
+    let node = cluster.node();
+    let work = BackupWork::Check { reads_data };
+    let job = BackupJob { repository, work };
+
+    let errors = match exchange(cluster, node, &job, &[], JOB_LIMIT).await {
+        Ok(None) => None,
+        Ok(Some(frame::Of::RepositoryDamage(errors))) => Some(limited(&errors)),
+        Ok(Some(_)) => return Err(node_error(cluster, node, NodeStreamError::Unexpected)),
+        Err(cause) => return Err(node_error(cluster, node, cause)),
+    };
+    Ok(CheckResult {
+        errors,
+        has_read_data: reads_data,
+    })
+}
+
+/// Checks the repository at the end of a run. That includes whether it has all snapshots.
+async fn check_after_run(cluster: &ClusterHandle, job: &BackupJob) -> OperationResult<PartResult> {
+    let result = run_check(cluster, job.repository.clone(), false).await?;
+    update_records(cluster).await?;
+
+    Ok(PartResult {
+        check: Some(result),
+        ..PartResult::default()
+    })
 }
 
 pub(crate) async fn restore_volume(
@@ -227,6 +266,11 @@ pub(crate) async fn restore_volume(
 async fn carry_out(cluster: &ClusterHandle, assignment: &Assignment) -> PartResult {
     let node = assignment.node;
     let time = cluster.now().wall;
+
+    if assignment.part == BackupPart::Check {
+        let checked = Box::pin(check_after_run(cluster, &assignment.job)).await;
+        return checked.unwrap_or_else(|error| PartResult::failed(limited(&error.to_string())));
+    }
 
     let mut content = Vec::new();
     if assignment.job.work == BackupWork::SaveState {

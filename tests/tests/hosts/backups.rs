@@ -145,6 +145,17 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     let question = skep(&lab, "volume restore app_rows").refused();
     assert!(question.contains("is empty in the snapshot"), "{question}");
 
+    // Damage is a problem until a later check, such as that of a backup, no longer finds it.
+    host.shell("mv /srv/backups/data /srv/data && mkdir /srv/backups/data")
+        .ok();
+    let failure = skep(&lab, "backup check").refused();
+    assert!(failure.contains("is damaged"), "{failure}");
+    assert!(status().contains("is damaged"), "{}", status());
+
+    host.shell("cp -a /srv/data /srv/backups").ok();
+    skep(&lab, "backup run").ok();
+    assert!(!status().contains("is damaged"), "{}", status());
+
     let leftovers = "ls -A $(docker info -f '{{.DockerRootDir}}')/.skep-copies
         find /run/skep -name 'restic-*'";
     lab.wait_for("the temporary files are gone", WAIT_LIMIT, || {

@@ -66,6 +66,7 @@ pub fn next_step(state: &State, leader: NodeId, now: WallTime) -> Step {
     let planned = match assignment.part.clone() {
         BackupPart::Volumes(volume) => plan_volumes(state, settings, &volume, &mut assignment),
         BackupPart::State => Ok(()),
+        BackupPart::Check => plan_check(state, &mut assignment),
         BackupPart::Cleanup => plan_cleanup(state, settings, &mut assignment),
     };
 
@@ -247,14 +248,26 @@ fn hooks(state: &State, group: &VolumeGroup) -> Vec<BackupHook> {
     group.services.iter().copied().filter_map(hook_of).collect()
 }
 
+fn plan_check(state: &State, assignment: &mut Assignment) -> Planned {
+    // The repository is probably away, which is a problem already.
+    if state.backups().failures.contains_key(&BackupPart::State) {
+        return Err(Box::default());
+    }
+
+    assignment.job.work = BackupWork::Check { reads_data: false };
+    Ok(())
+}
+
 fn plan_cleanup(state: &State, settings: &BackupSettings, assignment: &mut Assignment) -> Planned {
     let backups = state.backups();
     let snapshots = settings.retention.expired(&backups.snapshots);
 
     // The last state in the repository may list expired snapshots as the newest ones.
     let is_state_saved = !backups.failures.contains_key(&BackupPart::State);
+    // In a damaged repository, the expired snapshots may be the only ones that can be restored.
+    let is_sound = backups.damage.is_none() && !backups.failures.contains_key(&BackupPart::Check);
     let is_restoring = state.replications().any(|it| it.restore.is_some());
-    if snapshots.is_empty() || !is_state_saved || is_restoring {
+    if snapshots.is_empty() || !is_state_saved || !is_sound || is_restoring {
         return Err(Box::default());
     }
 

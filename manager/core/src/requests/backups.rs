@@ -4,7 +4,7 @@ use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
 use super::{Answer, conflict, invalid, thefts};
 use crate::planner::draft::Draft;
 use crate::planner::replications::{failover, target};
-use crate::state::backups::BackupChange;
+use crate::state::backups::{BackupChange, CheckResult};
 use crate::state::change::Change;
 use crate::state::lookup::{self, node_name, service_name};
 use crate::state::replications::ReplicationChange;
@@ -132,6 +132,13 @@ pub fn repository_to_check(state: &State) -> Answer<BackupRepository> {
         return conflict("a backup is running: check the repository when it has ended");
     }
     Ok(settings(state)?.repository.clone())
+}
+
+pub fn check_no_damage(result: &CheckResult) -> Answer<()> {
+    match result.damage() {
+        Some(damage) => conflict(damage.to_string()),
+        None => Ok(()),
+    }
 }
 
 pub fn check_none_lost(lost: &[SnapshotId]) -> Answer<()> {

@@ -31,6 +31,8 @@ pub struct Backups {
     /// What the current run has yet to do.
     pub pending: BTreeSet<BackupPart>,
     pub failures: BTreeMap<BackupPart, BackupFailure>,
+    /// What a check has found, until another one no longer finds it.
+    pub damage: Option<Damage>,
     /// When the last run of all parts has started. It is `None` for a new repository.
     pub started_at: Option<WallTime>,
     /// When the last part has ended, or when the run has started if none of its parts has.
@@ -39,6 +41,23 @@ pub struct Backups {
     pub excluded: BTreeSet<VolumeName>,
     pub former: Vec<FormerRepository>,
     pub stolen: StolenBackups,
+}
+
+/// Files of the repository are missing or corrupt. restic saves each piece of data only once, so
+/// later snapshots refer to the same files, and may not be restorable either.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Damage {
+    /// The first errors of restic.
+    pub errors: String,
+    /// Whether the check has read all data. Only such a check would find the damage again.
+    pub has_read_data: bool,
+}
+
+/// A check of the repository that has run to its end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckResult {
+    pub errors: Option<String>,
+    pub has_read_data: bool,
 }
 
 /// An earlier target. Its snapshots are listed again if a user returns to it for a restore.
@@ -63,6 +82,8 @@ pub enum BackupPart {
     /// The group of this volume.
     Volumes(VolumeName),
     State,
+    /// Checks that the repository has all files to which the snapshots refer.
+    Check,
     /// Deletes the expired snapshots.
     Cleanup,
 }
@@ -87,6 +108,11 @@ pub enum BackupChange {
         part: BackupPart,
         result: PartResult,
     },
+    /// A user has checked the repository at this location.
+    Checked {
+        location: Location,
+        result: CheckResult,
+    },
     /// The repository does not have these snapshots.
     MarkLost(Vec<SnapshotId>),
     /// The repository has these lost snapshots again.
@@ -97,6 +123,7 @@ pub enum BackupChange {
 pub struct PartResult {
     pub snapshot: Option<Snapshot>,
     pub forgotten: Vec<SnapshotId>,
+    pub check: Option<CheckResult>,
     pub failure: Option<String>,
 }
 
@@ -167,6 +194,56 @@ impl Backups {
         let failures = self.failures.iter();
         failures.filter_map(|(part, it)| (!it.has_snapshot).then_some(part))
     }
+
+    fn record_check(&mut self, result: &CheckResult) {
+        self.failures.remove(&BackupPart::Check);
+
+        let is_hidden_from_check =
+            self.damage.as_ref().is_some_and(|it| it.has_read_data) && !result.has_read_data;
+        if !is_hidden_from_check {
+            self.damage = result.damage();
+        }
+    }
+}
+
+impl CheckResult {
+    pub fn damage(&self) -> Option<Damage> {
+        Some(Damage {
+            errors: self.errors.clone()?,
+            has_read_data: self.has_read_data,
+        })
+    }
+}
+
+impl Damage {
+    /// This quotes neither restic nor a node.
+    pub const SUMMARY: &str =
+        "the repository of the backups is damaged, so even new snapshots may not be restorable";
+
+    /// Returns the command that ends the problem after a repair.
+    pub fn check_command(&self) -> &'static str {
+        if self.has_read_data {
+            "skep backup check --read-data"
+        } else {
+            "skep backup check"
+        }
+    }
+
+    /// Returns the remedy and the errors.
+    pub fn reason(&self) -> String {
+        format!(
+            "run `skep backup setup` with an empty folder or bucket, or repair it with restic and \
+             run `{}` (restic: {})",
+            self.check_command(),
+            self.errors
+        )
+    }
+}
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", Damage::SUMMARY, self.reason())
+    }
 }
 
 impl PartResult {
@@ -183,6 +260,7 @@ impl BackupFailure {
     pub fn summary(&self, part: &BackupPart) -> String {
         match part {
             _ if self.has_snapshot => format!("the backup of {part} may be incomplete"),
+            BackupPart::Check => format!("cannot check {part}"),
             BackupPart::Cleanup => format!("cannot delete {part}"),
             BackupPart::Volumes(_) | BackupPart::State => format!("cannot back up {part}"),
         }
@@ -194,6 +272,7 @@ impl BackupPart {
     pub fn activity(&self) -> String {
         match self {
             BackupPart::Volumes(_) | BackupPart::State => format!("saving {self}"),
+            BackupPart::Check => format!("checking {self}"),
             BackupPart::Cleanup => format!("deleting {self}"),
         }
     }
@@ -204,6 +283,7 @@ impl fmt::Display for BackupPart {
         match self {
             BackupPart::Volumes(volume) => volume.fmt(f),
             BackupPart::State => f.write_str("the cluster state"),
+            BackupPart::Check => f.write_str("the repository"),
             BackupPart::Cleanup => f.write_str("expired snapshots"),
         }
     }
@@ -240,7 +320,7 @@ impl State {
     pub(crate) fn group_in_backup(&self) -> Option<volume_groups::VolumeGroup> {
         match self.backups().current_part()? {
             BackupPart::Volumes(volume) => volume_groups::group_of(self, volume),
-            BackupPart::State | BackupPart::Cleanup => None,
+            BackupPart::State | BackupPart::Check | BackupPart::Cleanup => None,
         }
     }
 
@@ -293,6 +373,13 @@ impl State {
                 self.start_parts(parts);
             }
             BackupChange::EndPart { run, part, result } => self.end_part(*run, part, result)?,
+            BackupChange::Checked { location, result } => {
+                let settings = self.backups().settings.as_ref();
+                if settings.is_none_or(|it| it.repository.location != *location) {
+                    return Err(Conflict::Outdated);
+                }
+                self.backups_mut().record_check(result);
+            }
             BackupChange::MarkLost(ids) => {
                 let Backups {
                     snapshots, lost, ..
@@ -342,6 +429,7 @@ impl State {
         let backups = self.backups_mut();
         backups.pending.clear();
         backups.failures.clear();
+        backups.damage = None;
 
         let passphrase = backups.settings.as_ref().map(|it| it.passphrase.clone());
         backups.stolen.passphrases.extend(passphrase);
@@ -367,7 +455,7 @@ impl State {
         backups.started_at = Some(now);
         backups
             .failures
-            .retain(|it, _| parts.contains(it) || *it == BackupPart::State);
+            .retain(|it, _| parts.contains(it) || !matches!(it, BackupPart::Volumes(_)));
 
         self.start_parts(parts);
         Ok(())
@@ -382,6 +470,8 @@ impl State {
 
         // Only a saved state makes the new snapshots known to `skep restore`.
         backups.pending.insert(BackupPart::State);
+        // A new snapshot may refer to damaged files of earlier ones.
+        backups.pending.insert(BackupPart::Check);
     }
 
     fn end_part(
@@ -410,6 +500,10 @@ impl State {
         backups
             .snapshots
             .retain(|it| !result.forgotten.contains(&it.id));
+
+        if let Some(check) = &result.check {
+            backups.record_check(check);
+        }
 
         backups.failures.remove(part);
         if let Some(text) = result.failure.clone() {

@@ -517,7 +517,7 @@ fn of_backup(change: &BackupChange) -> Option<Entry> {
             let event = match part {
                 BackupPart::Volumes(volume) => entry(ObjectKind::Volume, "backup", volume),
                 BackupPart::State => entry(ObjectKind::Cluster, "backup", "state"),
-                BackupPart::Cleanup => return None,
+                BackupPart::Check | BackupPart::Cleanup => return None,
             };
             match (&result.snapshot, &result.failure) {
                 (Some(snapshot), _) => Some(event.with(format!("snapshot {:.8}", snapshot.id))),
@@ -527,6 +527,7 @@ fn of_backup(change: &BackupChange) -> Option<Entry> {
         }
         BackupChange::Start
         | BackupChange::Retry
+        | BackupChange::Checked { .. }
         | BackupChange::MarkLost(_)
         | BackupChange::MarkFound(_) => None,
     }

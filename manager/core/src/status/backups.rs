@@ -3,7 +3,7 @@
 use super::{ClusterView, causes, thefts};
 use crate::requests::backups::{HELD, HELD_REMEDY};
 use crate::requests::{self, RequestError};
-use crate::state::backups::{BackupFailure, BackupPart};
+use crate::state::backups::{BackupFailure, BackupPart, Damage};
 use crate::state::{State, lookup};
 use common::WallTime;
 use common::backup::Snapshot;
@@ -39,6 +39,12 @@ pub fn backup_status(
         FailureDetail::Summary => failure.summary(part),
         FailureDetail::WithReason => format!("{}: {}", failure.summary(part), failure.text),
     };
+    let mut failures: Vec<String> = backups.failures.iter().map(failure).collect();
+    failures.extend(backups.damage.as_ref().map(|damage| match detail {
+        FailureDetail::Summary => Damage::SUMMARY.to_owned(),
+        FailureDetail::WithReason => damage.to_string(),
+    }));
+
     let snapshot = |snapshot: &Snapshot| SnapshotView {
         id: snapshot.id.clone(),
         time: snapshot.time,
@@ -54,7 +60,7 @@ pub fn backup_status(
         retention: settings.retention.to_string(),
         runs_ended: backups.run - u64::from(!backups.pending.is_empty()),
         activity: backups.current_part().map(BackupPart::activity),
-        failures: backups.failures.iter().map(failure).collect(),
+        failures,
         not_saved: state.not_saved_volumes().into_iter().collect(),
         snapshots: backups.snapshots.iter().map(snapshot).collect(),
     })
@@ -102,10 +108,19 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         let held = Problem::new(ProblemKind::Backup, subject, HELD, thefts::LIST_COMMAND);
         problems.push(held.because(HELD_REMEDY.to_owned()));
     } else {
-        problems.extend(of_lost_snapshots(view));
+        problems.extend(of_damage(view).or_else(|| of_lost_snapshots(view)));
     }
     problems.extend(of_unsaved_volumes(view));
     problems
+}
+
+fn of_damage(view: ClusterView<'_>) -> Option<Problem> {
+    let damage = view.state.backups().damage.as_ref()?;
+
+    let subject = Subject::Backup("repository".to_owned());
+    let command = "skep backup setup --help";
+    let problem = Problem::new(ProblemKind::Backup, subject, Damage::SUMMARY, command);
+    Some(problem.because(damage.reason()))
 }
 
 /// The last run has succeeded, but a check has not found what it has saved.
@@ -148,6 +163,7 @@ fn problem(part: &BackupPart, summary: String) -> Problem {
     let subject = match part {
         BackupPart::Volumes(volume) => Subject::Volume(volume.clone()),
         BackupPart::State => Subject::Backup("cluster state".to_owned()),
+        BackupPart::Check => Subject::Backup("check".to_owned()),
         BackupPart::Cleanup => Subject::Backup("expired snapshots".to_owned()),
     };
     Problem::new(ProblemKind::Backup, subject, summary, "skep backup ls")

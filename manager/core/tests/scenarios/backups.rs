@@ -23,7 +23,7 @@ fn only_what_has_failed_is_repeated_an_hour_later() {
     let failed = "down a\nbackup start\nbackup";
     assert_eq!(
         after_backup(failed),
-        "saving data: a is down\nsaving the cluster state"
+        "saving data: a is down\nsaving the cluster state\nchecking the repository"
     );
 
     let back = format!("{failed}\nup a");
@@ -33,8 +33,40 @@ fn only_what_has_failed_is_repeated_an_hour_later() {
     );
     assert_eq!(
         after_backup(&format!("{back}\nadvance 61m\nbackup")),
-        "saving data\nsaving the cluster state"
+        "saving data\nsaving the cluster state\nchecking the repository"
     );
+}
+
+#[test]
+fn damage_is_a_problem_until_a_check_that_could_find_it_does_not() {
+    let missing = "repository lacks-file; RUN";
+    let corrupt = "repository corrupt-file; backup check --read-data";
+
+    for (commands, is_reported) in [
+        (missing.to_owned(), true),
+        (format!("{missing}; RUN"), true),
+        (format!("{missing}; repository sound; RUN"), false),
+        (format!("{missing}; repository sound; backup check"), false),
+        (format!("{corrupt}; RUN; backup check"), true),
+        (format!("{corrupt}; repository sound; RUN"), true),
+        (
+            format!("{corrupt}; repository sound; backup check --read-data"),
+            false,
+        ),
+    ] {
+        let lines = commands.replace("RUN", "backup start; backup");
+        let health = after_backup(&format!("{lines}; health").replace("; ", "\n"));
+        assert_eq!(health.contains("is damaged"), is_reported, "{commands}");
+    }
+}
+
+#[test]
+fn no_snapshot_expires_in_a_damaged_repository() {
+    let runs = "advance 1m\nbackup start\nbackup\n".repeat(4);
+    let deletes = |commands| after_backup(&format!("{commands}{runs}")).contains("deleting");
+
+    assert!(deletes(""));
+    assert!(!deletes("repository lacks-file\n"));
 }
 
 #[test]

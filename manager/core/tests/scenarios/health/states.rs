@@ -132,6 +132,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "backup setup; BACK_UP; snapshots-lost",
     ),
     (
+        "its repository is damaged",
+        "backup setup; repository lacks-file; BACK_UP",
+    ),
+    (
         "a global service matches no node",
         "service probe global constraint=node.labels.zone==typo; settle",
     ),

@@ -4,6 +4,8 @@
 //! backup setup
 //! backup start             a user starts a run
 //! backup                   does all that is due, and prints it; all jobs of nodes succeed
+//! repository lacks-file    what later checks find: `sound`, `lacks-file` or `corrupt-file`
+//! backup check             a user checks the repository; `backup check --read-data` reads all
 //! sleep db                 gives the service a hook, and lets it fall asleep
 //! restore data a
 //! stolen a                 removes the node, and prints what the user has confirmed
@@ -21,11 +23,19 @@ use manager_core::planner::draft::Draft;
 use manager_core::requests::backups::{self, VolumeRestore};
 use manager_core::requests::recovery::recover;
 use manager_core::requests::thefts;
-use manager_core::state::backups::{BackupChange, PartResult};
+use manager_core::state::backups::{BackupChange, CheckResult, PartResult};
 use manager_core::state::change::Change;
 use manager_core::state::outcome::Event;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// What is wrong with the repository of the backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RepositoryFault {
+    LacksFile,
+    /// Only a check that reads all data finds this.
+    CorruptFile,
+}
 
 impl World {
     /// Returns whether it is one of these commands.
@@ -34,6 +44,21 @@ impl World {
             ["backup", "setup"] => self.set_up_backups(),
             ["backup", "start"] => self.commit(vec![Change::Backup(BackupChange::Start)]),
             ["backup"] => self.run_backups(),
+            ["backup", "check", flags @ ..] => {
+                let settings = backups::settings(&self.state).expect("backups are set up");
+                let change = BackupChange::Checked {
+                    location: settings.repository.location.clone(),
+                    result: self.check_repository(flags == ["--read-data"]),
+                };
+                self.commit(vec![Change::Backup(change)]);
+            }
+            ["repository", "sound"] => self.repository_fault = None,
+            ["repository", "lacks-file"] => {
+                self.repository_fault = Some(RepositoryFault::LacksFile)
+            }
+            ["repository", "corrupt-file"] => {
+                self.repository_fault = Some(RepositoryFault::CorruptFile);
+            }
             ["restore", volume, node] => self.restore_volume(volume, node),
             ["stolen", node] => self.report_theft(node),
             ["sleep", name] => self.sleep_with_hook(name),
@@ -129,6 +154,11 @@ impl World {
             return result;
         }
 
+        if let BackupWork::Check { reads_data } = assignment.job.work {
+            result.check = Some(self.check_repository(reads_data));
+            return result;
+        }
+
         let mut empty = assignment.volumes.clone();
         empty.retain(|it| {
             self.reported.volume_state(assignment.node, it) == Some(PathState::Missing)
@@ -145,6 +175,18 @@ impl World {
             size_bytes: 1,
         });
         result
+    }
+
+    fn check_repository(&self, reads_data: bool) -> CheckResult {
+        let errors = match self.repository_fault {
+            Some(RepositoryFault::LacksFile) => Some("pack 1f: does not exist"),
+            Some(RepositoryFault::CorruptFile) if reads_data => Some("pack ID does not match"),
+            Some(RepositoryFault::CorruptFile) | None => None,
+        };
+        CheckResult {
+            errors: errors.map(str::to_owned),
+            has_read_data: reads_data,
+        }
     }
 
     fn restore_volume(&mut self, volume: &str, node: &str) {

@@ -101,6 +101,7 @@ pub(crate) struct World {
     nodes: u64,
     /// The paths at which each node has content.
     files: BTreeMap<NodeId, BTreeSet<String>>,
+    repository_fault: Option<backups::RepositoryFault>,
     shows_risks: bool,
     out: String,
 }
@@ -164,6 +165,7 @@ impl World {
             log: Vec::new(),
             nodes: 0,
             files: BTreeMap::new(),
+            repository_fault: None,
             shows_risks: false,
             out: String::new(),
         }
