@@ -180,6 +180,15 @@ impl FloatingAddresses {
                 let known = previous
                     .extract_if(.., |it| it.floating == mapped.floating)
                     .next();
+
+                // With other options, the address belongs on another device.
+                let address = mapped.floating.address;
+                if previous.iter().any(|it| it.floating.address == address)
+                    && let Err(error) = self.kernel.remove(address).await
+                {
+                    tracing::warn!(%address, %error, "cannot remove a floating address");
+                }
+
                 participants.push(match known {
                     Some(known) => known,
                     None => Participant::new(mapped.floating, own.number, &self.kernel).await,

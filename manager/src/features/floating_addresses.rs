@@ -29,12 +29,19 @@ const ARP_TABLE: &str = "/proc/net/arp";
 const COMPLETE: &str = "0x2";
 
 pub(crate) async fn add(cluster: &ClusterHandle, floating: FloatingAddress) -> OperationResult {
-    let change = floating_addresses::add(&cluster.state(), floating)?;
+    let state = cluster.state();
+    let change = floating_addresses::add(&state, floating)?;
 
+    if state.floating_address(floating.address).is_none() {
+        check_unused(&state, floating).await?;
+    }
+    Ok(cluster.commit(vec![change]).await?)
+}
+
+async fn check_unused(state: &State, floating: FloatingAddress) -> OperationResult {
     // A device with a firewall answers only ARP. An entry with the address's own MAC, or with that
     // of a node, is left over from an earlier time as a floating address.
     let address = floating.address;
-    let state = cluster.state();
     let mut own_macs: Vec<String> = state
         .nodes()
         .filter_map(|it| arp_entry(it.address.ip()))
@@ -49,7 +56,7 @@ pub(crate) async fn add(cluster: &ClusterHandle, floating: FloatingAddress) -> O
         );
         return Err(RequestError::Conflict(text).into());
     }
-    Ok(cluster.commit(vec![change]).await?)
+    Ok(())
 }
 
 pub(crate) async fn remove(cluster: &ClusterHandle, address: Ipv4Addr) -> OperationResult {

@@ -37,7 +37,14 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
     let address = manager.address_beside(50);
     let plain = manager.address_beside(51);
     skep(&lab, &format!("address add {address}")).ok();
+    // The status advises the second command if the network does not deliver the address.
+    skep(&lab, &format!("address add {plain}")).ok();
     skep(&lab, &format!("address add --node-mac {plain}")).ok();
+    lab.wait_for("no node has a device for the address", WAIT_LIMIT, || {
+        let devices = format!("ip -o address show to {plain}");
+        let found = Vec::from_iter((1..=3).map(|it| lab.host(it).shell(&devices).ok())).concat();
+        found.contains(" eth0 ") && !found.contains(": ipskep")
+    });
     skep(
         &lab,
         "service create -q --name web --mode global -p 8000:80 --domain wiki.local box:1 http 80",

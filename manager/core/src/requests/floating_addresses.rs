@@ -9,11 +9,17 @@ use std::net::IpAddr;
 
 const ADDRESSES_MAX: usize = 16;
 
+/// Adding an address again with other options changes those.
 pub fn add(state: &State, floating: FloatingAddress) -> Answer<Change> {
     let address = floating.address;
-    if state.floating_addresses().any(|it| it.address == address) {
-        return conflict(format!("{address} is a floating address already"));
+    match state.floating_address(address) {
+        Some(existing) if existing == floating => {
+            return conflict(format!("{address} is a floating address already"));
+        }
+        Some(_) => return Ok(Change::AddFloatingAddress(floating)),
+        None => {}
     }
+
     if state.floating_addresses().count() >= ADDRESSES_MAX {
         return conflict(format!(
             "a cluster can have {ADDRESSES_MAX} floating addresses at most"

@@ -13,6 +13,10 @@ impl State {
         self.tables.floating_addresses.values().copied()
     }
 
+    pub fn floating_address(&self, address: Ipv4Addr) -> Option<FloatingAddress> {
+        self.tables.floating_addresses.get(&address).copied()
+    }
+
     /// Whether a node is down makes no difference here: the nodes know that earlier.
     pub fn mapped_address(&self, floating: FloatingAddress) -> MappedAddress {
         // A node also has routes to VPNs, in which it has no address.
@@ -48,11 +52,7 @@ impl State {
     // --- Mutations: only `apply` calls these methods
 
     pub(crate) fn add_floating_address(&mut self, floating: FloatingAddress) -> Outcome {
-        if self
-            .tables
-            .floating_addresses
-            .contains_key(&floating.address)
-        {
+        if self.floating_address(floating.address) == Some(floating) {
             return Err(Conflict::Outdated);
         }
 
