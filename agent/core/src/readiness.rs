@@ -187,16 +187,19 @@ fn comparable(ports: &ListeningPorts) -> Vec<u16> {
     fixed.chain(renumbered).collect()
 }
 
+fn listening_ports(sockets: &str) -> ListeningPorts {
+    ListeningPorts::new(open_ports(sockets))
+}
+
 /// Returns the ports that are not on a loopback address, where Docker's DNS resolver listens in
 /// every container.
-fn listening_ports(sockets: &str) -> ListeningPorts {
-    let reachable = sockets
+pub fn open_ports(sockets: &str) -> BTreeSet<u16> {
+    sockets
         .lines()
         .filter_map(listener)
         .filter(|it| !it.is_loopback)
         .map(|it| it.port)
-        .collect();
-    ListeningPorts::new(reachable)
+        .collect()
 }
 
 /// Whether a line of `/proc/net/tcp` describes a listening socket.

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 const PING_BYTES: usize = 64;
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const CHECK_PORTS_EVERY: Duration = Duration::from_secs(30);
-/// A listener can die in a container that goes on, and a target port can change without a restart.
+/// A listener can die in a container that goes on.
 const CHECK_OPEN_PORTS_EVERY: Duration = Duration::from_secs(180);
 
 /// Pings other nodes through the tunnels. Sleeps while this node needs none of their tasks.
@@ -180,11 +180,11 @@ pub(crate) async fn watch_ports(
     mut targets: watch::Receiver<Targets>,
     report: watch::Sender<NetworkReport>,
 ) {
-    let mut seen_open_at = BTreeMap::<TaskId, Instant>::new();
+    let mut seen_open_at = BTreeMap::<(TaskId, u16), Instant>::new();
 
     loop {
         while with_ports(&targets.borrow_and_update()).is_empty() {
-            publish(&report, |it| it.closed_tasks.clear());
+            publish(&report, |it| it.closed_ports.clear());
             if targets.changed().await.is_err() {
                 return;
             }
@@ -192,22 +192,29 @@ pub(crate) async fn watch_ports(
         sleep_until(nearest_timer_tick(Instant::now() + CHECK_PORTS_EVERY)).await;
 
         seen_open_at.retain(|_, at| at.elapsed() < CHECK_OPEN_PORTS_EVERY);
-        let mut tasks = with_ports(&targets.borrow());
-        tasks.retain(|(it, _)| !seen_open_at.contains_key(&it.task));
+        let tasks = with_ports(&targets.borrow());
 
         let mut closed = BTreeSet::new();
         for (assignment, container) in tasks {
-            match Box::pin(docker.listens(&container, &assignment.target_ports)).await {
-                Some(true) => {
-                    seen_open_at.insert(assignment.task, Instant::now());
+            let task = assignment.task;
+            let mut due = assignment.target_ports.clone();
+            due.retain(|port| !seen_open_at.contains_key(&(task, *port)));
+            if due.is_empty() {
+                continue;
+            }
+
+            let Some(open) = Box::pin(docker.open_ports(&container)).await else {
+                continue;
+            };
+            for port in due {
+                if open.contains(&port) {
+                    seen_open_at.insert((task, port), Instant::now());
+                } else {
+                    closed.insert((task, port));
                 }
-                Some(false) => {
-                    closed.insert(assignment.task);
-                }
-                None => {}
             }
         }
-        publish(&report, |it| it.closed_tasks = closed);
+        publish(&report, |it| it.closed_ports = closed);
     }
 }
 

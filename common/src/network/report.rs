@@ -11,8 +11,8 @@ pub struct NetworkReport {
     pub unreachable_nodes: BTreeSet<NodeId>,
     /// The addresses of the other managers to which this one cannot connect.
     pub unreachable_managers: BTreeSet<SocketAddr>,
-    /// The node's tasks that have opened none of the ports to which clients are sent.
-    pub closed_tasks: BTreeSet<TaskId>,
+    /// The ports of the node's tasks to which clients are sent, and on which nothing listens.
+    pub closed_ports: BTreeSet<(TaskId, u16)>,
     /// Whether each machine outside the cluster to which a domain leads accepts connections. One
     /// without a result yet is missing.
     pub machines: BTreeMap<SocketAddr, bool>,

@@ -38,7 +38,14 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .map(|(address, answers)| (address.to_string(), *answers))
                 .collect(),
             is_proxy_down: report.is_proxy_down,
-            closed_tasks: report.closed_tasks.iter().map(|it| it.0).collect(),
+            closed_ports: report
+                .closed_ports
+                .iter()
+                .map(|(task, port)| v1::network_report::TaskPort {
+                    task: task.0,
+                    port: u32::from(*port),
+                })
+                .collect(),
         }
     }
 }
@@ -47,7 +54,7 @@ impl From<v1::NetworkReport> for NetworkReport {
     fn from(wire: v1::NetworkReport) -> NetworkReport {
         let nodes = limits::list(wire.unreachable_nodes);
         let managers = limits::list(wire.unreachable_managers);
-        let tasks = limits::list(wire.closed_tasks);
+        let ports = limits::list(wire.closed_ports);
         NetworkReport {
             unreachable_nodes: nodes.into_iter().map(NodeId).collect(),
             unreachable_managers: managers.iter().filter_map(|it| it.parse().ok()).collect(),
@@ -58,7 +65,10 @@ impl From<v1::NetworkReport> for NetworkReport {
                 .filter_map(|(address, answers)| Some((address.parse().ok()?, answers)))
                 .collect(),
             is_proxy_down: wire.is_proxy_down,
-            closed_tasks: tasks.into_iter().map(TaskId).collect(),
+            closed_ports: ports
+                .iter()
+                .filter_map(|it| Some((TaskId(it.task), it.port.try_into().ok()?)))
+                .collect(),
         }
     }
 }

@@ -3,9 +3,12 @@
 
 use super::{Docker, health_checks};
 use agent_core::container::ContainerId;
-use agent_core::readiness::{ExpectedPorts, is_listener, next_look_in, ports_to_report};
+use agent_core::readiness::{
+    ExpectedPorts, is_listener, next_look_in, open_ports, ports_to_report,
+};
 use common::network::ListeningPorts;
 use runtime::threads::run_blocking;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::time::Duration;
@@ -44,14 +47,12 @@ impl Docker {
         }
     }
 
-    /// Whether one of the ports is open to other containers. `None` means that it is unknown.
-    pub(crate) async fn listens(&self, id: &ContainerId, ports: &[u16]) -> Option<bool> {
+    /// Returns the TCP ports that are open to other containers, or `None` if that is unknown.
+    pub(crate) async fn open_ports(&self, id: &ContainerId) -> Option<BTreeSet<u16>> {
         let client = self.client().await.ok()?;
         let inspected = health_checks::inspect(&client, &id.0).await.ok()?;
         let sockets = read_listeners(inspected.state?.pid?)?;
-
-        let expected = ExpectedPorts::new(ports, &[], ListeningPorts::default())?;
-        Some(expected.check(&sockets, expected.limit()).is_none())
+        Some(open_ports(&sockets))
     }
 
     /// Returns the container's ports as soon as they differ from the known ones. Returns `None` if

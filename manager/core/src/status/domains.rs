@@ -315,7 +315,7 @@ fn of_name(
         .or_else(|| machines::of_route(view, route).filter(|_| !is_redirect))
         .or_else(|| of_tasks(view, service).filter(|_| !is_redirect))
         .or_else(|| of_network_owner(view.state, service).filter(|_| !is_redirect))
-        .or_else(|| of_network(view, service).filter(|_| !is_redirect))
+        .or_else(|| of_network(view, service, route).filter(|_| !is_redirect))
         .or_else(|| of_answers(view, service).filter(|_| !is_redirect))
         .or_else(|| of_proxies(view));
 
@@ -451,14 +451,14 @@ fn of_network_owner(state: &State, service: &Service) -> Option<String> {
         .then(|| format!("the proxy cannot reach {name}: give it a network that is not internal"))
 }
 
-fn of_network(view: ClusterView<'_>, service: &Service) -> Option<String> {
+fn of_network(view: ClusterView<'_>, service: &Service, route: &Route) -> Option<String> {
     let tasks = view.state.tasks_of(service.id).filter(|it| it.is_live());
     let mut nodes = tasks.filter_map(|it| it.placement.node());
     if nodes.any(|it| network::is_unreachable(view, it)) {
         return Some("not all nodes reach its tasks: see `skep status`".to_owned());
     }
 
-    Some(network::problem_of_ports(view, service)?.text())
+    Some(network::problem_of_route(view, service, route)?.text())
 }
 
 fn valid_certificate<'a>(view: ClusterView<'a>, name: &DomainName) -> Option<&'a Certificate> {

@@ -3,7 +3,9 @@
 use super::ClusterView;
 use crate::state::lookup::{node_name, slot_name};
 use common::NodeId;
+use common::domains::Route;
 use common::network::Protocol;
+use common::network::report::NetworkReport;
 use common::node::{Node, Role};
 use common::service::Service;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
@@ -141,24 +143,46 @@ fn of_paths(view: ClusterView<'_>, node: &Node, others: &BTreeSet<NodeId>) -> Pr
     }
 }
 
+/// Returns a problem if a task does not listen where a domain leads, or on any published port.
 pub(super) fn problem_of_ports(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    let mut of_domains = service.spec.domains.iter();
+    of_domains
+        .find_map(|it| problem_of_route(view, service, it))
+        .or_else(|| problem_of_published_ports(view, service))
+}
+
+pub(super) fn problem_of_route(
+    view: ClusterView<'_>,
+    service: &Service,
+    route: &Route,
+) -> Option<Problem> {
+    let task = oldest_running_task(view, service, |it| is_closed(view, it, route.port))?;
+
+    let fault = format!(
+        "does not listen on port {}, to which {} leads",
+        route.port, route.name
+    );
+    Some(of_closed_task(view, service, task, &fault))
+}
+
+/// One open port is enough, because files often publish optional ones too.
+fn problem_of_published_ports(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
     // Game servers and VPNs are often published for both protocols, and use only UDP.
-    let spec = &service.spec;
-    if spec.domains.is_empty() && spec.ports.iter().any(|it| it.protocol == Protocol::Udp) {
+    let ports = &service.spec.ports;
+    if ports.is_empty() || ports.iter().any(|it| it.protocol == Protocol::Udp) {
         return None;
     }
 
-    let task = view
-        .state
-        .tasks_of(service.id)
-        .filter(|it| is_closed(view, it))
-        .min_by_key(|it| it.status.since.at)?;
+    let has_none_open = |task: &Task| ports.iter().all(|it| is_closed(view, task, it.target));
+    let task = oldest_running_task(view, service, has_none_open)?;
 
+    let fault = "listens on none of its published ports";
+    Some(of_closed_task(view, service, task, fault))
+}
+
+fn of_closed_task(view: ClusterView<'_>, service: &Service, task: &Task, fault: &str) -> Problem {
     let name = &service.spec.name;
-    let summary = format!(
-        "{} runs, but listens on none of the ports to which clients are sent",
-        slot_name(view.state, task)
-    );
+    let summary = format!("{} runs, but {fault}", slot_name(view.state, task));
     let advice = "check the target port, and that the program listens on 0.0.0.0";
     let command = format!("skep service logs {name}");
 
@@ -170,16 +194,25 @@ pub(super) fn problem_of_ports(view: ClusterView<'_>, service: &Service) -> Opti
     };
 
     let subject = Subject::Service(name.clone());
-    Some(Problem::new(kind, subject, summary, command).because(advice.to_owned()))
+    Problem::new(kind, subject, summary, command).because(advice.to_owned())
 }
 
-fn is_closed(view: ClusterView<'_>, task: &Task) -> bool {
-    let report = task
-        .placement
-        .node()
-        .and_then(|it| view.reported.networks.get(&it));
+fn oldest_running_task<'a>(
+    view: ClusterView<'a>,
+    service: &Service,
+    condition: impl Fn(&Task) -> bool,
+) -> Option<&'a Task> {
+    let tasks = view.state.tasks_of(service.id).map(|it| &**it);
+    tasks
+        .filter(|it| it.status.state == TaskState::Running && view.is_on_up_node(it))
+        .filter(|it| condition(it))
+        .min_by_key(|it| it.status.since.at)
+}
 
-    report.is_some_and(|it| it.closed_tasks.contains(&task.id))
-        && task.status.state == TaskState::Running
-        && view.is_on_up_node(task)
+fn is_closed(view: ClusterView<'_>, task: &Task, port: u16) -> bool {
+    report_about(view, task).is_some_and(|it| it.closed_ports.contains(&(task.id, port)))
+}
+
+fn report_about<'a>(view: ClusterView<'a>, task: &Task) -> Option<&'a NetworkReport> {
+    view.reported.networks.get(&task.placement.node()?)
 }

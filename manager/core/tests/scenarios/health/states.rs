@@ -95,10 +95,14 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "an unreachable node is down",
         "a cannot-reach b; down b; plan",
     ),
-    ("a task does not listen yet", "SITE; a closed db"),
+    ("a task does not listen yet", "SITE; a closed db 80"),
     (
         "a task never listens",
-        "SITE; a closed db; advance 5m; loads",
+        "SITE; a closed db 80; advance 5m; loads",
+    ),
+    (
+        "one of two domains has a wrong port",
+        "SITE; second-site db 81; settle; a closed db 81; advance 5m; loads",
     ),
     (
         "the proxy of a working site keeps crashing",

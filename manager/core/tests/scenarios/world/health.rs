@@ -12,7 +12,8 @@
 //! site db            gives the service a domain that needs no certificate
 //! loads              all nodes report a load without a fault
 //! a cannot-reach b   the node's pings through the tunnel get no answer
-//! a closed db        the node finds that the tasks of the service do not listen
+//! second-site db 81  adds a domain that leads to this port
+//! a closed db 80     the node finds that the tasks of the service do not listen on the port
 //! a proxy-full       the node reports that its proxy has no room for requests
 //! answers db 502     a proxy has answered five requests with this status
 //! b has-quorum       the node answers as the manager of its own cluster
@@ -84,10 +85,17 @@ impl World {
                 let other = self.node(other).id;
                 self.network_report(node).unreachable_nodes.insert(other);
             }
-            [node, "closed", service] => {
+            ["second-site", service, port] => {
+                let mut route = self.service(service).spec.domains[0].clone();
+                route.name = "admin.example".parse().expect("it is a domain");
+                route.port = port.parse().expect("it is a port");
+                self.commit(self.edit(service, |it| it.domains.push(route.clone())));
+            }
+            [node, "closed", service, port] => {
+                let port: u16 = port.parse().expect("it is a port");
                 let tasks = self.state.tasks_of(self.service(service).id);
-                let closed = tasks.map(|it| it.id).collect();
-                self.network_report(node).closed_tasks = closed;
+                let closed = tasks.map(|it| (it.id, port)).collect();
+                self.network_report(node).closed_ports = closed;
             }
             [node, "proxy-full"] => {
                 let load = NodeLoad {
