@@ -105,6 +105,7 @@ pub fn start<C: ContainerEngine>(
         owner,
         &membership,
         &networks,
+        &engine,
         &sampled,
     );
     let (replication_reports, reports_for_leader) = watch::channel(Default::default());
@@ -278,6 +279,7 @@ fn watch_network(
     owner: Owner,
     membership: &watch::Sender<Membership>,
     networks: &Networks,
+    engine: &EngineWatchHandle,
     targets: &watch::Sender<Targets>,
 ) -> watch::Receiver<NetworkReport> {
     let (report, for_leader) = watch::channel(NetworkReport::default());
@@ -294,6 +296,9 @@ fn watch_network(
 
         let proxy = network_watch::watch_proxy(networks.proxy_health.subscribe(), report.clone());
         scope.spawn_until_cancelled("proxy watch", OnFailure::Log, proxy);
+
+        let paused = network_watch::watch_paused_tasks(engine.paused_tasks.clone(), report.clone());
+        scope.spawn_until_cancelled("pause watch", OnFailure::Log, paused);
 
         let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report);
         scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);

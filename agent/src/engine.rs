@@ -107,6 +107,8 @@ pub enum EngineEvent {
     Networks,
     /// A container that is no task of this node has started or ended.
     OtherContainers,
+    /// The container of a task was paused or unpaused.
+    PausedTasks,
 }
 
 /// The progress of an image pull, for display: `pulling redis:7 (12 of 30 MiB)`.

@@ -174,6 +174,21 @@ pub(crate) async fn watch_proxy(
     }
 }
 
+/// Passes on which tasks the engine lists as paused.
+pub(crate) async fn watch_paused_tasks(
+    mut paused: watch::Receiver<BTreeSet<TaskId>>,
+    report: watch::Sender<NetworkReport>,
+) {
+    loop {
+        let tasks = paused.borrow_and_update().clone();
+        publish(&report, |it| it.paused_tasks = tasks);
+
+        if paused.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Checks that the tasks with a published port or a domain listen. Sleeps without such tasks.
 pub(crate) async fn watch_ports(
     docker: Docker,

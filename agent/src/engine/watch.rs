@@ -15,7 +15,7 @@ use common::network::{Protocol, PublicKey};
 use common::node::overload::Overload;
 use common::time::backoff;
 use common::volume::writers::RunningWriter;
-use common::{NodeId, Timestamp, image::NodeImage, node::NodeDescription};
+use common::{NodeId, TaskId, Timestamp, image::NodeImage, node::NodeDescription};
 use overlay::{AddressChanges, WireGuardKeys};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
@@ -87,6 +87,7 @@ pub(crate) struct EngineWatchHandle {
     pub(crate) node_report: watch::Receiver<Option<NodeReport>>,
     /// The containers that write to some data, and are not tasks of this node.
     pub(crate) other_writers: watch::Receiver<Vec<RunningWriter>>,
+    pub(crate) paused_tasks: watch::Receiver<BTreeSet<TaskId>>,
 }
 
 #[derive(Debug)]
@@ -104,6 +105,7 @@ struct EngineWatch<C> {
     overload: watch::Sender<Option<Overload>>,
     node_report: watch::Sender<Option<NodeReport>>,
     other_writers: watch::Sender<Vec<RunningWriter>>,
+    paused_tasks: watch::Sender<BTreeSet<TaskId>>,
     foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
     floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
     own_images: OwnImages,
@@ -131,6 +133,7 @@ pub(crate) fn start<C: ContainerEngine>(
     let (overload, received_overload) = watch::channel(None);
     let (node_report, received_report) = watch::channel(None);
     let (other_writers, received_writers) = watch::channel(Vec::new());
+    let (paused_tasks, received_paused) = watch::channel(BTreeSet::new());
 
     let watch = EngineWatch {
         containers,
@@ -146,6 +149,7 @@ pub(crate) fn start<C: ContainerEngine>(
         overload,
         node_report,
         other_writers,
+        paused_tasks,
         foreign_ports,
         floating_addresses,
         own_images,
@@ -165,6 +169,7 @@ pub(crate) fn start<C: ContainerEngine>(
         overload: received_overload,
         node_report: received_report,
         other_writers: received_writers,
+        paused_tasks: received_paused,
     }
 }
 
@@ -179,6 +184,7 @@ enum EngineQuery {
     Images,
     Volumes,
     OtherWriters,
+    PausedTasks,
 }
 
 enum Done {
@@ -187,6 +193,7 @@ enum Done {
     Images(Vec<NodeImage>),
     Volumes(BTreeSet<String>),
     OtherWriters(Vec<RunningWriter>),
+    PausedTasks(BTreeSet<TaskId>),
 }
 
 fn first_queries(now: Instant) -> Schedule<EngineQuery> {
@@ -196,6 +203,7 @@ fn first_queries(now: Instant) -> Schedule<EngineQuery> {
     schedule.request(EngineQuery::Images, now);
     schedule.request(EngineQuery::Volumes, now);
     schedule.request(EngineQuery::OtherWriters, now);
+    schedule.request(EngineQuery::PausedTasks, now);
     schedule
 }
 
@@ -334,6 +342,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
             }
             EngineEvent::Images => EngineQuery::Images,
             EngineEvent::Volumes => EngineQuery::Volumes,
+            EngineEvent::PausedTasks => EngineQuery::PausedTasks,
             EngineEvent::Networks => EngineQuery::Describe,
             EngineEvent::OtherContainers => {
                 self.schedule
@@ -388,6 +397,12 @@ impl<C: ContainerEngine> EngineWatch<C> {
                     self.schedule.request(query, now + LIST_EVERY);
                 }
                 send_if_new(&self.other_writers, writers);
+            }
+            Ok(Done::PausedTasks(tasks)) => {
+                if !tasks.is_empty() {
+                    self.schedule.request(query, now + LIST_EVERY);
+                }
+                send_if_new(&self.paused_tasks, tasks);
             }
             Err(error) => {
                 tracing::debug!(?query, %error, "a query to the engine has failed");
@@ -536,6 +551,10 @@ async fn run_query<C: ContainerEngine>(
         EngineQuery::OtherWriters => {
             Done::OtherWriters(other_writers(containers, owner.node).await?)
         }
+        EngineQuery::PausedTasks => Done::PausedTasks(match containers.docker() {
+            Some(docker) => Box::pin(docker.paused_tasks(owner)).await?,
+            None => BTreeSet::new(),
+        }),
     })
 }
 
@@ -586,6 +605,7 @@ mod tests {
             EngineQuery::Images,
             EngineQuery::Volumes,
             EngineQuery::OtherWriters,
+            EngineQuery::PausedTasks,
         ] {
             assert_eq!(schedule.next(), Some(begin));
             assert_eq!(schedule.take_due(begin), Some(query));

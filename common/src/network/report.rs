@@ -13,6 +13,8 @@ pub struct NetworkReport {
     pub unreachable_managers: BTreeSet<SocketAddr>,
     /// The ports of the node's tasks to which clients are sent, and on which nothing listens.
     pub closed_ports: BTreeSet<(TaskId, u16)>,
+    /// The node's tasks that a user has frozen with `docker pause`.
+    pub paused_tasks: BTreeSet<TaskId>,
     /// Whether each machine outside the cluster to which a domain leads accepts connections. One
     /// without a result yet is missing.
     pub machines: BTreeMap<SocketAddr, bool>,

@@ -38,6 +38,7 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .map(|(address, answers)| (address.to_string(), *answers))
                 .collect(),
             is_proxy_down: report.is_proxy_down,
+            paused_tasks: report.paused_tasks.iter().map(|it| it.0).collect(),
             closed_ports: report
                 .closed_ports
                 .iter()
@@ -54,6 +55,7 @@ impl From<v1::NetworkReport> for NetworkReport {
     fn from(wire: v1::NetworkReport) -> NetworkReport {
         let nodes = limits::list(wire.unreachable_nodes);
         let managers = limits::list(wire.unreachable_managers);
+        let paused = limits::list(wire.paused_tasks);
         let ports = limits::list(wire.closed_ports);
         NetworkReport {
             unreachable_nodes: nodes.into_iter().map(NodeId).collect(),
@@ -65,6 +67,7 @@ impl From<v1::NetworkReport> for NetworkReport {
                 .filter_map(|(address, answers)| Some((address.parse().ok()?, answers)))
                 .collect(),
             is_proxy_down: wire.is_proxy_down,
+            paused_tasks: paused.into_iter().map(TaskId).collect(),
             closed_ports: ports
                 .iter()
                 .filter_map(|it| Some((TaskId(it.task), it.port.try_into().ok()?)))

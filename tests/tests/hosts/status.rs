@@ -39,6 +39,38 @@ fn a_blocked_path_between_two_workers_is_reported_until_it_works() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_paused_task_and_a_domain_with_a_wrong_port_are_not_ready() {
+    let lab = boot("not-ready", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    let domains = "--domain right.local:80 --domain wrong.local:81";
+    skep(
+        &lab,
+        &format!("service create --name web {domains} box:1 http 80"),
+    )
+    .ok();
+
+    wait_for_status(&lab, host, "port 81, to which wrong.local leads");
+    let listed = skep(&lab, "domain ls").stdout;
+    assert_eq!(listed.matches("does not listen").count(), 1, "{listed}");
+
+    host.shell("docker pause $(docker ps -q)").ok();
+    wait_for_status(&lab, host, "web.1 is paused on rasp1");
+    assert!(!skep(&lab, "status --check").is_ok());
+
+    host.shell("docker unpause $(docker ps -q)").ok();
+    lab.wait_for("it runs again", WAIT_LIMIT, || {
+        !skep(&lab, "status").stdout.contains("is paused")
+    });
+
+    // This is the command that the status offers.
+    host.shell("docker pause $(docker ps -q)").ok();
+    skep(&lab, "restart web").ok();
+    assert!(!skep(&lab, "status").stdout.contains("is paused"));
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn followers_that_cannot_elect_a_leader_are_reported_and_forecast() {
     let lab = boot("followers", 3);
     form(&lab, 3);

@@ -21,6 +21,7 @@ const OOM_CHECK_PERIOD: Duration = Duration::from_millis(50);
 const OOM_CHECKS_MAX: usize = 10;
 const CONCURRENT_INSPECTIONS_MAX: usize = 16;
 const CONTAINER_EVENTS: [&str; 4] = ["start", "die", "destroy", "health_status"];
+const PAUSE_EVENTS: [&str; 2] = ["pause", "unpause"];
 /// The subscription needs only the first: containers also have `destroy` events.
 const VOLUME_EVENTS: [&str; 2] = ["create", "destroy"];
 const IMAGE_EVENTS: [&str; 6] = ["pull", "tag", "untag", "delete", "load", "import"];
@@ -36,7 +37,13 @@ pub(super) async fn watch(
 
     // Subscribe only to what is handled below: each run of a health check causes three more events,
     // which would wake up an idle board. The engine matches these names as prefixes.
-    let actions = [&CONTAINER_EVENTS[..], &IMAGE_EVENTS, &VOLUME_EVENTS[..1]].concat();
+    let actions = [
+        &CONTAINER_EVENTS[..],
+        &PAUSE_EVENTS,
+        &IMAGE_EVENTS,
+        &VOLUME_EVENTS[..1],
+    ]
+    .concat();
     let filters = HashMap::from([
         ("type", vec!["container", "image", "volume", "network"]),
         ("event", actions),
@@ -105,6 +112,10 @@ async fn convert_event(
             {
                 return Ok(matches!(action, "start" | "die" | "destroy")
                     .then_some(EngineEvent::OtherContainers));
+            }
+
+            if PAUSE_EVENTS.contains(&action) {
+                return Ok(Some(EngineEvent::PausedTasks));
             }
 
             let event = container_event(client, action, actor).await?;

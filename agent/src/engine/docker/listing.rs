@@ -1,15 +1,16 @@
 //! Lists containers, and removes those of earlier memberships.
 
-use super::convert::{NODE_LABEL, TASK_LABEL, listed_container};
+use super::convert::{NODE_LABEL, TASK_LABEL, listed_container, owner_filter};
 use super::{Docker, OPERATION_LIMIT, allow_missing, events, health_checks, oom};
 use crate::engine::{EngineResult, Owner, within};
 use agent_core::container::{ListedContainer, Phase};
 use agent_core::health::Health;
 use bollard::errors::Error;
-use bollard::models::ContainerSummary;
+use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use bollard::query_parameters::ListContainersOptionsBuilder;
+use common::TaskId;
 use futures_util::{StreamExt as _, future::try_join_all, stream};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -56,6 +57,18 @@ async fn inspect(client: &bollard::Docker, container: &mut ListedContainer) {
 }
 
 impl Docker {
+    /// Returns the tasks that a user has paused. skep's own pauses for a copy bypass the engine.
+    pub(crate) async fn paused_tasks(&self, owner: Owner) -> EngineResult<BTreeSet<TaskId>> {
+        let client = self.client().await?;
+        let mut all = self
+            .quickly(with_labels(&client, owner_filter(owner)))
+            .await?;
+
+        all.retain(|it| it.state == Some(ContainerSummaryStateEnum::PAUSED));
+        let paused = all.iter().filter_map(listed_container);
+        Ok(paused.map(|it| it.task).collect())
+    }
+
     /// A machine that has lost its data joins as a new node. Its old containers would run beside
     /// their replacements, perhaps on the same volume. No task starts before they have stopped.
     pub(super) async fn remove_leftovers(

@@ -7,10 +7,10 @@ mod remedies;
 
 pub(super) use remedies::replace_data;
 
-use super::ClusterView;
 use super::problems::recent_rollback;
 use super::service::{Goal, paused_update, shown_tasks};
 use super::task::task as task_view;
+use super::{ClusterView, network};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::scheduler::filter;
@@ -49,6 +49,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
     let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
     findings.extend(of_rollback(view, &remedies));
     findings.extend(of_migration(view, &remedies));
+    findings.extend(of_running_tasks(view, service));
 
     for (task, is_converged) in shown_tasks(view, service) {
         if slot.is_some_and(|it| it != task.slot) || service.stop.is_stopped {
@@ -221,6 +222,17 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     };
     let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
     Some(without_node(remedies, &refusals))
+}
+
+/// A task can count as running, and still answer nobody.
+fn of_running_tasks(view: ClusterView<'_>, service: &Service) -> Option<Finding> {
+    let problem = network::problem_of_pause(view, service)
+        .or_else(|| network::problem_of_ports(view, service))?;
+
+    Some(Finding {
+        cause: problem.text(),
+        ..Finding::default()
+    })
 }
 
 /// After an automatic rollback, the service is as desired, but the user wants to know what failed.

@@ -458,7 +458,9 @@ fn of_network(view: ClusterView<'_>, service: &Service, route: &Route) -> Option
         return Some("not all nodes reach its tasks: see `skep status`".to_owned());
     }
 
-    Some(network::problem_of_route(view, service, route)?.text())
+    let problem = network::problem_of_pause(view, service)
+        .or_else(|| network::problem_of_route(view, service, route))?;
+    Some(problem.text())
 }
 
 fn valid_certificate<'a>(view: ClusterView<'a>, name: &DomainName) -> Option<&'a Certificate> {

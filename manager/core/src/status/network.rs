@@ -180,6 +180,23 @@ fn problem_of_published_ports(view: ClusterView<'_>, service: &Service) -> Optio
     Some(of_closed_task(view, service, task, fault))
 }
 
+/// Returns a problem if a task counts as running, and so gets connections, but is frozen.
+pub(super) fn problem_of_pause(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    let is_paused =
+        |task: &Task| report_about(view, task).is_some_and(|it| it.paused_tasks.contains(&task.id));
+    let task = oldest_running_task(view, service, is_paused)?;
+    let node = node_name(view.state, task.placement.node()?);
+
+    let name = &service.spec.name;
+    let summary = format!("{} is paused on {node}", slot_name(view.state, task));
+    let advice = "run `docker unpause` there, or replace the task";
+    let command = format!("skep restart {name}");
+
+    let subject = Subject::Service(name.clone());
+    let problem = Problem::new(ProblemKind::ReplicasMissing, subject, summary, command);
+    Some(problem.because(advice.to_owned()))
+}
+
 fn of_closed_task(view: ClusterView<'_>, service: &Service, task: &Task, fault: &str) -> Problem {
     let name = &service.spec.name;
     let summary = format!("{} runs, but {fault}", slot_name(view.state, task));

@@ -1,7 +1,7 @@
 //! What needs a user's attention: for `skep status`, the dashboard and alerts.
 
 use super::operations::{Operation, progress_of_service};
-use super::{ClusterView, Goal, causes, expectations, rebalancing, replications};
+use super::{ClusterView, Goal, causes, expectations, network, rebalancing, replications};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::SessionRefusal;
@@ -453,6 +453,9 @@ pub(super) fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Proble
         });
     }
 
+    if problems.iter().all(|it| !it.needs_attention()) {
+        problems.extend(network::problem_of_pause(view, service));
+    }
     problems.extend(rebalancing::problem(view, service));
     problems.extend(of_global_constraints(view.state, service));
 

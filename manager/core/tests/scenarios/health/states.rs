@@ -108,6 +108,7 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "the proxy of a working site keeps crashing",
         "SITE; a proxy-fails",
     ),
+    ("a user has paused a task", "SITE; a paused db"),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (

@@ -14,6 +14,7 @@
 //! a cannot-reach b   the node's pings through the tunnel get no answer
 //! second-site db 81  adds a domain that leads to this port
 //! a closed db 80     the node finds that the tasks of the service do not listen on the port
+//! a paused db        a user runs `docker pause` for the tasks of the service
 //! a proxy-full       the node reports that its proxy has no room for requests
 //! answers db 502     a proxy has answered five requests with this status
 //! b has-quorum       the node answers as the manager of its own cluster
@@ -96,6 +97,11 @@ impl World {
                 let tasks = self.state.tasks_of(self.service(service).id);
                 let closed = tasks.map(|it| (it.id, port)).collect();
                 self.network_report(node).closed_ports = closed;
+            }
+            [node, "paused", service] => {
+                let tasks = self.state.tasks_of(self.service(service).id);
+                let paused = tasks.map(|it| it.id).collect();
+                self.network_report(node).paused_tasks = paused;
             }
             [node, "proxy-full"] => {
                 let load = NodeLoad {
