@@ -115,6 +115,8 @@ pub enum Caveat {
     ImageForPlatform(String),
     /// The task reads a path or uses a device, of which each node has its own.
     NeedsPath(VolumeName),
+    /// The task uses ports of its node, and only Docker can tell whether another program has them.
+    NeedsFreePorts(Name),
     LowMemory(Name),
 }
 
@@ -254,6 +256,7 @@ impl fmt::Display for Caveat {
                 write!(f, "if the registry has the image for {platform}")
             }
             Caveat::NeedsPath(path) => write!(f, "if the new node has {}", path.source()),
+            Caveat::NeedsFreePorts(node) => write!(f, "if its ports are free on {node}"),
             Caveat::LowMemory(node) => write!(f, "unless {node} runs out of memory"),
         }
     }

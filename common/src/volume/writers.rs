@@ -100,6 +100,13 @@ impl WritableMount {
 }
 
 impl RunningWriter {
+    /// Returns the container's name without characters that Docker does not allow. A user pastes
+    /// it into a shell, and a node may be hostile.
+    pub fn plain_name(&self) -> String {
+        let is_allowed = |it: &char| it.is_ascii_alphanumeric() || "_.-".contains(*it);
+        self.container.chars().filter(is_allowed).collect()
+    }
+
     /// Returns `None` unless the container writes to the source of this mount of a service.
     pub fn relation_to(
         &self,

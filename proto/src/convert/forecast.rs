@@ -53,6 +53,7 @@ oneofs! {
         [ImageTransfer(Empty {})] = [ImageTransfer];
         [ImageForPlatform(platform)] = [ImageForPlatform(platform)] platform;
         [NeedsPath(path)] = [NeedsPath(path)] path;
+        [NeedsFreePorts(node)] = [NeedsFreePorts(node)] node;
         [LowMemory(node)] = [LowMemory(node)] node;
     }
 }

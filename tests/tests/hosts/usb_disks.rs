@@ -78,6 +78,14 @@ fn a_standby_needs_its_disk_and_the_folder_that_the_task_writes_to() {
     standby.shell(MOUNT).ok();
     wait_for_text(&lab, status, r#""Problems":[]"#);
 
+    // No copy can replace a mount point, although the syncs would go on beside it.
+    standby
+        .shell("cd /var/lib/data; mkdir -p other usb/db; mount --bind other usb/db")
+        .ok();
+    wait_for_text(&lab, status, "is a mount point");
+    standby.shell("umount /var/lib/data/usb/db").ok();
+    wait_for_text(&lab, status, r#""Problems":[]"#);
+
     // The owner copies the data to a disk, and forgets to stop the task.
     home.shell("cd /var/lib/data; cp -a usb disk").ok();
     home.shell(MOUNT).ok();

@@ -77,7 +77,8 @@ impl Storage {
         .await
     }
 
-    /// Checks the disks on which the folders of the volumes belong. The copy may be on another one.
+    /// Checks that the folders of the volumes could go to their places. The copy may be on another
+    /// disk, so a sync can succeed although its installation would fail.
     pub(super) async fn check_places(&self, order: &ReplicationOrder) -> Result<(), TargetError> {
         for volume in &order.volumes {
             let Some(place) = volume.path_on_node().map(Path::new) else {
@@ -97,6 +98,9 @@ impl Storage {
                     }
                 }
             }
+
+            // This fails for a disk that is mounted at the place or inside it, and for a symlink.
+            is_occupied(place.to_owned()).await?;
         }
         Ok(())
     }

@@ -402,6 +402,12 @@ fn of_fencing(
         return Some(group_problem(ProblemKind::Standby, group, summary));
     }
 
+    if let Some(obstacle) = container_on_all_standbys(view, group) {
+        let summary = format!("{name} cannot fail over automatically: {obstacle}");
+        let advice = "stop that container, or give it other data".to_owned();
+        return Some(group_problem(ProblemKind::Standby, group, summary).because(advice));
+    }
+
     let state = view.state;
     if !leases::has_enough_managers(state) {
         let summary = format!(
@@ -437,5 +443,18 @@ fn input_missing_on_all_standbys(view: ClusterView<'_>, group: &VolumeGroup) -> 
             missing = Some(target::missing_input(draft, group, standby.target)?);
         }
         missing
+    })
+}
+
+fn container_on_all_standbys(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Obstacle> {
+    view.with_draft(|draft| {
+        let mut obstacle = None;
+        for standby in group.standbys(view.state) {
+            obstacle = Some(Obstacle::Unsuitable {
+                node: node_name(view.state, standby.target),
+                cause: target::check_no_container(draft, group, standby.target).err()?,
+            });
+        }
+        obstacle
     })
 }

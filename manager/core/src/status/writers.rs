@@ -39,12 +39,7 @@ fn problem(
     let is_accepted = state
         .accepted_writers(&service.spec)
         .contains(&writer.container);
-
-    // A user pastes the command into a shell, and a node may be hostile.
-    let container = writer.container.replace(
-        |it: char| !it.is_ascii_alphanumeric() && !"_.-".contains(it),
-        "",
-    );
+    let container = writer.plain_name();
 
     for volume in homes::volumes_of_task(state, task)
         .iter()

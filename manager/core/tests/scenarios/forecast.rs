@@ -130,6 +130,29 @@ fn only_an_automatic_failover_brings_data_back() {
 }
 
 #[test]
+fn other_programs_on_the_next_node_can_be_in_the_way() {
+    with_three_managers(
+        "service db replicas=1 volume=data
+         settle
+         standby data auto
+         plan
+         b synced
+         plan
+         a confirms
+         plan
+         b docker-run data
+         forecast a",
+        expect![[""]],
+    );
+    with_three_managers(
+        "service dns replicas=1 host-network
+         settle
+         forecast a",
+        expect![[""]],
+    );
+}
+
+#[test]
 fn a_task_needs_the_files_that_it_reads_but_not_its_anonymous_volumes() {
     let web = "files a /srv/site\n service web replicas=1 volume=/srv/site:ro,anonymous\n settle";
     with_three_managers(

@@ -8,9 +8,10 @@ use crate::planner::memory;
 use crate::state::change::Change;
 use crate::state::homes::{self, Tie};
 use common::NodeId;
-use common::container::{ContainerSpec, ImageShare};
+use common::container::{ContainerNetwork, ContainerSpec, ImageShare};
 use common::forecast::Caveat;
 use common::node::Node;
+use common::service::TaskSpec;
 use common::task::{DesiredState, Failure, Observation, Task, TaskState};
 use common::volume::home_report::HomeReport;
 use common::volume::replication::{
@@ -141,6 +142,14 @@ impl Trial<'_> {
             volumes.push(volume.name);
         }
 
+        if view
+            .state
+            .task_spec(task)
+            .is_some_and(|it| uses_host_ports(it))
+        {
+            caveats.push(Caveat::NeedsFreePorts(node.name.clone()));
+        }
+
         // In a failover the scheduler checks only reservations, which most tasks do not have.
         let is_measured = view.reported.node_load(node.id).is_some();
         if is_measured && !view.with_draft(|it| memory::has_room_for(it, node, 0)) {
@@ -251,4 +260,10 @@ impl Trial<'_> {
         }
         is_news
     }
+}
+
+/// Without a number, Docker chooses a free port.
+fn uses_host_ports(spec: &TaskSpec) -> bool {
+    spec.container.network == ContainerNetwork::Host
+        || spec.host_ports.iter().any(|it| it.published.is_some())
 }

@@ -21,6 +21,14 @@ pub(crate) enum Unsuitable {
     CannotRun { service: String, refusal: Refusal },
     #[error("runs a task that writes to its own copy of the data")]
     OtherWriter,
+    #[error(
+        "runs the container {container}, which writes to its own data in the place of {}",
+        volume.describe()
+    )]
+    UsedByContainer {
+        container: String,
+        volume: VolumeName,
+    },
     #[error("is the home of {}, which the copy would replace", .0.describe())]
     HomeOfInnerPath(VolumeName),
     #[error(
@@ -91,6 +99,7 @@ pub(crate) fn check_can_run(
         .node(node)
         .ok_or(Unsuitable::Unavailable(Refusal::Down))?;
     check_allowed(draft, group, node)?;
+    check_no_container(draft, group, node.id)?;
 
     if let Some(volume) = group
         .anchors
@@ -113,6 +122,30 @@ pub(crate) fn check_can_run(
         tasks.push((service, count));
     }
     scheduler::check_room(draft, &tasks, node.id).map_err(|(service, it)| cannot_run(service, it))
+}
+
+/// A node installs no copy under a running container, which would go on with the replaced data.
+pub(crate) fn check_no_container(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    node: NodeId,
+) -> Result<(), Unsuitable> {
+    for writer in draft.reported.other_writers(node) {
+        for mount in &writer.mounts {
+            let source = VolumeName::new(&mount.source);
+            let is_written = |it: &&VolumeName| {
+                mount.has_source(it.source()) || homes::contains_path(it, &source)
+            };
+
+            if let Some(volume) = group.volumes.iter().find(is_written) {
+                return Err(Unsuitable::UsedByContainer {
+                    container: writer.plain_name(),
+                    volume: volume.clone(),
+                });
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the other nodes that are allowed and have the home's kind of processor, the best first.

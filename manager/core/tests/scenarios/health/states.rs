@@ -154,6 +154,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
     ),
     ("the disk of Docker is read-only", "a read-only"),
     ("one manager cannot fail over", "node c; AUTOMATIC"),
+    (
+        "a container is in the way of the failover",
+        "AUTOMATIC; MANAGERS; a confirms; plan; b docker-run data",
+    ),
     ("another container writes to the data", "a docker-run data"),
     (
         "the home was emptied",

@@ -55,6 +55,9 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     task.container.image = get("image").map_or(task.container.image.clone(), |it| {
         it.parse().expect("an image")
     });
+    if given.contains_key("host-network") {
+        task.container.network = ContainerNetwork::Host;
+    }
     if let Some(share) = get("share") {
         let known = ImageShare::VALUES.iter().find(|(word, _)| *word == share);
         task.container.image_share = known.expect("an image share").1;
