@@ -154,7 +154,7 @@ fn interrupted_services<'a>(
 
     let mut lost: BTreeMap<ServiceId, Vec<&Task>> = BTreeMap::new();
     for task in at_risk {
-        if is_active(state, task) && ends(task) {
+        if (is_active(state, task) || is_handing_over(state, task)) && ends(task) {
             lost.entry(task.service).or_default().push(task);
         }
     }
@@ -420,6 +420,21 @@ fn service_effect(service: &Service, outcome: Outcome) -> Effect {
 fn is_active(state: &State, task: &Task) -> bool {
     let is_node_up = task.placement.node().is_some_and(|it| state.is_up(it));
     is_node_up && task.is_live() && task.desired == DesiredState::Running
+}
+
+/// Whether the task is one of two in a stop-first update or move: the one that is stopping, or the
+/// prepared one that waits for that.
+fn is_handing_over(state: &State, task: &Task) -> bool {
+    let is_stopping = |it: &Task| !it.is_live() && it.status.state == TaskState::Running;
+    let mut of_slot = state
+        .tasks_of(task.service)
+        .filter(|it| it.slot == task.slot);
+
+    if is_stopping(task) {
+        of_slot.any(|it| it.is_prepared())
+    } else {
+        task.is_prepared() && of_slot.any(|it| is_stopping(it))
+    }
 }
 
 pub(super) fn is_running(state: &State, task: &Task) -> bool {

@@ -7,7 +7,7 @@ use super::{Life, TICK_MS, steps};
 use crate::{bootstrap, engine, faults, users};
 use common::forecast::{Affected, Caveat, NodeForecast, Outcome, QuorumOutcome};
 use common::service::Service;
-use common::task::Slot;
+use common::task::{Slot, Task};
 use common::volume::VolumeName;
 use common::{Name, NodeId};
 use manager_core::features::forecast::{self, ClusterCopy, Managers};
@@ -26,6 +26,8 @@ const CALM_SECONDS: u64 = 15;
 const WATCH_SECONDS: u64 = 40;
 /// By then, a leader has reacted to the failure.
 const REACTION_SECONDS: u64 = 12;
+/// A planned move stops and starts a task within this time.
+const MOVE_TIME: Duration = Duration::from_secs(2);
 const PESSIMISTIC_PERCENT_MAX: u64 = 5;
 
 /// Numbers of failures.
@@ -239,9 +241,33 @@ impl Life {
         let dependencies = service.spec.depends_on.iter();
         let mut needed = dependencies.filter(|it| it.required && watched.contains_key(&it.service));
 
-        !slots.is_empty()
-            && slots.is_superset(&watched[name])
+        let runs = !slots.is_empty() && slots.is_superset(&watched[name]);
+        (runs || self.is_returning_to_data(service))
             && needed.all(|it| self.works(&it.service, watched))
+    }
+
+    /// Whether the single replica of a stack has just been stopped on a working node, to start on
+    /// another one that works. That pause also comes without a failure.
+    fn is_returning_to_data(&self, service: &Service) -> bool {
+        let state = self.world.log.state();
+        let mut tasks = Vec::from_iter(state.tasks_of(service.id));
+        tasks.sort_by_key(|it| it.created.at);
+        let [.., old, new] = tasks[..] else {
+            return false;
+        };
+
+        let is_sound = |task: &Task| {
+            let has_session = |node| self.world.machine(node).agent.session().is_some();
+            task.status.failure.is_none() && task.placement.node().is_some_and(has_session)
+        };
+        service.spec.stack.is_some()
+            && service.spec.mode.slot_count() == 1
+            && old.placement != new.placement
+            && is_sound(old)
+            && is_sound(new)
+            && self
+                .view()
+                .is_some_and(|it| it.now.at.since(new.created.at) < MOVE_TIME)
     }
 
     /// Returns the time whose rows the new home lacks, if the volume has failed over.
