@@ -342,9 +342,25 @@ pub(super) fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()>
     let name = group.name();
     let target = node_name(state, replication.target);
     let change = replication.describe_change(&target);
+    if !helps_to_cancel(state, name, replication) {
+        return conflict(format!(
+            "{name} is {change}: wait for that (see `skep volume inspect {name}`)"
+        ));
+    }
     conflict(format!(
         "{name} is {change}: wait for that, or run `skep volume mv --cancel {name}`"
     ))
+}
+
+/// An automatic failover would begin again at once, and some restores must finish.
+pub(crate) fn helps_to_cancel(state: &State, volume: &VolumeName, change: &Replication) -> bool {
+    use ReplicationStep::{Fencing, LastSync, Promoting};
+
+    let is_automatic = matches!(
+        change.step,
+        Fencing(Initiator::Policy) | LastSync(Initiator::Policy) | Promoting(Initiator::Policy)
+    );
+    !is_automatic && cancel(state, volume.as_str()).is_ok()
 }
 
 pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {

@@ -109,7 +109,7 @@ pub enum Conflict {
     TaskNotOnNode(NodeId),
     #[error("{0} is being removed there: try again")]
     VolumeBeingRemoved(VolumeName),
-    #[error("{0} is moving to another node: wait for that, or run `skep volume mv --cancel {0}`")]
+    #[error("{0} is being moved or restored: wait for that (see `skep volume inspect {0}`)")]
     VolumeMoving(VolumeName),
     #[error("no task on node {node} mounts {volume}")]
     VolumeNotMounted { volume: VolumeName, node: NodeId },

@@ -6,7 +6,7 @@ use super::{ClusterView, causes, kept_copies};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::{self, Decision, failed_disks};
 use crate::requests::replications::{
-    cancel, check_movable, check_target, choose_standby, failover_loss,
+    check_movable, check_target, choose_standby, failover_loss, helps_to_cancel,
 };
 use crate::state::lookup::node_name;
 use crate::state::volume_groups::VolumeGroup;
@@ -180,7 +180,7 @@ pub(super) fn of_home_change(
     }
 
     problem.caused_by = causes::node_down(state, replication.target);
-    if cancel(state, name.as_str()).is_ok() {
+    if helps_to_cancel(state, name, replication) {
         let purpose = format!("leave the data on {}", state.holder_name(name, group.home));
         let volume = name.to_string();
         problem

@@ -105,6 +105,13 @@ impl Life {
         }
     }
 
+    /// Tries the command that a refusal has advised, on a copy of the state.
+    pub(super) fn check_is_accepted(&mut self, command: &str) {
+        if let Some(fault) = self.view().and_then(|it| refusal(it, command)) {
+            self.world.report_violation(Rule::RemediesWork, fault);
+        }
+    }
+
     /// Presses the buttons of the problems that are left after the faults. Each must end its problem.
     pub(super) fn check_remedies_help(&mut self) {
         for problem in self.problems().unwrap_or_default() {

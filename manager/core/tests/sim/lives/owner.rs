@@ -399,10 +399,11 @@ impl Life {
                 // The last command in a refusal is its remedy.
                 let text = refusal.to_string();
                 let remedy = text.rsplit('`').find_map(|it| it.strip_prefix("skep "));
-                if let Some(remedy) = remedy.filter(|it| it.starts_with("volume "))
-                    && self.world.one_in(2)
-                {
-                    self.run(remedy);
+                if let Some(remedy) = remedy.filter(|it| it.starts_with("volume ")) {
+                    self.check_is_accepted(&format!("skep {remedy}"));
+                    if self.world.one_in(2) {
+                        self.run(remedy);
+                    }
                 }
                 return;
             }
