@@ -7,6 +7,7 @@ pub(crate) mod host;
 pub(crate) mod mount_namespace;
 pub(crate) mod mount_points;
 pub(crate) mod own_images;
+mod path_records;
 pub(crate) mod watch;
 
 use agent_core::container::{

@@ -4,12 +4,10 @@
 //! The records outlast `skep leave`, as the data does.
 
 use super::mount_namespace::prefer_host_namespace;
+use super::path_records::PathRecords;
 use agent_core::container::OperationFailure;
 use agent_core::foreign_data::{Files, ForeignSymlink, find_escape};
-use ring::digest::{SHA256, digest};
-use runtime::files::{if_exists, sync_folder_of};
 use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io, thread};
@@ -21,30 +19,24 @@ const RESOLVE_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
 pub(crate) struct ForeignData {
-    /// It has an empty file for each path, whose digest is its name.
-    folder: PathBuf,
+    paths: PathRecords,
 }
 
 impl ForeignData {
     pub(crate) fn at(data_dir: &Path) -> ForeignData {
         ForeignData {
-            folder: data_dir.join(FOLDER),
+            paths: PathRecords::in_folder(data_dir.join(FOLDER)),
         }
     }
 
     /// Call this before the data gets to the path.
     pub(crate) fn remember(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(&self.folder)?;
-        sync_folder_of(&self.folder)?;
-
-        let record = self.record_of(path);
-        fs::File::create(&record)?;
-        sync_folder_of(&record)
+        self.paths.add(path)
     }
 
     /// Fails if one of these sources of mounts leads out of foreign data.
     pub(crate) async fn check_mounts(&self, sources: &[String]) -> Result<(), OperationFailure> {
-        if sources.is_empty() || matches!(fs::exists(&self.folder), Ok(false)) {
+        if sources.is_empty() || self.paths.is_unused() {
             return Ok(());
         }
 
@@ -73,13 +65,7 @@ impl ForeignData {
     }
 
     pub(crate) fn erase(&self) -> io::Result<()> {
-        if_exists(fs::remove_dir_all(&self.folder)).map(drop)
-    }
-
-    fn record_of(&self, path: &Path) -> PathBuf {
-        let normalized: PathBuf = path.components().collect();
-        let name = hex::encode(digest(&SHA256, normalized.as_os_str().as_bytes()));
-        self.folder.join(name)
+        self.paths.erase()
     }
 }
 
@@ -97,6 +83,6 @@ impl Files for ForeignData {
     }
 
     fn is_foreign(&self, path: &Path) -> io::Result<bool> {
-        fs::exists(self.record_of(path))
+        self.paths.contains(path)
     }
 }

@@ -8,8 +8,9 @@
 //! Call these functions in the host's mount namespace. They do not touch a mounted disk, which may
 //! hang.
 
+use super::path_records::PathRecords;
 use copier::mount_table::{self, MOUNTED};
-use runtime::files::{if_exists, sync_folder_of};
+use runtime::files::if_exists;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -18,14 +19,14 @@ const FOLDER: &str = "mount-points";
 
 #[derive(Debug, Clone)]
 pub(crate) struct MountPoints {
-    /// It has an empty file for each mount point that a task has used.
-    folder: PathBuf,
+    /// The mount points that a task has used.
+    used: PathRecords,
 }
 
 impl MountPoints {
     pub(crate) fn at(data_dir: &Path) -> MountPoints {
         MountPoints {
-            folder: data_dir.join(FOLDER),
+            used: PathRecords::in_folder(data_dir.join(FOLDER)),
         }
     }
 
@@ -34,8 +35,9 @@ impl MountPoints {
         let mounted = mount_table::read(MOUNTED).ok()?;
         let configured = mount_table::read(FSTAB).unwrap_or_default();
 
-        let has_had_disk =
-            |folder: &Path| self.record_of(folder).exists() && !has_data(folder).unwrap_or(true);
+        let has_had_disk = |folder: &Path| {
+            self.used.contains(folder).unwrap_or(false) && !has_data(folder).unwrap_or(true)
+        };
         // The kernel lists the folder to which a symlink in `/etc/fstab` leads.
         let is_mounted =
             |folder: &Path| fs::canonicalize(folder).is_ok_and(|it| mounted.contains(&it));
@@ -57,26 +59,14 @@ impl MountPoints {
             return Ok(());
         };
 
-        let record = self.record_of(mount_point);
-        if record.exists() {
+        if self.used.contains(mount_point)? {
             return Ok(());
         }
-
-        fs::create_dir_all(&self.folder)?;
-        sync_folder_of(&self.folder)?;
-        fs::File::create(&record)?;
-        sync_folder_of(&record)
+        self.used.add(mount_point)
     }
 
     pub(crate) fn erase(&self) -> io::Result<()> {
-        if_exists(fs::remove_dir_all(&self.folder)).map(drop)
-    }
-
-    /// The record of `/mnt/usb` has the name `%2Fmnt%2Fusb`.
-    fn record_of(&self, mount_point: &Path) -> PathBuf {
-        let normalized: PathBuf = mount_point.components().collect();
-        let name = normalized.to_string_lossy().replace('/', "%2F");
-        self.folder.join(name)
+        self.used.erase()
     }
 }
 
