@@ -83,8 +83,7 @@ pub(crate) async fn set_up(
 
     let has_target = update.repository.is_some();
     if let Some(given) = update.repository {
-        let has_had_theft = !cluster.state().backups().stolen.locations.is_empty();
-        if confirmation == Confirmation::Missing || has_had_theft {
+        if confirmation == Confirmation::Missing || cluster.state().backups().has_had_theft() {
             check_has_no_other_cluster(cluster, given).await?;
         }
 

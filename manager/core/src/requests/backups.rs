@@ -117,7 +117,7 @@ pub fn start(state: &State) -> Answer<Change> {
 
 /// Call this if a new target has backups already. It may be a stolen repository or a copy of one.
 pub fn check_may_reuse_repository(state: &State) -> Answer<()> {
-    if !state.backups().stolen.locations.is_empty() {
+    if state.backups().has_had_theft() {
         return conflict(
             "this repository has backups already, so a thief may have its key: choose an empty \
              folder or bucket",

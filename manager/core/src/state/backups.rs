@@ -134,6 +134,11 @@ impl Backups {
         settings.is_some_and(|it| self.stolen.locations.contains(&it.repository.location))
     }
 
+    /// Whether a thief has the key of any repository. Each copy of that has the same key.
+    pub fn has_had_theft(&self) -> bool {
+        !self.stolen.locations.is_empty()
+    }
+
     /// Returns the current target and the earlier ones.
     pub fn locations(&self) -> impl Iterator<Item = &Location> {
         let current = self.settings.iter().map(|it| &it.repository.location);
