@@ -214,13 +214,18 @@ async fn failed_probes_have_a_reason() {
         Probe {
             test,
             interval,
-            timeout: Some(SECOND),
+            timeout: Some(LONG),
             ..Probe::default()
         }
     };
+    // Only this case has a short time limit, which the others could reach on a busy machine.
+    let too_slow = Probe {
+        timeout: Some(SECOND),
+        ..exec(&["sleep", "2"])
+    };
     let cases = [
         (exec(&["/nothing"]), "/nothing"),
-        (exec(&["sleep", "2"]), "no answer within 1 s"),
+        (too_slow, "no answer within 1 s"),
         (exec(&["sh", "-c", "exit 7"]), "exit code 7"),
         (
             exec(&["sh", "-c", "exec >&- 2>&-; sleep 0.5; exit 7"]),
