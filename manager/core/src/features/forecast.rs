@@ -150,7 +150,7 @@ fn warning(before: &State, failure: &NodeForecast, effect: &Effect) -> Option<St
 
     // The real deployment may choose another node for a new service, such as one without a manager.
     let node = match (is_new, cause) {
-        (true, DownCause::NoLeader | DownCause::Needs(_)) => return None,
+        (true, DownCause::NoLeader | DownCause::Asleep | DownCause::Needs(_)) => return None,
         (false, _) | (true, DownCause::LeaseEnds) => failure.node.as_str(),
         (true, _) => "its node",
     };
@@ -161,13 +161,15 @@ fn warning(before: &State, failure: &NodeForecast, effect: &Effect) -> Option<St
 
 /// Examines the nodes in this order, until the budget is exhausted.
 fn examine(cluster: &ClusterCopy, nodes: &[NodeId], budget: &mut Budget) -> Forecast {
-    let sleeping = cluster.state.active_services().filter(|it| it.is_asleep());
-    let wake_ups = sleeping.map(|it| wake_up(it)).collect();
+    let services = cluster.state.active_services().map(|it| &**it);
+    let sleeping: Vec<&Service> = services.filter(|it| it.is_asleep()).collect();
+    let wake_ups = sleeping.iter().map(|it| wake_up(it)).collect();
 
     let mut examined = Vec::new();
     if let Ok(awake) = after_changes(cluster, wake_ups, budget) {
         let nodes = nodes.iter().filter_map(|it| awake.state.node(*it));
-        examined.extend(nodes.map_while(|it| failure::forecast(&awake, it, budget).ok()));
+        examined
+            .extend(nodes.map_while(|it| failure::forecast(&awake, it, &sleeping, budget).ok()));
     }
 
     Forecast {

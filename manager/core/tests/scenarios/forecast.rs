@@ -200,6 +200,19 @@ fn without_a_quorum_nothing_moves_and_leases_end() {
 }
 
 #[test]
+fn only_a_leader_wakes_a_sleeping_service() {
+    check(
+        "node b
+         service wiki replicas=1 constraint=node.hostname==b
+         settle
+         node a role=manager
+         sleep wiki
+         forecast a",
+        expect![[""]],
+    );
+}
+
+#[test]
 fn a_change_warns_only_if_more_stays_down() {
     with_three_managers(
         "service db replicas=1 volume=data

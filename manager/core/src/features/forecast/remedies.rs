@@ -60,7 +60,9 @@ fn for_effect(state: &State, effect: &Effect) -> Vec<Remedy> {
             remedies
         }
         // The remedies are those for the quorum, and for the other service.
-        DownCause::NoLeader | DownCause::LeaseEnds | DownCause::Needs(_) => Vec::new(),
+        DownCause::NoLeader | DownCause::LeaseEnds | DownCause::Asleep | DownCause::Needs(_) => {
+            Vec::new()
+        }
     }
 }
 

@@ -223,6 +223,7 @@ fn a_sleeping_service_has_a_forecast() {
     let mut cluster = sleeping_site();
     assert_eq!(cluster.replicas_after(301, 0), 0);
 
+    // No node is a manager here, so no failure leaves a leader that could wake it.
     let forecast = forecast::of_cluster(&cluster.cluster_copy());
-    assert_eq!(forecast.nodes.iter().flat_map(|it| &it.effects).count(), 1);
+    assert_eq!(forecast.nodes.iter().flat_map(|it| &it.effects).count(), 3);
 }
