@@ -152,6 +152,14 @@ impl Route {
         }
     }
 
+    /// Returns the service that the proxy asks before each request, such as Authelia.
+    pub fn login_service(&self) -> Option<&Name> {
+        match self.auth.as_ref()? {
+            Auth::Forward(forward) => Some(&forward.service),
+            Auth::Basic(_) => None,
+        }
+    }
+
     pub fn allowed_clients(&self) -> &[AllowedClients] {
         AllowedClients::or_default(&self.allow, &self.name)
     }

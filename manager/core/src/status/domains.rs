@@ -17,7 +17,7 @@ use common::node::Node;
 use common::node::load::PROXY_FAILURES_PERIOD;
 use common::service::Service;
 use common::status::domains::{CertificateView, DomainOverview, DomainView};
-use common::status::problem::{Problem, ProblemKind, Subject};
+use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
 use common::task::TaskState;
 use std::time::Duration;
 
@@ -110,16 +110,18 @@ fn of_proxies(view: ClusterView<'_>) -> Option<String> {
 pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let mut problems = problems_of_certificates(view);
 
-    for (_, route) in view.state.routes() {
+    // The sites of a stopped stack are meant to be down.
+    for (_, route) in view.state.routes().filter(|(it, _)| !it.stop.is_stopped) {
         let subject = Subject::Domain(route.name.clone());
         let is_listed = problems
             .iter()
             .any(|it| it.subject == subject && it.needs_attention());
         if !is_listed && let Some(reason) = of_auth(view, route) {
             let summary = format!("no visitor can log in to {}", route.name);
-            problems.push(
-                Problem::new(ProblemKind::Domain, subject, summary, LIST_COMMAND).because(reason),
-            );
+            problems.push(Problem {
+                caused_by: login_service(view, route).and_then(|it| first_problem_of(view, it)),
+                ..Problem::new(ProblemKind::Domain, subject, summary, LIST_COMMAND).because(reason)
+            });
         }
     }
 
@@ -413,8 +415,31 @@ fn of_auth(view: ClusterView<'_>, route: &Route) -> Option<String> {
             let problem = view.state.domains().logins.get(secret)?.problem.as_ref()?;
             Some(format!("the secret {secret} is unusable: {problem}"))
         }
-        Auth::Forward(_) => view.state.missing_login_service(route),
+        Auth::Forward(_) => view.state.missing_login_service(route).or_else(|| {
+            let service = login_service(view, route)?;
+            let name = &service.spec.name;
+            lacks_task(view, service)
+                .then(|| format!("no task of its login service runs: see `skep why {name}`"))
+        }),
     }
+}
+
+fn login_service<'a>(view: ClusterView<'a>, route: &Route) -> Option<&'a Service> {
+    let service = view.state.service_named(route.login_service()?.as_str())?;
+    Some(service)
+}
+
+fn first_problem_of(view: ClusterView<'_>, service: &Service) -> Option<ProblemId> {
+    super::problems::of_service(view, service)
+        .first()
+        .map(Problem::id)
+}
+
+/// Whether a request to the service would find no task, and would not wake one.
+fn lacks_task(view: ClusterView<'_>, service: &Service) -> bool {
+    let mut tasks = view.state.tasks_of(service.id);
+    let runs = tasks.any(|it| it.status.state == TaskState::Running && view.is_on_up_node(it));
+    !runs && !service.is_asleep() && !service.spec.is_outside()
 }
 
 fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {

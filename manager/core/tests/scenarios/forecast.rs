@@ -213,6 +213,20 @@ fn only_a_leader_wakes_a_sleeping_service() {
 }
 
 #[test]
+fn a_site_needs_the_service_that_checks_its_logins() {
+    with_three_managers(
+        "service sso replicas=1 volume=users
+         settle
+         service web replicas=3
+         site sso
+         login web sso
+         settle
+         forecast a",
+        expect![[""]],
+    );
+}
+
+#[test]
 fn a_change_warns_only_if_more_stays_down() {
     with_three_managers(
         "service db replicas=1 volume=data

@@ -63,7 +63,13 @@ pub(super) fn without_leader(cluster: &ClusterCopy, volume: &VolumeName) -> Down
 pub(super) fn needed_services(service: &Service) -> impl Iterator<Item = &Name> {
     let required = service.spec.depends_on.iter().filter(|it| it.required);
     let network_owner = service.spec.task.container.network.owner();
-    required.map(|it| &it.service).chain(network_owner)
+    let routes = service.spec.domains.iter();
+    let for_logins = routes.filter_map(|it| it.login_service());
+
+    required
+        .map(|it| &it.service)
+        .chain(network_owner)
+        .chain(for_logins.filter(|it| **it != service.spec.name))
 }
 
 fn of_volume(draft: &Draft<'_>, volume: &VolumeName) -> DownCause {

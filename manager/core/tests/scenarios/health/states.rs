@@ -109,6 +109,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "SITE; a proxy-fails",
     ),
     ("a user has paused a task", "SITE; a paused db"),
+    (
+        "the login service of a site is down",
+        "service web replicas=2; SITE; login web db; settle; advance 2m; loads; down a; settle",
+    ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (

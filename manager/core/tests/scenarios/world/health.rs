@@ -12,6 +12,7 @@
 //! site db            gives the service a domain that needs no certificate
 //! loads              all nodes report a load without a fault
 //! a cannot-reach b   the node's pings through the tunnel get no answer
+//! login web db       gives the first service a domain whose logins the second one checks
 //! second-site db 81  adds a domain that leads to this port
 //! a closed db 80     the node finds that the tasks of the service do not listen on the port
 //! a paused db        a user runs `docker pause` for the tasks of the service
@@ -26,7 +27,7 @@
 use super::World;
 use common::cluster::alert::{Receiver, ReceiverKind};
 use common::domains::traffic::TrafficReport;
-use common::domains::{Route, TlsMode};
+use common::domains::{Auth, ForwardAuth, Route, TlsMode};
 use common::formats::units::parse_duration;
 use common::network::floating::FloatingAddress;
 use common::network::report::NetworkReport;
@@ -85,6 +86,16 @@ impl World {
             [node, "cannot-reach", other] => {
                 let other = self.node(other).id;
                 self.network_report(node).unreachable_nodes.insert(other);
+            }
+            ["login", service, login] => {
+                let mut route = self.service(login).spec.domains[0].clone();
+                route.name = "private.example".parse().expect("it is a domain");
+                route.auth = Some(Auth::Forward(ForwardAuth {
+                    service: login.parse().expect("it is a name"),
+                    port: route.port,
+                    path: "/".to_owned(),
+                }));
+                self.commit(self.edit(service, |it| it.domains = vec![route.clone()]));
             }
             ["second-site", service, port] => {
                 let mut route = self.service(service).spec.domains[0].clone();
