@@ -65,7 +65,7 @@ fn a_paused_task_and_a_domain_with_a_wrong_port_are_not_ready() {
 
     // This is the command that the status offers.
     host.shell("docker pause $(docker ps -q)").ok();
-    skep(&lab, "restart web").ok();
+    skep(&lab, "service update --force web").ok();
     assert!(!skep(&lab, "status").stdout.contains("is paused"));
 }
 

@@ -49,7 +49,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
     let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
     findings.extend(of_rollback(view, &remedies));
     findings.extend(of_migration(view, &remedies));
-    findings.extend(of_running_tasks(view, service));
+    findings.extend(of_clients(view, service));
 
     for (task, is_converged) in shown_tasks(view, service) {
         if slot.is_some_and(|it| it != task.slot) || service.stop.is_stopped {
@@ -224,13 +224,14 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     Some(without_node(remedies, &refusals))
 }
 
-/// A task can count as running, and still answer nobody.
-fn of_running_tasks(view: ClusterView<'_>, service: &Service) -> Option<Finding> {
+/// A service can be as desired, and still answer nobody.
+fn of_clients(view: ClusterView<'_>, service: &Service) -> Option<Finding> {
     let problem = network::problem_of_pause(view, service)
         .or_else(|| network::problem_of_ports(view, service))?;
 
     Some(Finding {
         cause: problem.text(),
+        remedies: problem.remedies,
         ..Finding::default()
     })
 }

@@ -1,6 +1,6 @@
 //! Whether connections reach the tasks: through the tunnels between nodes, and at their ports.
 
-use super::ClusterView;
+use super::{ClusterView, Goal};
 use crate::state::lookup::{node_name, slot_name};
 use common::NodeId;
 use common::domains::Route;
@@ -9,6 +9,7 @@ use common::network::report::NetworkReport;
 use common::node::{Node, Role};
 use common::service::Service;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
+use common::status::{Progress, RemedyAction};
 use common::task::{Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -149,6 +150,37 @@ pub(super) fn problem_of_ports(view: ClusterView<'_>, service: &Service) -> Opti
     of_domains
         .find_map(|it| problem_of_route(view, service, it))
         .or_else(|| problem_of_published_ports(view, service))
+        .or_else(|| problem_of_exit(view, service))
+}
+
+/// With `restart: on-failure`, a service is as desired after its program has exited with code 0.
+/// That suits a script, but a port or a domain shows that clients need it.
+fn problem_of_exit(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    let spec = &service.spec;
+    let has_clients = !spec.ports.is_empty() || !spec.domains.is_empty();
+    if !has_clients || spec.mode.is_job() || service.stop.is_stopped {
+        return None;
+    }
+
+    let status = super::service(view, service, Goal::Spec);
+    if status.progress != Progress::Converged || status.running >= status.desired {
+        return None;
+    }
+
+    let name = &spec.name;
+    let summary = format!(
+        "service {name} runs {} of {} tasks",
+        status.running, status.desired
+    );
+    let reason = "its program has exited with code 0, and only `restart: always` starts it again";
+    let restart = RemedyAction::Restart {
+        service: name.to_string(),
+    };
+
+    let subject = Subject::Service(name.clone());
+    let remedy = restart.remedy("start it again");
+    let problem = Problem::with_remedy(ProblemKind::ReplicasMissing, subject, summary, remedy);
+    Some(problem.because(reason.to_owned()))
 }
 
 pub(super) fn problem_of_route(
@@ -189,11 +221,14 @@ pub(super) fn problem_of_pause(view: ClusterView<'_>, service: &Service) -> Opti
 
     let name = &service.spec.name;
     let summary = format!("{} is paused on {node}", slot_name(view.state, task));
-    let advice = "run `docker unpause` there, or replace the task";
-    let command = format!("skep restart {name}");
+    let advice = "`docker unpause` there lets it continue";
+    let restart = RemedyAction::Restart {
+        service: name.to_string(),
+    };
 
     let subject = Subject::Service(name.clone());
-    let problem = Problem::new(ProblemKind::ReplicasMissing, subject, summary, command);
+    let remedy = restart.remedy("replace its tasks");
+    let problem = Problem::with_remedy(ProblemKind::ReplicasMissing, subject, summary, remedy);
     Some(problem.because(advice.to_owned()))
 }
 

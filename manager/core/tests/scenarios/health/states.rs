@@ -113,6 +113,11 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "the login service of a site is down",
         "service web replicas=2; SITE; login web db; settle; advance 2m; loads; down a; settle",
     ),
+    (
+        "the program of a site has exited for good",
+        "service web replicas=1 restart=on-failure; site web; settle; advance 2m; web.1 complete; \
+         settle; loads",
+    ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (
