@@ -4,7 +4,7 @@ use super::data::{self, group_problem};
 use super::{ClusterView, causes};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::{leases, moves, target};
-use crate::state::homes;
+use crate::state::homes::{self, Tie};
 use crate::state::lookup::{node_name, service_name};
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use common::formats::units::display_age;
@@ -13,7 +13,7 @@ use common::status::volume::{CopyHealth, CopyState, CopyView};
 use common::volume::replication::{PointTime, Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{VolumeHolderPhase, VolumeName};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A standby is too old after this many intervals, and [`OLD_AFTER_TRANSFER`] on top.
@@ -22,6 +22,10 @@ const OLD_AFTER_TRANSFER: Duration = Duration::from_secs(60);
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
 /// One failure may only mean that an agent has restarted.
 const FAILED_AFTER_ATTEMPTS: u32 = 3;
+
+/// Why a volume gets no standby, and what would help.
+const IS_NOT_PLAIN: &str = "it has a driver or options, or shares its folder: use a plain volume";
+const EACH_NODE_HAS_ITS_OWN: &str = "each node has its own data: run one replica";
 
 /// What protects a volume, and whether it is changing its home.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -235,13 +239,22 @@ pub(super) fn problem(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Prob
 pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
     let state = view.state;
 
-    let mut names = BTreeSet::new();
+    let mut reasons = BTreeMap::new();
     for service in state.active_services().filter(|it| !it.spec.is_one_off()) {
         for mount in homes::volumes_of_service(state, service) {
+            let of_spec = service.spec.task.standby_policies.get(mount.source.text);
+
+            if of_spec.is_some_and(|it| it.copies > 0)
+                && mount.tie == Tie::EachNode
+                && mount.is_written_data()
+            {
+                reasons.insert(mount.name, EACH_NODE_HAS_ITS_OWN);
+                continue;
+            }
+
             let Some(volume) = state.volume(&mount.name) else {
                 continue;
             };
-            let of_spec = service.spec.task.standby_policies.get(mount.source.text);
             let policy = of_spec
                 .copied()
                 .or(volume.standby)
@@ -252,18 +265,17 @@ pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
                 && mount.is_written_data()
                 && !volume_groups::is_copyable(state, volume)
             {
-                names.insert(mount.name);
+                reasons.insert(mount.name, IS_NOT_PLAIN);
             }
         }
     }
-    names.into_iter().map(of_uncopyable).collect()
+
+    let found = reasons.into_iter();
+    found.map(|(name, why)| of_uncopyable(name, why)).collect()
 }
 
-fn of_uncopyable(name: VolumeName) -> Problem {
-    let summary = format!(
-        "{name} gets no standby, because it has a driver or options, or shares its folder: use a \
-         plain volume, or set `x-standby: false`"
-    );
+fn of_uncopyable(name: VolumeName, reason: &str) -> Problem {
+    let summary = format!("{name} gets no standby, because {reason}, or set `x-standby: false`");
     let command = data::inspect_command(&name);
     Problem::new(
         ProblemKind::Standby,

@@ -137,6 +137,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "PLUGIN; x-standby nas plugin; settle; advance 1m; settle",
     ),
     (
+        "the data of each node should have a standby",
+        "service web replicas=2 volume=files; x-standby web files; settle; advance 1m; settle",
+    ),
+    (
         "the backups leave a volume out",
         "PLUGIN; backup setup; BACK_UP",
     ),
