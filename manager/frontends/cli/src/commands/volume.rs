@@ -273,9 +273,7 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
     client.set_standby_policy(volume, update).await?;
 
     if update.is_some_and(|it| it.failover == Some(FailoverMode::Auto)) {
-        out::note(
-            "An automatic failover needs three managers. `skep status` says what is missing.",
-        );
+        out::note("`skep status` says whether all is ready for an automatic failover.");
     }
     out::line(volume.unwrap_or("default"))
 }
