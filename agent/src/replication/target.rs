@@ -272,11 +272,11 @@ impl Target {
         let synced = self.sync(order).await?;
 
         let was_disturbed = !synced.is_consistent && synced.needed_pause_millis.is_none();
-        if !was_disturbed || order.every <= STARTS_END_WITHIN {
+        if !was_disturbed {
             return Ok(synced);
         }
 
-        self.sleep(STARTS_END_WITHIN).await?;
+        self.sleep(STARTS_END_WITHIN.min(order.every)).await?;
         self.sync(order).await
     }
 
