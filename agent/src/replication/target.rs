@@ -185,6 +185,10 @@ impl Target {
             self.check_mounted(order).await?;
         }
 
+        if order.work == ReplicationWork::Sync && self.link.is_none() {
+            self.storage.accept_new_disk(order).await?;
+        }
+
         let on_disk = self.storage.on_disk(order).await?;
 
         for step in replication::steps(order, &self.report.report, on_disk) {

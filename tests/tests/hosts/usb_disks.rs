@@ -78,6 +78,15 @@ fn a_standby_needs_its_disk_and_the_folder_that_the_task_writes_to() {
     standby.shell(MOUNT).ok();
     wait_for_text(&lab, status, r#""Problems":[]"#);
 
+    // The disk of the standby is replaced by an empty one.
+    standby
+        .shell("cd /var/lib/data; mkdir new; umount --lazy usb; mount --bind new usb")
+        .ok();
+    lab.wait_for("the new disk has a copy", 2 * WAIT_LIMIT, || {
+        standby.shell("ls /var/lib/data/new/.skep-copies/*").is_ok()
+    });
+    wait_for_text(&lab, status, r#""Problems":[]"#);
+
     // No copy can replace a mount point, although the syncs would go on beside it.
     standby
         .shell("cd /var/lib/data; mkdir -p other usb/db; mount --bind other usb/db")

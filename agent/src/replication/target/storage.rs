@@ -105,6 +105,33 @@ impl Storage {
         Ok(())
     }
 
+    /// Lets a standby begin again if its disk was replaced by an empty one at the same mount point.
+    /// Without any disk there, the copies would belong in another folder, so nothing is created.
+    pub(super) async fn accept_new_disk(
+        &self,
+        order: &ReplicationOrder,
+    ) -> Result<(), TargetError> {
+        let Some(folder) = self.folder().await? else {
+            return Ok(());
+        };
+        let data_root = Box::pin(self.docker.free_space_in_known_folder())
+            .await?
+            .folder;
+        let volumes = order.volumes.clone();
+
+        on_host(move || {
+            let Ok(copies) = copies_folder(&data_root, &volumes) else {
+                return Ok(());
+            };
+            if folder.parent() == Some(&copies) && !copies.exists() {
+                tracing::info!(folder = %folder.display(), "beginning a standby on a new disk");
+                create_folder_of(&folder).map_err(disk(&copies))?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     pub(super) async fn check_point(&self) -> Option<DiskFailure> {
         disks::check(Replica::point_file(&self.link)).await
     }
