@@ -3,12 +3,13 @@
 use super::data::{self, group_problem};
 use super::{ClusterView, causes};
 use crate::planner::replications::failover::{self, Obstacle};
+use crate::planner::replications::target::Unsuitable;
 use crate::planner::replications::{leases, moves, target};
 use crate::state::homes::{self, Tie};
 use crate::state::lookup::{node_name, service_name};
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use common::formats::units::display_age;
-use common::status::problem::{Problem, ProblemKind, Subject};
+use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
 use common::status::volume::{CopyHealth, CopyState, CopyView};
 use common::volume::replication::{PointTime, Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
@@ -326,7 +327,12 @@ fn of_standbys(
              of processor, which matches the constraints of its services",
             standbys.len()
         );
-        Some(group_problem(ProblemKind::Standby, group, summary))
+        // A node that is down cannot get a standby.
+        let mut nodes = view.state.nodes();
+        Some(Problem {
+            caused_by: nodes.find_map(|it| causes::node_down(view.state, it.id)),
+            ..group_problem(ProblemKind::Standby, group, summary)
+        })
     })
 }
 
@@ -355,6 +361,10 @@ fn of_standby(
         .replication_point(standby.id)
         .map(|it| it.age_at(view.now.at));
 
+    if let Some(problem) = of_unsuitable_node(view, group, standby) {
+        return Some(problem);
+    }
+
     let summary = match age {
         _ if !view.state.is_up(standby.target) => format!("{subject} is down"),
         Some(age) if age > limit.min(policy.loss_limit()) => {
@@ -371,6 +381,33 @@ fn of_standby(
     Some(Problem {
         caused_by: causes::node_down(view.state, standby.target),
         reason: failure.map(|it| it.text.clone()),
+        ..group_problem(ProblemKind::Standby, group, summary)
+    })
+}
+
+/// The planner does not count such a standby either, such as after a new constraint.
+fn of_unsuitable_node(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    standby: &Replication,
+) -> Option<Problem> {
+    let state = view.state;
+    let node = state.node(standby.target).filter(|it| state.is_up(it.id))?;
+    let cause = view
+        .with_draft(|draft| target::check_allowed(draft, group, node))
+        .err()?;
+
+    let drain = ProblemId {
+        kind: ProblemKind::NodeWarning,
+        subject: Subject::Node(node.name.clone()),
+    };
+    let summary = format!(
+        "the standby of {} cannot take over: {} {cause}",
+        group.name(),
+        node.name
+    );
+    Some(Problem {
+        caused_by: matches!(cause, Unsuitable::Unavailable(_)).then_some(drain),
         ..group_problem(ProblemKind::Standby, group, summary)
     })
 }

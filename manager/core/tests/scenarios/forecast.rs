@@ -227,6 +227,16 @@ fn a_site_needs_the_service_that_checks_its_logins() {
 }
 
 #[test]
+fn no_standby_is_advised_against_a_constraint() {
+    with_three_managers(
+        "service db replicas=1 volume=data constraint=node.hostname==a
+         settle
+         forecast a",
+        expect![[""]],
+    );
+}
+
+#[test]
 fn a_change_warns_only_if_more_stays_down() {
     with_three_managers(
         "service db replicas=1 volume=data

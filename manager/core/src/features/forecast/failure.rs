@@ -88,10 +88,13 @@ pub(super) fn forecast(
         (Reverse(it.harm()), is_indirect, it.subject.clone())
     });
 
+    let remedies = cluster
+        .view()
+        .with_draft(|draft| remedies::for_failure(draft, node, quorum, &effects));
     Ok(NodeForecast {
         node: node.name.clone(),
         quorum,
-        remedies: remedies::for_failure(state, node, quorum, &effects),
+        remedies,
         effects,
     })
 }

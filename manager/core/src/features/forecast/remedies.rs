@@ -1,6 +1,8 @@
 //! The commands that would improve a forecast.
 
+use crate::planner::draft::Draft;
 use crate::planner::replications::leases::MANAGERS_MIN;
+use crate::planner::replications::target;
 use crate::state::State;
 use crate::state::volume_groups::{self, PolicyOrigin};
 use common::forecast::{Affected, DownCause, Effect, QuorumOutcome};
@@ -10,17 +12,18 @@ use common::status::Remedy;
 use common::volume::VolumeName;
 
 pub(super) fn for_failure(
-    state: &State,
+    draft: &Draft<'_>,
     node: &Node,
     quorum: QuorumOutcome,
     effects: &[Effect],
 ) -> Vec<Remedy> {
+    let state = draft.state;
     let mut remedies = Vec::new();
     if quorum != QuorumOutcome::Kept {
         remedies.extend(more_managers(state));
     }
 
-    for remedy in effects.iter().flat_map(|it| for_effect(state, it)) {
+    for remedy in effects.iter().flat_map(|it| for_effect(draft, it)) {
         if remedies.iter().all(|it| it.command != remedy.command) {
             remedies.push(remedy);
         }
@@ -34,13 +37,19 @@ pub(super) fn for_failure(
     remedies
 }
 
-fn for_effect(state: &State, effect: &Effect) -> Vec<Remedy> {
+fn for_effect(draft: &Draft<'_>, effect: &Effect) -> Vec<Remedy> {
     let Some(cause) = effect.outcome.cause() else {
         return Vec::new();
     };
+    let state = draft.state;
     let subject = &effect.subject;
 
     match cause {
+        DownCause::OnlyThere(volume) | DownCause::NoFailover { volume, .. }
+            if lacks_node_for_standby(draft, volume) =>
+        {
+            for_placement(subject)
+        }
         DownCause::OnlyThere(volume)
         | DownCause::ManualFailover(volume)
         | DownCause::NoFailover { volume, .. } => match automatic_failover(state, volume) {
@@ -50,20 +59,28 @@ fn for_effect(state: &State, effect: &Effect) -> Vec<Remedy> {
         DownCause::NoImage => {
             vec![remedy("see which nodes have which images", "image ls")]
         }
-        DownCause::NoOtherNode | DownCause::Pending(_) => {
-            let mut remedies = Vec::new();
-            if let Affected::Service(name) = subject {
-                let purpose = format!("see what {name} requires of a node");
-                remedies.push(remedy(purpose, &format!("service inspect --pretty {name}")));
-            }
-            remedies.push(remedy("add a suitable node", "add USER@HOST"));
-            remedies
-        }
+        DownCause::NoOtherNode | DownCause::Pending(_) => for_placement(subject),
         // The remedies are those for the quorum, and for the other service.
         DownCause::NoLeader | DownCause::LeaseEnds | DownCause::Asleep | DownCause::Needs(_) => {
             Vec::new()
         }
     }
+}
+
+fn for_placement(subject: &Affected) -> Vec<Remedy> {
+    let mut remedies = Vec::new();
+    if let Affected::Service(name) = subject {
+        let purpose = format!("see what {name} requires of a node, such as by a constraint");
+        remedies.push(remedy(purpose, &format!("service inspect --pretty {name}")));
+    }
+    remedies.push(remedy("add a suitable node", "add USER@HOST"));
+    remedies
+}
+
+/// Whether a policy for standbys would not help, because no other node may run the services.
+fn lacks_node_for_standby(draft: &Draft<'_>, volume: &VolumeName) -> bool {
+    let group = volume_groups::group_of(draft.state, volume);
+    group.is_some_and(|it| target::candidates(draft, &it).is_empty())
 }
 
 /// Returns `None` for what skep cannot copy, such as a device.

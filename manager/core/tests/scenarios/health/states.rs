@@ -118,6 +118,14 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "service web replicas=1 restart=on-failure; site web; settle; advance 2m; web.1 complete; \
          settle; loads",
     ),
+    (
+        "a new constraint excludes the standby",
+        "STANDBY; update db constraint=node.hostname==a; settle; advance 20s; settle",
+    ),
+    (
+        "the only node for a standby is down",
+        "down b; standby data manual; plan",
+    ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (
