@@ -237,6 +237,25 @@ fn no_standby_is_advised_against_a_constraint() {
 }
 
 #[test]
+fn a_slow_start_begins_only_when_the_needed_service_is_back() {
+    with_three_managers(
+        "service db replicas=1 constraint=node.hostname!=c
+         plan
+         advance 1m
+         settle
+         drain b
+         drain c
+         service web replicas=1 needs=db
+         plan
+         advance 2m
+         settle
+         activate b
+         forecast a",
+        expect![[""]],
+    );
+}
+
+#[test]
 fn a_change_warns_only_if_more_stays_down() {
     with_three_managers(
         "service db replicas=1 volume=data

@@ -16,7 +16,7 @@ use common::task::{DesiredState, Slot, Task, TaskState};
 use common::volume::VolumeName;
 use common::{Name, NodeId, ServiceId};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The time for an election, and for marking a node as down whose heartbeats were often late.
@@ -341,24 +341,39 @@ fn lost_time(trial: &Trial<'_>, volume: &VolumeName) -> Option<Duration> {
     Some(age.max(interval).saturating_add(SYNC))
 }
 
-/// A service is down for as long as one that it needs, even if its own tasks run.
+/// A service is down for as long as one that it needs, even if its own tasks run. A new task may
+/// also wait for that one, and only then begin its own start.
 fn add_dependents(
     state: &State,
     effects: &mut BTreeMap<ServiceId, Effect>,
     budget: &mut Budget,
 ) -> Result<(), Exhausted> {
-    // Each round makes an outcome worse, so this also ends with circular dependencies.
+    let restarted: BTreeSet<ServiceId> = effects
+        .iter()
+        .filter(|(_, it)| matches!(it.outcome, Outcome::BackWithin(_)))
+        .map(|(id, _)| *id)
+        .collect();
+
+    // No chain is longer than the number of services, so this also ends with a cycle.
+    let mut rounds_left = state.services().count();
     let mut has_changed = effects.values().any(|it| it.outcome != Outcome::Continues);
 
-    while std::mem::take(&mut has_changed) {
+    while std::mem::take(&mut has_changed) && rounds_left > 0 {
+        rounds_left -= 1;
         budget.spend(state.services().count())?;
 
         for service in state.active_services().filter(|it| !it.spec.mode.is_job()) {
             for name in causes::needed_services(service) {
                 let needed = state.service_named(name.as_str());
-                let Some(of_needed) = needed.and_then(|it| effects.get(&it.id)).cloned() else {
+                let Some(mut of_needed) = needed.and_then(|it| effects.get(&it.id)).cloned() else {
                     continue;
                 };
+                if let Outcome::BackWithin(time) = &mut of_needed.outcome
+                    && restarted.contains(&service.id)
+                {
+                    *time += Duration::from_secs(fastest_start(state, service).as_secs());
+                }
+
                 let own = effects.get(&service.id).map(|it| it.outcome.downtime());
                 if of_needed.outcome.downtime() <= own.unwrap_or_default()
                     || !state.tasks_of(service.id).any(|it| is_active(state, it))
