@@ -11,7 +11,7 @@ const SYSTEM_PATHS: &str = "\
 /// System paths that include everything below them.
 const SYSTEM_TREES: &str = "\
     /bin /boot /dev/shm /etc/ssl/certs /lib /proc /run /sbin /sys /tmp/.X11-unix /usr/bin /usr/lib \
-    /usr/local/bin /usr/sbin /usr/share/ca-certificates /usr/share/zoneinfo /var/run";
+    /usr/sbin /usr/share/ca-certificates /usr/share/zoneinfo /var/run";
 
 /// Desktops mount USB disks here.
 const REMOVABLE_DISKS: &str = "/run/media";
@@ -66,6 +66,7 @@ mod tests {
             "/etc/letsencrypt",
             "/tmp/db",
             "/library",
+            "/usr/local/bin/notify",
             "/run/media/pi/disk",
             "/var/lib/docker/volumes/db/_data",
             "/dev/ttyUSB0",

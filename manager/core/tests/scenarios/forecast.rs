@@ -142,13 +142,18 @@ fn other_programs_on_the_next_node_can_be_in_the_way() {
          plan
          b docker-run data
          forecast a",
-        expect![[""]],
+        expect![[r#"
+            db stays down: volume data cannot fail over, because b runs the container other, which writes to its own data in the place of volume data
+            skep volume inspect data
+        "#]],
     );
     with_three_managers(
         "service dns replicas=1 host-network
          settle
          forecast a",
-        expect![[""]],
+        expect![[r#"
+            dns is back within 40 seconds, if its ports are free on b
+        "#]],
     );
 }
 
@@ -208,7 +213,11 @@ fn only_a_leader_wakes_a_sleeping_service() {
          node a role=manager
          sleep wiki
          forecast a",
-        expect![[""]],
+        expect![[r#"
+            web.example (wiki) stays down: it is asleep, and there is no leader to wake it
+            skep node promote b
+            skep address add ADDRESS
+        "#]],
     );
 }
 
@@ -222,7 +231,12 @@ fn a_site_needs_the_service_that_checks_its_logins() {
          login web sso
          settle
          forecast a",
-        expect![[""]],
+        expect![[r#"
+            web.example (sso) stays down: volume users is only there
+            private.example (web) stays down: it needs sso
+            skep volume update --failover auto users
+            skep address add ADDRESS
+        "#]],
     );
 }
 
@@ -232,7 +246,11 @@ fn no_standby_is_advised_against_a_constraint() {
         "service db replicas=1 volume=data constraint=node.hostname==a
          settle
          forecast a",
-        expect![[""]],
+        expect![[r#"
+            db stays down: volume data is only there
+            skep service inspect --pretty db
+            skep add USER@HOST
+        "#]],
     );
 }
 
@@ -249,9 +267,24 @@ fn a_slow_start_begins_only_when_the_needed_service_is_back() {
          plan
          advance 2m
          settle
-         activate b
+         active b
          forecast a",
-        expect![[""]],
+        expect![[r#"
+            web is back within 4 minutes
+            db is back within 2 minutes
+        "#]],
+    );
+}
+
+#[test]
+fn a_share_must_be_mounted_on_the_next_node() {
+    with_three_managers(
+        "service media replicas=1 volume=/mnt/nas:shared
+         settle
+         forecast a",
+        expect![[r#"
+            media is back within 40 seconds, if the new node has /mnt/nas
+        "#]],
     );
 }
 

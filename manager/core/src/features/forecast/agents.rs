@@ -135,8 +135,11 @@ impl Trial<'_> {
         for volume in homes::volumes_of_task(view.state, task) {
             let is_of_each_node = matches!(volume.tie, Tie::PreferContent | Tie::EachNode);
             let must_exist = !volume.source.is_writable || volume.name.kind() == VolumeKind::Device;
+            // Without its share, the task would get an empty folder.
+            let is_share = volume.tie == Tie::Shared && volume.name.kind() == VolumeKind::Bind;
+
             let found = view.reported.volume_state(node.id, &volume.name);
-            if is_of_each_node && must_exist && found != Some(PathState::Content) {
+            if (is_of_each_node && must_exist || is_share) && found != Some(PathState::Content) {
                 caveats.push(Caveat::NeedsPath(volume.name.clone()));
             }
             volumes.push(volume.name);
