@@ -20,7 +20,7 @@ use common::status::problem::{
     ClusterStatus, HealthCount, Problem, ProblemKind, Severity, Subject,
 };
 use common::status::{Progress, RemedyAction, ServiceStatus};
-use common::task::{Slot, Task};
+use common::task::{Slot, Task, TaskState};
 use common::{Name, Timestamp, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +29,7 @@ use std::time::Duration;
 const CERTIFICATE_DAYS_MIN: i64 = 14;
 /// A Raspberry Pi slows down from here on.
 const TEMPERATURE_CELSIUS_MAX: u32 = 80;
-/// For so long after a change, missing tasks are no problem yet.
+/// For so long after a change, missing tasks are no problem yet, whatever they wait for.
 const START_EXPECTED_WITHIN: Duration = Duration::from_secs(60);
 /// An automatic rollback is news for so long.
 const ROLLBACK_SHOWN_FOR: Duration = Duration::from_secs(12 * 3600);
@@ -597,7 +597,16 @@ fn is_starting(view: ClusterView<'_>, service: &Service) -> bool {
         service.updated.at.max(service.stop.started_at),
         Timestamp::max,
     );
-    if view.now.at.since(changed_at) > START_EXPECTED_WITHIN {
+    let expected_by = changed_at + START_EXPECTED_WITHIN;
+
+    let mut missing = view
+        .state
+        .tasks_of(service.id)
+        .filter(|it| it.is_live() && it.status.state < TaskState::Running)
+        .peekable();
+    let is_only_slow = missing.peek().is_some()
+        && missing.all(|it| it.created.at <= expected_by && is_in_slow_step(view, service, it));
+    if view.now.at > expected_by && !is_only_slow {
         return false;
     }
 
@@ -615,6 +624,25 @@ fn is_starting(view: ClusterView<'_>, service: &Service) -> bool {
         has_failed || finds_no_node || task.is_live() && has_lost_node
     };
     !view.state.tasks_of(service.id).any(|it| has_trouble(it))
+}
+
+/// Whether the task waits for another service, for its image, or for its health check. Each can
+/// take minutes on a small board, so the rule for operations applies.
+fn is_in_slow_step(view: ClusterView<'_>, service: &Service, task: &Task) -> bool {
+    let Some(node) = task.placement.node() else {
+        let reason = view.waiting.get(&task.id);
+        return matches!(reason, Some(PendingReason::Dependencies { .. }));
+    };
+
+    let image = &service.task_spec(task.template).container.image;
+    let (observed, _) = super::task::observed(view, task);
+    let gets_image = observed.state == TaskState::Preparing
+        && view.reported.has_image(node, image) != Some(true);
+    // Beside another container on its data, a start waits for the user.
+    let starts =
+        observed.state == TaskState::Starting && view.reported.other_writers(node).is_empty();
+
+    gets_image || starts
 }
 
 fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {

@@ -126,6 +126,15 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "the only node for a standby is down",
         "down b; standby data manual; plan",
     ),
+    (
+        "a first start is slow",
+        "service slow replicas=1; plan; slow.1 starting; service web replicas=1 needs=slow:healthy; \
+         plan; advance 3m; plan",
+    ),
+    (
+        "a first start never ends",
+        "service slow replicas=1; plan; slow.1 starting; advance 11m; plan",
+    ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (

@@ -522,6 +522,7 @@ impl World {
         let detail = String::new();
         let observed = match state {
             "ready" => Observation::of(TaskState::Ready),
+            "starting" => Observation::of(TaskState::Starting),
             "running" => Observation::of(TaskState::Running),
             "complete" => exited(0),
             "shutdown" => Observation::of(TaskState::Shutdown),
