@@ -32,6 +32,16 @@ pub struct ImageUpdateState {
     /// The version that `skep build` or `skep image push` has given the service's tag since the
     /// service got its image. The next automatic update takes it.
     pub built_image: Option<ImageRef>,
+    /// It is `None` if the last search for a newer image has had a result.
+    pub failed_checks: Option<FailedChecks>,
+}
+
+/// The searches for a newer image that have failed in a row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedChecks {
+    pub count: u32,
+    /// The error of the last one. It can quote a registry.
+    pub reason: String,
 }
 
 impl ImageUpdateState {

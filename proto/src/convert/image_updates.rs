@@ -2,10 +2,11 @@
 
 use super::field::{enums, same_messages};
 use crate::v1;
-use common::service::image_updates::{AutoUpdate, Follow, ImageUpdateState};
+use common::service::image_updates::{AutoUpdate, FailedChecks, Follow, ImageUpdateState};
 
 same_messages! {
     "auto_update": AutoUpdate;
+    "failed_checks": FailedChecks;
     default "image_updates": ImageUpdateState;
 }
 

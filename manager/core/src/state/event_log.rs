@@ -647,7 +647,9 @@ fn of_image_update(service: &Service, change: &ImageUpdateChange) -> Option<Entr
             let event = entry(ObjectKind::Service, "update", &service.spec.name);
             Some(event.with(format!("newer image {image}")))
         }
-        ImageUpdateChange::PlanCheck { .. } | ImageUpdateChange::SetBuiltImage { .. } => None,
+        ImageUpdateChange::PlanCheck { .. }
+        | ImageUpdateChange::EndCheck { .. }
+        | ImageUpdateChange::SetBuiltImage { .. } => None,
     }
 }
 

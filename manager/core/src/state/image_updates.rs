@@ -4,6 +4,7 @@
 use super::State;
 use super::outcome::{Conflict, Event, Outcome};
 use common::image::ImageRef;
+use common::service::image_updates::FailedChecks;
 use common::service::{Service, ServiceSpec};
 use common::{ServiceId, WallTime};
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,8 @@ use std::sync::Arc;
 pub enum ImageUpdateChange {
     /// Sets the time at which the leader looks for a newer image next.
     PlanCheck { next: Option<WallTime> },
+    /// The leader has looked for a newer image.
+    EndCheck { failure: Option<String> },
     /// A user has built or pushed an image with the service's tag. `None` means that it is the one
     /// that the service runs.
     SetBuiltImage { image: Option<ImageRef> },
@@ -30,6 +33,11 @@ impl State {
 
         match change {
             ImageUpdateChange::PlanCheck { next } => service.image_updates.next_check = *next,
+            ImageUpdateChange::EndCheck { failure } => {
+                let failed = &mut service.image_updates.failed_checks;
+                let count = failed.as_ref().map_or(0, |it| it.count).saturating_add(1);
+                *failed = failure.clone().map(|reason| FailedChecks { count, reason });
+            }
             ImageUpdateChange::SetBuiltImage { image } => {
                 service.image_updates.built_image.clone_from(image);
             }
@@ -62,6 +70,10 @@ pub(super) fn adapt_to_spec(service: &mut Service, old: &ServiceSpec) {
     let spec = &service.spec;
     if spec.auto_update != old.auto_update {
         service.image_updates.next_check = None;
+    }
+    if spec.auto_update != old.auto_update || spec.task.container.image != old.task.container.image
+    {
+        service.image_updates.failed_checks = None;
     }
     if spec.auto_update.is_none() || spec.task.container.image != old.task.container.image {
         service.image_updates.built_image = None;

@@ -1,8 +1,8 @@
 //! All that users have asked for, and the evidence that it holds.
 //!
 //! The cluster is healthy only if each [`Expectation`] has no problem, and fresh [`Evidence`]. The
-//! compiler asks for both: a new table of the state must be named in [`all`], and a new variant
-//! needs an arm in `problems` and in `evidence`.
+//! compiler asks for both: a new table of the state must be named in [`all`], a new field of a
+//! service in [`of_service`], and a new variant needs an arm in `problems` and in `evidence`.
 
 use super::{
     ClusterView, Quorum, backups, data, deployment, domains, failover, floating_addresses,
@@ -14,7 +14,7 @@ use crate::state::{State, Tables};
 use common::formats::units::display_age;
 use common::network::floating::FloatingAddress;
 use common::node::Node;
-use common::service::Service;
+use common::service::{Service, ServiceSpec};
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::{Name, Timestamp, WallTime};
 use std::collections::BTreeSet;
@@ -32,6 +32,8 @@ pub(super) enum Expectation<'a> {
     Deployment(&'a Name, &'a Deployment),
     Replicas(&'a Service),
     Schedule(&'a Service),
+    /// The leader finds out whether there is a newer image.
+    AutomaticUpdates(&'a Service),
     /// The tasks listen where the service's published ports and domains lead.
     Ports(&'a Service),
     /// The machines outside the cluster to which the service's domains lead accept connections.
@@ -153,16 +155,46 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
     }
 
     for service in state.active_services().filter(|it| !jobs.contains(&it.id)) {
-        all.push(Expectation::Replicas(service));
-        if !service.spec.ports.is_empty() || !service.spec.domains.is_empty() {
-            all.push(Expectation::Ports(service));
-        }
-        if service.spec.is_outside() {
-            all.push(Expectation::Machines(service));
-        }
-        if service.spec.schedule.is_some() {
-            all.push(Expectation::Schedule(service));
-        }
+        all.extend(of_service(service));
+    }
+    all
+}
+
+fn of_service(service: &Service) -> Vec<Expectation<'_>> {
+    let ServiceSpec {
+        // These have expectations of their own.
+        ports,
+        domains,
+        schedule,
+        auto_update,
+        // These are part of `Replicas`, and the data of the task has its groups.
+        mode: _,
+        task: _,
+        update: _,
+        rollback: _,
+        depends_on: _,
+        autoscale: _,
+        no_rebalance: _,
+        // These are names and settings.
+        name: _,
+        labels: _,
+        stack: _,
+        endpoint: _,
+        sticky: _,
+    } = &service.spec;
+
+    let mut all = vec![Expectation::Replicas(service)];
+    if !ports.is_empty() || !domains.is_empty() {
+        all.push(Expectation::Ports(service));
+    }
+    if service.spec.is_outside() {
+        all.push(Expectation::Machines(service));
+    }
+    if schedule.is_some() {
+        all.push(Expectation::Schedule(service));
+    }
+    if auto_update.is_some() {
+        all.push(Expectation::AutomaticUpdates(service));
     }
     all
 }
@@ -192,6 +224,9 @@ impl Expectation<'_> {
             }
             Self::Replicas(service) => problems::of_service(view, service),
             Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
+            Self::AutomaticUpdates(service) => {
+                Vec::from_iter(problems::of_automatic_updates(service))
+            }
             Self::Ports(service) => Vec::from_iter(network::problem_of_ports(view, service)),
             Self::Machines(service) => Vec::from_iter(machines::problem(view, service)),
             Self::Paths => network::problems_of_paths(view),
@@ -230,9 +265,11 @@ impl Expectation<'_> {
             | Self::Paths
             | Self::Data(_) => Evidence::Heartbeats,
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
-            Self::Deployment(..) | Self::Copyable | Self::Reboots | Self::Credentials => {
-                Evidence::StoredResult
-            }
+            Self::Deployment(..)
+            | Self::AutomaticUpdates(_)
+            | Self::Copyable
+            | Self::Reboots
+            | Self::Credentials => Evidence::StoredResult,
             Self::Receiver(_) => Evidence::Attempts,
             Self::Schedule(service) => Evidence::Periodic {
                 subject: Subject::Service(service.spec.name.clone()),

@@ -3,12 +3,14 @@
 
 use super::versions::{Resolved, Resolver};
 use crate::cluster::{ClusterError, ClusterHandle};
+use common::formats::text::one_line;
 use common::image::ImageRef;
 use common::service::Service;
 use manager_core::features::image_updates;
 use manager_core::requests::image_versions::RegistryAnswer;
 use manager_core::state::State;
 use manager_core::state::change::Change;
+use manager_core::state::image_updates::ImageUpdateChange;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,11 +74,14 @@ async fn update_due_services(cluster: &ClusterHandle) {
     for (service, next_check) in image_updates::due(&cluster.state(), now) {
         let mut changes = vec![next_check];
         if image_updates::may_update(&service, now) {
-            match newest(&mut resolver, &service, Chooser::AutomaticUpdate).await {
-                Ok(image) => changes.extend(image_updates::update(&service, image)),
-                Err(error) => {
-                    tracing::warn!(service = %service.spec.name, %error, "cannot look for an image");
-                }
+            let found = newest(&mut resolver, &service, Chooser::AutomaticUpdate).await;
+
+            let error = found.as_ref().err();
+            let failure = error.map(|it| proto::limits::text(one_line(&it.to_string())));
+            changes.push(ImageUpdateChange::EndCheck { failure });
+
+            if let Ok(image) = found {
+                changes.extend(image_updates::update(&service, image));
             }
         }
 

@@ -135,6 +135,15 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "a first start never ends",
         "service slow replicas=1; plan; slow.1 starting; advance 11m; plan",
     ),
+    (
+        "the searches for a newer image fail",
+        "auto-update db; settle; advance 1m; settle; search db fails; search db fails",
+    ),
+    (
+        "only some searches fail",
+        "auto-update db; settle; advance 1m; settle; search db fails; search db succeeds; \
+         search db fails",
+    ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (
