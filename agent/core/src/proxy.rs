@@ -53,8 +53,6 @@ pub struct SiteRoute {
     pub service: ServiceId,
     pub is_sticky: bool,
     pub can_sleep: bool,
-    /// Whether any route of the service has a login, so that its tasks trust certain headers.
-    pub has_logins: bool,
     pub targets: Vec<Target>,
 }
 
@@ -230,7 +228,6 @@ fn site_route(
         service: id,
         is_sticky: service.sticky,
         can_sleep: mapped.can_sleep,
-        has_logins: service.routes.iter().any(|it| it.route.auth.is_some()),
         targets,
     }
 }

@@ -116,7 +116,8 @@ async fn route(
             open.record_route(facts, route);
         }
 
-        if route.has_logins && (passed_auth.is_none() || passed_auth != route.route.auth) {
+        // A route without a login may lead to the same program as one with a login.
+        if passed_auth.is_none() || passed_auth != route.route.auth {
             auth::remove_forged(&mut forwarding.headers);
             passed_auth = None;
         }

@@ -69,7 +69,6 @@ impl World {
                 service: SERVICE,
                 is_sticky: false,
                 can_sleep: false,
-                has_logins: true,
                 targets,
             }],
         };

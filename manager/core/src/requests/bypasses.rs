@@ -3,11 +3,37 @@
 //! Each may be intended, such as an open path for webhooks. So they are warnings.
 
 use crate::state::State;
+use common::Name;
 use common::container::ContainerNetwork;
 use common::domains::Route;
 use common::domains::protection::{Protection, route_for};
 use common::network::Protocol;
 use common::service::ServiceSpec;
+use std::net::SocketAddr;
+
+/// Where a route leads. Routes of different services reach the same program if this and their
+/// ports are equal.
+#[derive(PartialEq)]
+enum Backend<'a> {
+    Machine(SocketAddr),
+    HostNetwork,
+    /// The network of this service, which its sidecars share.
+    NetworkOf(&'a Name),
+}
+
+impl<'a> Backend<'a> {
+    fn of(spec: &'a ServiceSpec, route: &Route) -> Backend<'a> {
+        if let Some(address) = route.machine() {
+            return Backend::Machine(address);
+        }
+
+        match &spec.task.container.network {
+            ContainerNetwork::Host => Backend::HostNetwork,
+            ContainerNetwork::Service(owner) => Backend::NetworkOf(owner),
+            ContainerNetwork::Engine | ContainerNetwork::None => Backend::NetworkOf(&spec.name),
+        }
+    }
+}
 
 /// Returns the ways that the service's own spec opens.
 pub(super) fn of_service(spec: &ServiceSpec) -> Vec<String> {
@@ -15,13 +41,7 @@ pub(super) fn of_service(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = through_ports(routes, spec);
 
     for open in routes {
-        warnings.extend(routes.iter().find_map(|protected| {
-            let rule = describe(bypassed(routes, open, protected)?, protected);
-            Some(format!(
-                "{} reaches the service without {rule}",
-                open.name_and_path()
-            ))
-        }));
+        warnings.extend(routes.iter().find_map(|it| around(routes, open, it)));
     }
     warnings
 }
@@ -35,6 +55,15 @@ pub(super) fn between_services(state: &State, spec: &ServiceSpec) -> Vec<String>
     {
         let ways = through_ports(&spec.domains, &owner.spec);
         warnings.extend(ways.iter().map(|it| format!("in {name}, {it}")));
+    }
+
+    for (other, route) in state.routes().filter(|(it, _)| it.spec.name != spec.name) {
+        for own in &spec.domains {
+            if Backend::of(spec, own) == Backend::of(&other.spec, route) {
+                warnings.extend(around(&spec.domains, own, route));
+                warnings.extend(around(&other.spec.domains, route, own));
+            }
+        }
     }
 
     for (_, open) in state.routes() {
@@ -76,6 +105,13 @@ pub(super) fn of_update(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// Returns a warning if `open`, which is one of the `routes`, leads to the protected pages.
+fn around(routes: &[Route], open: &Route, protected: &Route) -> Option<String> {
+    let rule = describe(bypassed(routes, open, protected)?, protected);
+    let way = open.name_and_path();
+    Some(format!("{way} reaches the service without {rule}"))
 }
 
 /// Returns the ways past the proxy. `owner` is the service whose network the tasks have.

@@ -1,6 +1,6 @@
 //! Conflicts between routes, and orders that stay within the limits of a CA.
 
-use common::container::ContainerSpec;
+use common::container::{ContainerNetwork, ContainerSpec};
 use common::domains::{
     AllowedClients, Auth, CertifiedKey, DomainName, DomainSettingsUpdate, LETS_ENCRYPT, Route,
     TlsMode,
@@ -21,6 +21,7 @@ use manager_core::state::dashboard::{Dashboard, DashboardChange, DashboardSettin
 use manager_core::state::domains::{Certificate, DomainChange, FailureKind};
 use manager_core::state::thefts::TheftChange;
 use manager_core::status::{self, ClusterView, Quorum};
+use std::sync::Arc;
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
@@ -60,6 +61,13 @@ fn spec(service: &str, domains: Vec<Route>) -> ServiceSpec {
         domains,
         ..ServiceSpec::new(service.parse().expect("a name"), Mode::Global, task)
     }
+}
+
+fn sidecar_of_web(route: Route) -> ServiceSpec {
+    let mut sidecar = spec("side", vec![route]);
+    let container = &mut Arc::make_mut(&mut sidecar.task).container;
+    container.network = ContainerNetwork::Service("web".parse().expect("a name"));
+    sidecar
 }
 
 impl World {
@@ -465,6 +473,14 @@ fn each_plan_points_out_the_ways_around_a_rule() {
             ],
             "api: a.example/api is served without the login of a.example\n\
              web: a.example/api is served without the login of a.example",
+        ),
+        (
+            vec![
+                spec("web", vec![with_login("a.example")]),
+                sidecar_of_web(route("b.example")),
+            ],
+            "side: b.example reaches the service without the login of a.example\n\
+             web: b.example reaches the service without the login of a.example",
         ),
     ] {
         let mut world = World::with_blog();

@@ -24,7 +24,6 @@ static TABLE: LazyLock<ProxyTable> = LazyLock::new(|| {
                 service: common::ServiceId(1),
                 is_sticky: false,
                 can_sleep: false,
-                has_logins: false,
                 targets: Vec::new(),
             }],
         };
