@@ -148,7 +148,8 @@ impl ProxyTable {
             path: "/",
             is_https: true,
             client,
-            is_relayed: false,
+            // The headers with which a proxy names its visitor are inside TLS.
+            is_relayed: self.is_trusted(client),
             own,
         };
         self.admit(&self.sites.get(domain)?.allowed, facts).ok()?;
