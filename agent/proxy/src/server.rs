@@ -305,7 +305,16 @@ async fn accept(
             continue;
         };
         let own = own.ip().to_canonical();
-        let peer = shared.routing().table.cluster_clients.identify(peer, own);
+        let of_this_machine = if is_own_ipv6_address(peer) {
+            peer.ip()
+        } else {
+            own
+        };
+        let peer = shared
+            .routing()
+            .table
+            .cluster_clients
+            .identify(peer, of_this_machine);
 
         let owner = shared.owner(peer, own, Destination::Server);
         let account = shared.budget.open(owner);
@@ -415,4 +424,10 @@ async fn serve_http1(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result
         .max_buf_size(memory::HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     connection.with_upgrades().await.map_err(io::Error::other)
+}
+
+/// A machine has several IPv6 addresses, and any of its users can connect from one to another.
+fn is_own_ipv6_address(mut peer: SocketAddr) -> bool {
+    peer.set_port(0);
+    peer.ip().to_canonical().is_ipv6() && std::net::UdpSocket::bind(peer).is_ok()
 }

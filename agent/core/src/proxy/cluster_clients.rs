@@ -47,7 +47,8 @@ impl ClusterClients {
         }
     }
 
-    /// Returns the address that stands for the peer of a connection to the address `own`.
+    /// Returns the address that stands for the peer of a connection. `own` is an address of this
+    /// machine: that of the peer if it is one, or else the one to which the peer has connected.
     pub fn identify(&self, peer: SocketAddr, own: IpAddr) -> IpAddr {
         let address = peer.ip().to_canonical();
         let Some(of_this_node) = self.of_this_node else {
