@@ -62,7 +62,7 @@ pub enum Destination {
 #[derive(Debug)]
 struct Connection {
     owner: Owner,
-    /// What belongs to no stream. It makes progress only if a stream does.
+    /// What belongs to no stream. It makes progress only if a stream passes bytes on.
     buffers: Held,
     streams: BTreeMap<u64, Held>,
 }
@@ -135,7 +135,6 @@ impl Ledger {
         let number = self.last_number;
 
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.buffers.stalled_since = now;
             connection.streams.insert(number, Held::empty(now));
         }
         StreamId {

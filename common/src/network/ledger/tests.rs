@@ -81,6 +81,18 @@ fn no_attack_exceeds_the_limit_or_takes_a_reserve_or_a_fair_share() {
 }
 
 #[test]
+fn empty_requests_do_not_hide_a_stalled_connection() {
+    let mut ledger = Ledger::new(LIMIT);
+    let stalled = ledger.open(visitor("192.0.2.2", 0), Timestamp(0));
+    ledger.grow(stalled, 300_000);
+
+    let now = Timestamp(60_000);
+    hold(&mut ledger, visitor("192.0.2.1", 0), 800_000, now);
+    ledger.open_stream(stalled, now);
+    assert_eq!(ledger.evict(now), [stalled]);
+}
+
+#[test]
 fn neither_single_bytes_nor_another_stream_hide_a_stall() {
     let mut ledger = Ledger::new(LIMIT);
     let start = Timestamp(0);
