@@ -37,6 +37,7 @@ use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
 use agent_core::container::Operation;
 use agent_core::doctor::facts::Daemon;
+use agent_core::floating::ProxyHealth;
 use agent_core::lease::BootTime;
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
@@ -294,11 +295,23 @@ fn watch_network(
         let machines = network_watch::watch_machines(networks.watch_map(), report.clone());
         scope.spawn_until_cancelled("machine watch", OnFailure::Log, machines);
 
-        let proxy = network_watch::watch_proxy(networks.proxy_health.subscribe(), report.clone());
+        let health = networks.proxy_health.subscribe();
+        let proxy = network_watch::pass_on(health, report.clone(), |health, report| {
+            report.is_proxy_down = *health == ProxyHealth::Down;
+        });
         scope.spawn_until_cancelled("proxy watch", OnFailure::Log, proxy);
 
-        let paused = network_watch::watch_paused_tasks(engine.paused_tasks.clone(), report.clone());
+        let tasks = engine.paused_tasks.clone();
+        let paused = network_watch::pass_on(tasks, report.clone(), |tasks, report| {
+            report.paused_tasks.clone_from(tasks);
+        });
         scope.spawn_until_cancelled("pause watch", OnFailure::Log, paused);
+
+        let addresses = networks.address_conflicts.subscribe();
+        let conflicts = network_watch::pass_on(addresses, report.clone(), |addresses, report| {
+            report.address_conflicts.clone_from(addresses);
+        });
+        scope.spawn_until_cancelled("address watch", OnFailure::Log, conflicts);
 
         let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report);
         scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);

@@ -111,6 +111,7 @@ pub(crate) fn start(
         is_leaving: networks.is_leaving.subscribe(),
         proxy_health: networks.proxy_health.subscribe(),
         held: networks.floating_addresses.clone(),
+        conflicts: networks.address_conflicts.clone(),
         kernel: floating_addresses::kernel(run_dir),
     };
     scope.spawn_until_cancelled(

@@ -11,6 +11,7 @@
 //! All nodes serve the same sites. So two holders only reset connections, but none is an outage.
 
 pub mod arp;
+pub mod conflict;
 
 use crate::lease::BootTime;
 use std::time::Duration;

@@ -6,7 +6,6 @@ use crate::engine::docker::Docker;
 use crate::membership::Membership;
 use crate::usage::sampler::Targets;
 use agent_core::container::ContainerId;
-use agent_core::floating::ProxyHealth;
 use agent_core::network::paths::{Path, PathMonitor, needed_paths};
 use common::network::map::NetworkMap;
 use common::network::report::NetworkReport;
@@ -159,31 +158,16 @@ async fn accepts_connection(address: SocketAddr) -> bool {
     matches!(connected, Ok(Ok(_)))
 }
 
-/// Passes on what the supervisor of the proxy finds.
-pub(crate) async fn watch_proxy(
-    mut health: watch::Receiver<ProxyHealth>,
+/// Copies into the report what another part of the agent finds, such as that the proxy is down.
+pub(crate) async fn pass_on<T>(
+    mut source: watch::Receiver<T>,
     report: watch::Sender<NetworkReport>,
+    copy: fn(&T, &mut NetworkReport),
 ) {
     loop {
-        let is_down = *health.borrow_and_update() == ProxyHealth::Down;
-        publish(&report, |it| it.is_proxy_down = is_down);
+        publish(&report, |it| copy(&source.borrow_and_update(), it));
 
-        if health.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Passes on which tasks the engine lists as paused.
-pub(crate) async fn watch_paused_tasks(
-    mut paused: watch::Receiver<BTreeSet<TaskId>>,
-    report: watch::Sender<NetworkReport>,
-) {
-    loop {
-        let tasks = paused.borrow_and_update().clone();
-        publish(&report, |it| it.paused_tasks = tasks);
-
-        if paused.changed().await.is_err() {
+        if source.changed().await.is_err() {
             return;
         }
     }

@@ -2,7 +2,9 @@
 
 use crate::engine::host;
 use crate::waiting::{send_if_new, sleep_until};
+use agent_core::floating::conflict::ConflictCheck;
 use agent_core::floating::{Action, Election, HAND_OVER_TIME, Heard, ProxyHealth, arp};
+use agent_core::lease::BootTime;
 use agent_core::network::plan::ipv4;
 use agent_core::peers::PeerObservations;
 use common::NodeId;
@@ -32,6 +34,7 @@ pub(super) struct FloatingAddresses {
     pub(super) is_leaving: watch::Receiver<bool>,
     pub(super) proxy_health: watch::Receiver<ProxyHealth>,
     pub(super) held: watch::Sender<BTreeSet<Ipv4Addr>>,
+    pub(super) conflicts: watch::Sender<BTreeSet<Ipv4Addr>>,
     pub(super) kernel: Addresses,
 }
 
@@ -40,6 +43,7 @@ struct Participant {
     floating: FloatingAddress,
     number: u16,
     election: Election,
+    conflict_check: ConflictCheck,
     /// `None` means that the node has no link to the address's network.
     link: Option<(Uplink, ArpSocket)>,
     hand_over: Option<HandOver>,
@@ -104,9 +108,18 @@ impl FloatingAddresses {
                 let release = participant.election.set_proxy_health(health, now);
                 let action = release.or_else(|| participant.election.poll(now));
                 participant.act(action, &self.kernel).await;
+                participant.check_conflict(now);
             }
             let holders = participants.iter().filter(|it| it.election.is_holding());
             send_if_new(&self.held, holders.map(|it| it.floating.address).collect());
+
+            let in_conflict = participants
+                .iter()
+                .filter(|it| it.conflict_check.has_conflict());
+            send_if_new(
+                &self.conflicts,
+                in_conflict.map(|it| it.floating.address).collect(),
+            );
 
             let wake_at = participants.iter().map(|it| it.wake_at(check_at)).min();
             tokio::select! {
@@ -129,6 +142,10 @@ impl FloatingAddresses {
             && number != participant.number
         {
             participant.expect_hand_over(self.address_of(number));
+        }
+
+        if heard == Heard::InUse {
+            participant.conflict_check.on_in_use(host::boot_time());
         }
 
         let action = participant
@@ -245,6 +262,7 @@ impl Participant {
             floating,
             number,
             election,
+            conflict_check: ConflictCheck::default(),
             link: None,
             hand_over: None,
         }
@@ -279,13 +297,14 @@ impl Participant {
     }
 
     async fn listen(&self) -> Heard {
-        let Some((_, socket)) = &self.link else {
+        let Some((uplink, socket)) = &self.link else {
             return std::future::pending().await;
         };
 
         loop {
             // The socket reports once that its device has gone down, which `check_uplink` handles.
             if let Ok(frame) = socket.receive().await
+                && !arp::is_from(&frame, uplink.mac)
                 && let Some(heard) = arp::read(&frame, self.floating.address)
             {
                 return heard;
@@ -308,6 +327,15 @@ impl Participant {
             tracing::warn!(%address, %error, ?action, "a step for a floating address has failed");
             self.election.give_up(host::boot_time());
             drop(kernel.remove(address).await);
+        }
+    }
+
+    fn check_conflict(&mut self, now: BootTime) {
+        if self.conflict_check.poll(self.election.is_holding(), now)
+            && let Some((uplink, socket)) = &self.link
+        {
+            // A probe that is lost only delays the result.
+            drop(socket.send(&arp::probe(self.floating.address, uplink.mac)));
         }
     }
 

@@ -71,6 +71,8 @@ pub(crate) struct Networks {
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
     /// The floating addresses that this node holds.
     pub(crate) floating_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
+    /// Those of them that another device has too.
+    pub(crate) address_conflicts: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// The node leaves the cluster or shuts down, so it gives its floating addresses away.
     pub(super) is_leaving: watch::Sender<bool>,
     pub(crate) proxy_health: watch::Sender<ProxyHealth>,
@@ -115,6 +117,7 @@ impl Networks {
             is_creating: watch::Sender::default(),
             foreign_ports: watch::Sender::default(),
             floating_addresses: watch::Sender::default(),
+            address_conflicts: watch::Sender::default(),
             is_leaving: watch::Sender::default(),
             proxy_health: watch::Sender::default(),
             traffic: watch::Sender::default(),

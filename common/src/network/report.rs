@@ -2,7 +2,7 @@
 
 use crate::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// What a node has measured in the network. It does not change while all is well.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct NetworkReport {
     /// Whether each machine outside the cluster to which a domain leads accepts connections. One
     /// without a result yet is missing.
     pub machines: BTreeMap<SocketAddr, bool>,
+    /// The floating addresses that the node holds, and that another device has too.
+    pub address_conflicts: BTreeSet<Ipv4Addr>,
     /// Whether the node's proxy hangs or cannot start.
     pub is_proxy_down: bool,
 }

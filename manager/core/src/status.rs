@@ -34,7 +34,7 @@ pub use backups::{FailureDetail, backup_status};
 pub use diagnosis::diagnose;
 pub use domains::{domain_overview, domains};
 pub use drain::drain;
-pub use floating_addresses::addresses;
+pub use floating_addresses::{addresses, addresses_to_probe};
 pub use kept_copies::kept_copies;
 pub use node::{NodeView, node};
 pub use problems::{Quorum, cluster, problems};

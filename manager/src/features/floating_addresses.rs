@@ -91,13 +91,8 @@ pub(crate) async fn run(cluster: ClusterHandle, leader: LeaderHandle) {
 
 /// Returns the addresses that do not answer, although nothing else is wrong with them.
 pub(crate) async fn probe(state: &State) -> BTreeSet<Ipv4Addr> {
-    let mut probes = Vec::new();
-    for view in status::addresses(state, &BTreeSet::new()) {
-        let address = view.floating.address;
-        if view.problem.is_none() {
-            probes.push(async move { (!answers(address).await).then_some(address) });
-        }
-    }
+    let probe = |address| async move { (!answers(address).await).then_some(address) };
+    let probes = status::addresses_to_probe(state).into_iter().map(probe);
     join_all(probes).await.into_iter().flatten().collect()
 }
 

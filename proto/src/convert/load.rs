@@ -8,6 +8,7 @@ use common::node::load::{HistoryPeriod, Load, Measurement, NodeLoad, ScalingMetr
 use common::node::overload::Overload;
 use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 same_messages! {
     "load": Load;
@@ -38,6 +39,11 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .map(|(address, answers)| (address.to_string(), *answers))
                 .collect(),
             is_proxy_down: report.is_proxy_down,
+            address_conflicts: report
+                .address_conflicts
+                .iter()
+                .map(|it| it.to_bits())
+                .collect(),
             paused_tasks: report.paused_tasks.iter().map(|it| it.0).collect(),
             closed_ports: report
                 .closed_ports
@@ -55,6 +61,7 @@ impl From<v1::NetworkReport> for NetworkReport {
     fn from(wire: v1::NetworkReport) -> NetworkReport {
         let nodes = limits::list(wire.unreachable_nodes);
         let managers = limits::list(wire.unreachable_managers);
+        let conflicts = limits::list(wire.address_conflicts);
         let paused = limits::list(wire.paused_tasks);
         let ports = limits::list(wire.closed_ports);
         NetworkReport {
@@ -67,6 +74,7 @@ impl From<v1::NetworkReport> for NetworkReport {
                 .filter_map(|(address, answers)| Some((address.parse().ok()?, answers)))
                 .collect(),
             is_proxy_down: wire.is_proxy_down,
+            address_conflicts: conflicts.into_iter().map(Ipv4Addr::from_bits).collect(),
             paused_tasks: paused.into_iter().map(TaskId).collect(),
             closed_ports: ports
                 .iter()

@@ -168,3 +168,27 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
         lab.hosts().all(|it| it.shell(is_clean).is_ok())
     });
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_device_that_gets_the_address_later_is_reported() {
+    let lab = boot("conflict", 2);
+    let visitor = form_with_visitor(&lab);
+    let address = lab.host(1).address_beside(50);
+    skep(&lab, &format!("address add {address}")).ok();
+
+    let is_reported = || {
+        skep(&lab, "status")
+            .stdout
+            .contains("another device has it")
+    };
+    visitor
+        .shell(&format!("ip address add {address}/32 dev eth0"))
+        .ok();
+    lab.wait_for("the holder finds it", 2 * WAIT_LIMIT, is_reported);
+
+    visitor
+        .shell(&format!("ip address del {address}/32 dev eth0"))
+        .ok();
+    lab.wait_for("it is gone", 2 * WAIT_LIMIT, || !is_reported());
+}

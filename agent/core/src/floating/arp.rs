@@ -58,6 +58,13 @@ pub fn read(frame: &[u8], address: Ipv4Addr) -> Option<Heard> {
     }
 }
 
+/// Whether the frame has this source. An access point may send a node's own frames back to it.
+pub fn is_from(frame: &[u8], source: Mac) -> bool {
+    frame
+        .get(BROADCAST.len()..)
+        .is_some_and(|it| it.starts_with(&source))
+}
+
 fn request(from: Mac, sender: Ipv4Addr, target_mac: &[u8], target: Ipv4Addr) -> Vec<u8> {
     let header = [&BROADCAST[..], &from, &FORMAT, &REQUEST].concat();
     let addresses = [&from[..], &sender.octets(), target_mac, &target.octets()].concat();

@@ -2,24 +2,28 @@
 
 use super::ClusterView;
 use crate::state::State;
-use common::Name;
 use common::network::floating::FloatingAddress;
+use common::node::Node;
 use common::status::network::AddressView;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 /// `undelivered` are the addresses that have not answered a probe.
-pub fn addresses(state: &State, undelivered: &BTreeSet<Ipv4Addr>) -> Vec<AddressView> {
-    state
-        .floating_addresses()
-        .map(|it| view(state, it, undelivered))
-        .collect()
+pub fn addresses(cluster: ClusterView<'_>, undelivered: &BTreeSet<Ipv4Addr>) -> Vec<AddressView> {
+    let all = cluster.state.floating_addresses();
+    all.map(|it| view(cluster, it, undelivered)).collect()
+}
+
+/// Returns the addresses with exactly one holder. Only for those does a probe say something new.
+pub fn addresses_to_probe(state: &State) -> Vec<Ipv4Addr> {
+    let all = state.floating_addresses().map(|it| it.address);
+    all.filter(|it| holders(state, *it).count() == 1).collect()
 }
 
 pub(super) fn problem(cluster: ClusterView<'_>, floating: FloatingAddress) -> Option<Problem> {
     let undelivered = &cluster.reported.address_probe.undelivered;
-    let problem = view(cluster.state, floating, undelivered).problem?;
+    let problem = view(cluster, floating, undelivered).problem?;
 
     let summary = format!("address {}: {problem}", floating.address);
     Some(Problem::new(
@@ -30,24 +34,36 @@ pub(super) fn problem(cluster: ClusterView<'_>, floating: FloatingAddress) -> Op
     ))
 }
 
-fn view(state: &State, floating: FloatingAddress, undelivered: &BTreeSet<Ipv4Addr>) -> AddressView {
+fn holders(state: &State, address: Ipv4Addr) -> impl Iterator<Item = &Node> {
+    let nodes = state.nodes().map(|it| &**it);
+    nodes.filter(move |it| {
+        state.is_up(it.id) && it.description.floating_addresses.contains(&address)
+    })
+}
+
+fn view(
+    cluster: ClusterView<'_>,
+    floating: FloatingAddress,
+    undelivered: &BTreeSet<Ipv4Addr>,
+) -> AddressView {
+    let state = cluster.state;
     let candidates = state
         .mapped_address(floating)
         .electable(|it| state.is_up(it));
-    let holders: Vec<Name> = state
-        .nodes()
-        .filter(|it| state.is_up(it.id))
-        .filter(|it| {
-            it.description
-                .floating_addresses
-                .contains(&floating.address)
-        })
-        .map(|it| it.name.clone())
-        .collect();
+
+    let holders: Vec<&Node> = holders(state, floating.address).collect();
+    let has_conflict = holders
+        .iter()
+        .filter_map(|it| cluster.reported.networks.get(&it.id))
+        .any(|it| it.address_conflicts.contains(&floating.address));
 
     let problem = match holders.len() {
         0 if candidates.is_empty() => Some("no node in its network is up"),
         0 => Some("no node that is up holds it; another device may be using it"),
+        1 if has_conflict => Some(
+            "another device has it too; give that one another address, and keep this one outside \
+             the range of your DHCP server",
+        ),
         1 if undelivered.contains(&floating.address) => Some(
             "the network does not deliver it to its holder; in a virtual machine, add it again \
              with --node-mac; most clouds do not allow it at all",
@@ -60,7 +76,7 @@ fn view(state: &State, floating: FloatingAddress, undelivered: &BTreeSet<Ipv4Add
     };
     AddressView {
         floating,
-        holders,
+        holders: holders.iter().map(|it| it.name.clone()).collect(),
         candidates: candidates
             .iter()
             .filter_map(|it| Some(state.node(*it)?.name.clone()))

@@ -23,9 +23,10 @@ pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListAddresse
     let state = call.cluster().state();
     let undelivered = floating_addresses::probe(&state).await;
 
-    let addresses = status::addresses(&state, &undelivered)
-        .iter()
-        .map(Into::into)
-        .collect();
+    let views = call
+        .cluster()
+        .read(move |view| status::addresses(view, &undelivered))
+        .await?;
+    let addresses = views.iter().map(Into::into).collect();
     Ok(v1::ListAddressesResponse { addresses })
 }

@@ -144,6 +144,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "auto-update db; settle; advance 1m; settle; search db fails; search db succeeds; \
          search db fails",
     ),
+    (
+        "another device has the address too",
+        "address a; a address-conflict",
+    ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (

@@ -8,6 +8,7 @@
 //! accept-loss data
 //! address a          adds a floating address that the node holds
 //! undelivered        the probe of that address fails
+//! a address-conflict the node finds another device with that address
 //! a proxy-fails      the node reports seven failures of its proxy
 //! site db            gives the service a domain that needs no certificate
 //! loads              all nodes report a load without a fault
@@ -117,6 +118,9 @@ impl World {
                 let tasks = self.state.tasks_of(self.service(service).id);
                 let paused = tasks.map(|it| it.id).collect();
                 self.network_report(node).paused_tasks = paused;
+            }
+            [node, "address-conflict"] => {
+                self.network_report(node).address_conflicts = [ADDRESS].into()
             }
             [node, "proxy-full"] => {
                 let load = NodeLoad {
