@@ -38,6 +38,7 @@ pub struct PathMonitor<P> {
 }
 
 /// Returns the paths to the serving tasks that this node's tasks, ports or proxy may connect to.
+/// In a small cluster, that includes the nodes to which they could move.
 pub fn needed_paths(map: &NetworkMap, own: NodeId) -> BTreeSet<Path> {
     let tasks = map.services.values().flat_map(|it| &it.tasks);
     let own_networks: BTreeSet<NetworkId> = tasks
@@ -62,6 +63,14 @@ pub fn needed_paths(map: &NetworkMap, own: NodeId) -> BTreeSet<Path> {
             let routes = service.routes.iter().filter(|it| it.target(task).is_some());
             paths.extend(routes.filter_map(|it| path(map, task.node, it.network)));
         }
+    }
+
+    // After a failure, those tasks are on other nodes, and the forecast relies on the ways there.
+    // With more nodes, these probes would delay those of the paths in use.
+    let is_plain = |it: &Path| path(map, it.node, None) == Some(*it);
+    if paths.iter().any(is_plain) && map.peers.len() <= TURNS_PER_ROUND {
+        let others = map.peers.keys().filter(|it| **it != own);
+        paths.extend(others.filter_map(|it| path(map, *it, None)));
     }
     paths
 }

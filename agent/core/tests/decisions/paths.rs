@@ -4,7 +4,7 @@ use crate::network::{service, view};
 use agent_core::network::LocalView;
 use agent_core::network::paths::{Path, PathMonitor, needed_paths};
 use common::network::Protocol;
-use common::network::map::PublishedPort;
+use common::network::map::{Peer, PublishedPort};
 use common::{NetworkId, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,6 +45,16 @@ fn only_a_path_that_a_task_or_a_port_needs_is_probed() {
 
     service(&mut view).tasks[0].serves = false;
     assert_eq!(probed(&view), "");
+}
+
+#[test]
+fn the_path_to_a_node_that_could_take_over_is_probed_too() {
+    let mut view = view();
+    let mut idle = Peer::clone(&view.map.peers[&NodeId(2)]);
+    idle.inner = [10, 9, 0, 3].into();
+    view.map.peers.insert(NodeId(3), Arc::new(idle));
+
+    assert!(probed(&view).contains("10.9.0.3"));
 }
 
 #[test]
