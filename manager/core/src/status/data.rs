@@ -4,7 +4,7 @@ use super::diagnosis::replace_data;
 use super::operations::Operation;
 use super::{ClusterView, causes, kept_copies};
 use crate::planner::replications::failover::{self, Obstacle};
-use crate::planner::replications::{self, Decision, failed_disks};
+use crate::planner::replications::{self, Decision, failed_disks, target};
 use crate::requests::replications::{
     check_movable, check_target, choose_standby, failover_loss, helps_to_cancel,
 };
@@ -89,14 +89,24 @@ pub(super) fn fail_over(
     group: &VolumeGroup,
     volume: &VolumeName,
 ) -> Option<Remedy> {
-    let loss = view.with_draft(|draft| {
+    view.with_draft(|draft| {
         let standby = choose_standby(draft, group, volume, None).ok()?;
-        Some(failover_loss(draft, group, &standby))
-    })?;
+        let node = standby.replication.target;
 
-    let volume = volume.to_string();
-    let action = RemedyAction::FailOver { volume, loss };
-    Some(action.remedy("use the standby, which lacks the last changes"))
+        let mut purpose = "use the standby, which lacks the last changes".to_owned();
+        if let Err(cause) = target::check_can_run(draft, group, node)
+            && !cause.is_temporary()
+        {
+            let node = node_name(view.state, node);
+            purpose += &format!(" (this alone brings nothing back, because {node} {cause})");
+        }
+
+        let action = RemedyAction::FailOver {
+            volume: volume.to_string(),
+            loss: failover_loss(draft, group, &standby),
+        };
+        Some(action.remedy(purpose))
+    })
 }
 
 /// Returns a volume that the home has had and reports as missing, at best one that a standby has.
