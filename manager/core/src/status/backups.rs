@@ -1,5 +1,6 @@
 //! The status of the backups, and what needs attention about them.
 
+use super::diagnosis::use_snapshot;
 use super::{ClusterView, causes, thefts};
 use crate::requests::backups::{HELD, HELD_REMEDY};
 use crate::requests::{self, RequestError};
@@ -7,9 +8,9 @@ use crate::state::backups::{BackupFailure, BackupPart, Damage};
 use crate::state::{State, lookup};
 use common::WallTime;
 use common::backup::Snapshot;
-use common::status::RemedyAction;
 use common::status::backup::{BackupStatus, SnapshotView};
 use common::status::problem::{Problem, ProblemKind, Severity, Subject};
+use common::status::{Remedy, RemedyAction};
 
 /// How much a user may see of a failure. Its reason can contain the names of files, and the output
 /// of a container.
@@ -87,9 +88,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                 .and_then(|it| causes::node_down(view.state, it));
         }
         if failed.caused_by.is_none() && backups.pending.is_empty() {
-            failed
-                .remedies
-                .push(RemedyAction::BackUp.remedy("back up now"));
+            failed.remedies = remedies(view, part, failure);
         }
         problems.push(failed);
     }
@@ -112,6 +111,23 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     }
     problems.extend(of_unsaved_volumes(view));
     problems
+}
+
+/// Another backup ends the problem of an emptied volume, but brings nothing back.
+fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -> Vec<Remedy> {
+    let backups = view.state.backups();
+
+    if let BackupPart::Volumes(name) = part
+        && failure.has_snapshot
+        && let Some(newest) = backups.snapshots_of(name).next()
+        && let Some(restore) = newest.empty.iter().find_map(|it| use_snapshot(view, it))
+    {
+        return vec![
+            restore,
+            RemedyAction::BackUp.remedy("accept that it is empty"),
+        ];
+    }
+    vec![RemedyAction::BackUp.remedy("back up now")]
 }
 
 fn of_damage(view: ClusterView<'_>) -> Option<Problem> {

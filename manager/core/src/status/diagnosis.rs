@@ -5,7 +5,7 @@
 
 mod remedies;
 
-pub(super) use remedies::replace_data;
+pub(super) use remedies::{replace_data, use_snapshot};
 
 use super::problems::recent_rollback;
 use super::service::{Goal, paused_update, shown_tasks};
@@ -224,7 +224,7 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     Some(without_node(remedies, &refusals))
 }
 
-/// A service can be as desired, and still answer nobody.
+/// A service can be as desired, and still answer no client.
 fn of_clients(view: ClusterView<'_>, service: &Service) -> Option<Finding> {
     let problem = network::problem_of_pause(view, service)
         .or_else(|| network::problem_of_ports(view, service))?;

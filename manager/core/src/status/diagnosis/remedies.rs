@@ -100,7 +100,10 @@ fn use_kept_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
     has_copy.then(|| remedy("choose a copy for `skep volume kept use`", command))
 }
 
-fn use_snapshot(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+pub(in crate::status) fn use_snapshot(
+    view: ClusterView<'_>,
+    volume: &VolumeName,
+) -> Option<Remedy> {
     let state = view.state;
     let mut snapshots = state.backups().snapshots_of(volume).enumerate();
     let (position, snapshot) = snapshots.find(|(_, it)| !it.empty.contains(volume))?;

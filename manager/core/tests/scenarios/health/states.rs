@@ -76,7 +76,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "job sweep completions=1 at-a-time=1 reserve=9g; plan; advance 11m",
     ),
     ("an address works", "address a"),
-    ("an address is not delivered", "address a; undelivered"),
+    (
+        "an address is not delivered",
+        "address a; advance 20s; undelivered",
+    ),
     ("an address is not probed", "address a; monitor 3m"),
     (
         "a proxy keeps crashing",
@@ -146,7 +149,11 @@ pub(super) const STATES: &[(&str, &str)] = &[
     ),
     (
         "another device has the address too",
-        "address a; a address-conflict",
+        "address a; advance 20s; a address-conflict",
+    ),
+    (
+        "a backup finds the volume empty",
+        "backup setup; BACK_UP; volumes a; advance 1m; BACK_UP; volumes a data",
     ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),

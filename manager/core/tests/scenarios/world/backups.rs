@@ -14,7 +14,7 @@
 //! ```
 
 use super::World;
-use common::backup::{BackupRepository, BackupSettings, BackupWork, Snapshot};
+use common::backup::{BackupRepository, BackupSettings, BackupWork, SavedSnapshot};
 use common::secret::Secret;
 use common::service::autoscaling::Autoscale;
 use common::volume::PathState;
@@ -165,16 +165,12 @@ impl World {
         });
 
         let id = format!("{:08}", self.state.version().0);
-        result.snapshot = Some(Snapshot {
-            id: id.parse().expect("it has eight digits"),
-            time: self.stamp().wall,
-            volumes: assignment.volumes.clone(),
-            node: assignment.node,
+        let saved = SavedSnapshot {
             empty,
-            has_failed_hook: false,
             size_bytes: 1,
-        });
-        result
+            ..SavedSnapshot::of(id.parse().expect("it has eight digits"))
+        };
+        assignment.result_of(&self.state, saved, self.stamp().wall)
     }
 
     fn check_repository(&self, reads_data: bool) -> CheckResult {
