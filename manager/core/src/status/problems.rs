@@ -74,8 +74,9 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
         problems.retain(|it| it.kind != ProblemKind::FailoverPossible);
     }
 
-    // Without a leader, the nodes report nothing, so all else may be long over.
-    if quorum.voters > 1 && quorum.reachable * 2 <= quorum.voters && !quorum.has_leader {
+    // Without a quorum, the nodes report nothing, so all else may be long over. Raft may still
+    // name a leader then, which has closed its sessions.
+    if quorum.voters > 1 && quorum.reachable * 2 <= quorum.voters {
         problems.retain(|it| it.kind == ProblemKind::Quorum);
     }
 
