@@ -198,8 +198,13 @@ fn blocks_containers(
     cluster: &Cluster,
 ) -> Option<Urgency> {
     let mut packets = match program {
-        // skep adds its own rules for these packets to iptables.
-        Program::Ufw { .. } | Program::Iptables => return None,
+        // skep adds its own rules to iptables once it has networks, and those for input come first.
+        Program::Ufw { .. } | Program::Iptables => {
+            if chain.hook == Hook::Input || cluster.networks.is_empty() {
+                return None;
+            }
+            from_tunnels(chain.hook)
+        }
         // Docker Engine puts its bridges into a zone that accepts everything.
         Program::Firewalld { .. } => from_tunnels(chain.hook),
         Program::Nftables { .. } => [from_tunnels(chain.hook), from_bridges(chain.hook)].concat(),

@@ -108,7 +108,10 @@ impl Program {
                 format!(r#"iifname "{tunnel}*""#),
                 format!(r#"oifname "{tunnel}*""#),
             ]),
-            Program::Ufw { .. } | Program::Iptables => Fix::default(),
+            Program::Ufw { .. } | Program::Iptables => Fix::advice(
+                "a rule drops them before those of skep in `DOCKER-USER`: find it with `sudo \
+                 iptables -S`, and remove it",
+            ),
         }
     }
 

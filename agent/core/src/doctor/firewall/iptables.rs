@@ -5,8 +5,8 @@ use common::network::Subnet;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// Only `INPUT` counts, because skep accepts its forwarded packets itself, in `DOCKER-USER`.
 const INPUT: &str = "INPUT";
+const FORWARD: &str = "FORWARD";
 
 pub fn parse_iptables(output: &str) -> Table {
     let mut drops_by_default = false;
@@ -28,9 +28,16 @@ pub fn parse_iptables(output: &str) -> Table {
         hook: Hook::Input,
         drops_by_default,
     };
+    // Docker sets the policy to DROP, and skep accepts its packets before that, in `DOCKER-USER`.
+    // So only a rule in front of those can block them.
+    let forward = BaseChain {
+        name: FORWARD.to_owned(),
+        hook: Hook::Forward,
+        drops_by_default: false,
+    };
     Table {
         name: None,
-        base_chains: vec![input],
+        base_chains: vec![input, forward],
         chains,
     }
 }

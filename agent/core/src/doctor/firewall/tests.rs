@@ -86,6 +86,30 @@ fn rules_that_certainly_drop_the_packet() {
 }
 
 #[test]
+fn only_a_rule_before_those_of_skep_blocks_forwarded_packets() {
+    let of_skep = "-A FORWARD -j DOCKER-USER; -A DOCKER-USER -o br-skep+ -j ACCEPT";
+    let cluster = Cluster {
+        networks: vec![Network {
+            name: "back".parse().unwrap(),
+            subnet: "10.192.0.0/20".parse().unwrap(),
+            is_encrypted: false,
+        }],
+        ..manager_with(&["10.0.0.2"])
+    };
+
+    for (rules, is_blocked) in [
+        ("-P FORWARD DROP".to_owned(), false),
+        (format!("{of_skep}; -A FORWARD -j DROP"), false),
+        (format!("-A FORWARD -i eth0 -j DROP; {of_skep}"), false),
+        (format!("-A FORWARD -j DROP; {of_skep}"), true),
+        (format!("-A DOCKER-USER -j DROP; {of_skep}"), true),
+    ] {
+        let findings = found(&iptables(&rules.replace("; ", "\n")), &cluster);
+        assert_eq!(!findings.is_empty(), is_blocked, "{rules}");
+    }
+}
+
+#[test]
 fn ufw_is_opened_with_the_profile_if_that_fits() {
     let without_profile = iptables(UFW);
     let with_profile = Firewall {
