@@ -209,14 +209,12 @@ pub(crate) async fn start(cluster: &ClusterHandle) -> OperationResult<u64> {
 pub(crate) async fn check(cluster: &ClusterHandle, reads_data: bool) -> OperationResult {
     let repository = requests::repository_to_check(&cluster.state())?;
     let location = repository.location.clone();
-    let result = run_check(cluster, repository, reads_data).await?;
+    let checked = run_check(cluster, repository, reads_data).await;
 
-    let change = BackupChange::Checked {
-        location,
-        result: result.clone(),
-    };
+    let result = result_of_check(&checked);
+    let change = BackupChange::Checked { location, result };
     cluster.commit(vec![Change::Backup(change)]).await?;
-    requests::check_no_damage(&result)?;
+    requests::check_no_damage(&checked?)?;
 
     Ok(requests::check_none_lost(&update_records(cluster).await?)?)
 }
@@ -243,14 +241,17 @@ async fn run_check(
 }
 
 /// Checks the repository at the end of a run. That includes whether it has all snapshots.
-async fn check_after_run(cluster: &ClusterHandle, job: &BackupJob) -> OperationResult<PartResult> {
+async fn check_after_run(cluster: &ClusterHandle, job: &BackupJob) -> OperationResult<CheckResult> {
     let result = run_check(cluster, job.repository.clone(), false).await?;
     update_records(cluster).await?;
+    Ok(result)
+}
 
-    Ok(PartResult {
-        check: Some(result),
-        ..PartResult::default()
-    })
+fn result_of_check(checked: &OperationResult<CheckResult>) -> PartResult {
+    match checked {
+        Ok(check) => PartResult::checked(check.clone()),
+        Err(error) => PartResult::failed(limited(&error.to_string())),
+    }
 }
 
 pub(crate) async fn restore_volume(
@@ -268,7 +269,7 @@ async fn carry_out(cluster: &ClusterHandle, assignment: &Assignment) -> PartResu
 
     if assignment.part == BackupPart::Check {
         let checked = Box::pin(check_after_run(cluster, &assignment.job)).await;
-        return checked.unwrap_or_else(|error| PartResult::failed(limited(&error.to_string())));
+        return result_of_check(&checked);
     }
 
     let mut content = Vec::new();

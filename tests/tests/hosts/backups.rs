@@ -113,6 +113,7 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     assert!(status().contains("cannot back up app_rows"), "{}", status());
 
     skep(&lab, "backup check").refused();
+    assert!(status().contains("cannot check"), "{}", status());
     assert!(snapshots_of_rows(&lab).contains(&first));
 
     host.shell("mv /srv/unmounted /srv/backups").ok();

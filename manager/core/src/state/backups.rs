@@ -108,10 +108,10 @@ pub enum BackupChange {
         part: BackupPart,
         result: PartResult,
     },
-    /// A user has checked the repository at this location.
+    /// A user has checked the repository at this location, or has tried to.
     Checked {
         location: Location,
-        result: CheckResult,
+        result: PartResult,
     },
     /// The repository does not have these snapshots.
     MarkLost(Vec<SnapshotId>),
@@ -200,13 +200,25 @@ impl Backups {
         failures.filter_map(|(part, it)| (!it.has_snapshot).then_some(part))
     }
 
-    fn record_check(&mut self, result: &CheckResult) {
-        self.failures.remove(&BackupPart::Check);
+    fn record(&mut self, part: &BackupPart, result: &PartResult, now: WallTime) {
+        self.ended_at = now;
+        self.snapshots.extend(result.snapshot.clone());
+        self.snapshots
+            .retain(|it| !result.forgotten.contains(&it.id));
 
-        let is_hidden_from_check =
-            self.damage.as_ref().is_some_and(|it| it.has_read_data) && !result.has_read_data;
-        if !is_hidden_from_check {
-            self.damage = result.damage();
+        // Only a check that reads all data can refute what such a check has found.
+        let needs_data = self.damage.as_ref().is_some_and(|it| it.has_read_data);
+        if let Some(check) = &result.check
+            && (check.has_read_data || !needs_data)
+        {
+            self.damage = check.damage();
+        }
+
+        self.failures.remove(part);
+        if let Some(text) = result.failure.clone() {
+            let has_snapshot = result.snapshot.is_some();
+            let failure = BackupFailure { text, has_snapshot };
+            self.failures.insert(part.clone(), failure);
         }
     }
 }
@@ -252,6 +264,13 @@ impl fmt::Display for Damage {
 }
 
 impl PartResult {
+    pub fn checked(check: CheckResult) -> PartResult {
+        PartResult {
+            check: Some(check),
+            ..PartResult::default()
+        }
+    }
+
     pub fn failed(failure: impl ToString) -> PartResult {
         PartResult {
             failure: Some(failure.to_string()),
@@ -383,7 +402,8 @@ impl State {
                 if settings.is_none_or(|it| it.repository.location != *location) {
                     return Err(Conflict::Outdated);
                 }
-                self.backups_mut().record_check(result);
+                let now = self.clock().wall;
+                self.backups_mut().record(&BackupPart::Check, result, now);
             }
             BackupChange::MarkLost(ids) => {
                 let Backups {
@@ -500,22 +520,7 @@ impl State {
         let now = self.clock().wall;
         let backups = self.backups_mut();
         backups.pending.remove(part);
-        backups.ended_at = now;
-        backups.snapshots.extend(result.snapshot.clone());
-        backups
-            .snapshots
-            .retain(|it| !result.forgotten.contains(&it.id));
-
-        if let Some(check) = &result.check {
-            backups.record_check(check);
-        }
-
-        backups.failures.remove(part);
-        if let Some(text) = result.failure.clone() {
-            let has_snapshot = result.snapshot.is_some();
-            let failure = BackupFailure { text, has_snapshot };
-            backups.failures.insert(part.clone(), failure);
-        }
+        backups.record(part, result, now);
         Ok(())
     }
 

@@ -48,7 +48,7 @@ impl World {
                 let settings = backups::settings(&self.state).expect("backups are set up");
                 let change = BackupChange::Checked {
                     location: settings.repository.location.clone(),
-                    result: self.check_repository(flags == ["--read-data"]),
+                    result: PartResult::checked(self.check_repository(flags == ["--read-data"])),
                 };
                 self.commit(vec![Change::Backup(change)]);
             }
@@ -155,8 +155,7 @@ impl World {
         }
 
         if let BackupWork::Check { reads_data } = assignment.job.work {
-            result.check = Some(self.check_repository(reads_data));
-            return result;
+            return PartResult::checked(self.check_repository(reads_data));
         }
 
         let mut empty = assignment.volumes.clone();
