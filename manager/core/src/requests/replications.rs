@@ -369,13 +369,10 @@ pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
     let name = group.name();
     let home = state.holder_name(name, group.home);
     if !state.is_up(group.home) {
-        let has_standby = group
-            .replications(state)
-            .any(|it| it.step != ReplicationStep::Removing);
-        let remedy = if has_standby {
-            format!("start it, or use the standby with `skep volume failover {name}`")
-        } else {
-            "start it first".to_owned()
+        // Only the status knows whether the standby is complete.
+        let remedy = match group.standbys(state).next() {
+            Some(_) => "start it, or see in `skep status` whether its standby can take over",
+            None => "start it first",
         };
         return conflict(format!("{name} is on {home}, which is down: {remedy}"));
     }

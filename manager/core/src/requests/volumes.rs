@@ -250,8 +250,8 @@ fn check_home_is_up(state: &State, volume: &Volume) -> Answer<()> {
 
     let name = &volume.name;
     conflict(format!(
-        "the home of {name} is down, so its standby may be all that is left: use it with `skep \
-         volume failover {name}`"
+        "the home of {name} is down, so its standby may be all that is left: `skep status` says \
+         whether it can take over"
     ))
 }
 

@@ -105,9 +105,12 @@ impl Life {
         }
     }
 
-    /// Tries the command that a refusal has advised, on a copy of the state.
+    /// Tries the command that a refusal has advised, on a copy of the state. It may have to wait
+    /// for a move or a node, but must not be a dead end.
     pub(super) fn check_is_accepted(&mut self, command: &str) {
-        if let Some(fault) = self.view().and_then(|it| refusal(it, command)) {
+        if let Some(fault) = self.view().and_then(|it| refusal(it, command))
+            && !fault.contains(": wait ")
+        {
             self.world.report_violation(Rule::RemediesWork, fault);
         }
     }
