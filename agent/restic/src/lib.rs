@@ -24,6 +24,14 @@ const SMALL_MACHINE: [(&str, &str); 3] = [
 ];
 /// Without these, `ssh` would wait forever for a password, or for a server that is gone.
 const SSH_OPTIONS: &str = "-o BatchMode=yes -o ConnectTimeout=30 -o ServerAliveInterval=30";
+/// restic has no exit code for damage.
+const SIGNS_OF_DAMAGE: [&str; 5] = [
+    "ciphertext verification failed",
+    "invalid data returned",
+    "Unknown blob",
+    "not found in index",
+    "not found in repository",
+];
 const ERROR_BYTES_MAX: u64 = 16 << 10;
 const ERROR_LINES_MAX: usize = 3;
 
@@ -77,6 +85,11 @@ impl ResticError {
     /// Whether restic has done nothing, because another client uses the repository.
     pub fn is_locked(&self) -> bool {
         matches!(self, ResticError::Failed(text) if text.contains("is already locked"))
+    }
+
+    /// Whether restic has reached the repository, and found data in it corrupt or missing.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, ResticError::Failed(text) if SIGNS_OF_DAMAGE.iter().any(|it| text.contains(it)))
     }
 }
 

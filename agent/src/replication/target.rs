@@ -468,6 +468,7 @@ impl Target {
             text,
             attempts,
             is_target_unsuitable: error.is_target_unsuitable() && !awaits_disk,
+            is_repository_damaged: matches!(error, TargetError::Restic(it) if it.is_damage()),
         });
         self.publish();
         attempts

@@ -218,6 +218,8 @@ pub struct ReplicationFailure {
     pub attempts: u32,
     /// The target lacks space or its copy, or has other data in the way. Another may do better.
     pub is_target_unsuitable: bool,
+    /// A restore has read corrupt data from the repository of the backups, or has missed some.
+    pub is_repository_damaged: bool,
 }
 
 /// What the target has changed outside of its copy.

@@ -214,7 +214,8 @@ pub(crate) async fn check(cluster: &ClusterHandle, reads_data: bool) -> Operatio
     let result = result_of_check(&checked);
     let change = BackupChange::Checked { location, result };
     cluster.commit(vec![Change::Backup(change)]).await?;
-    requests::check_no_damage(&checked?)?;
+    checked?;
+    requests::check_no_damage(&cluster.state())?;
 
     Ok(requests::check_none_lost(&update_records(cluster).await?)?)
 }

@@ -531,3 +531,25 @@ fn a_database_is_saved_despite_awkward_folders_disks_and_locks() {
     let row = manager.shell(&format!("{restic} dump {last} /volumes/app_rows/row"));
     assert_eq!(row.ok(), "last");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_restore_that_reads_corrupt_data_makes_that_a_problem() {
+    let lab = boot("corrupt", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    deploy(&lab, host);
+    skep(&lab, &format!("backup setup {PASSPHRASE} /srv/backups")).ok();
+
+    let largest = "$(ls -S /srv/backups/data/*/* | head -n 1)";
+    host.shell(&format!(
+        "dd if=/dev/zero of={largest} bs=1k seek=100 count=1 conv=notrunc"
+    ))
+    .ok();
+    skep(&lab, "volume restore --yes app_rows").refused();
+
+    let status = skep(&lab, "status").stdout;
+    assert!(status.contains("is damaged"), "{status}");
+    let failure = skep(&lab, "backup run").refused();
+    assert!(failure.contains("is damaged"), "{failure}");
+}

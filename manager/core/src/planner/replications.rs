@@ -289,7 +289,10 @@ fn carry_out(
                 point: draft.reported.last_replication_point(id),
             }
         }
-        Decision::Abort(reason) => ReplicationChange::Abort { id, base, reason },
+        Decision::Abort(reason) => {
+            restores::record_damage(draft, replication);
+            ReplicationChange::Abort { id, base, reason }
+        }
     };
     push(draft, change);
     None

@@ -4,7 +4,7 @@ use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
 use super::{Answer, conflict, invalid, thefts};
 use crate::planner::draft::Draft;
 use crate::planner::replications::{failover, target};
-use crate::state::backups::{BackupChange, CheckResult};
+use crate::state::backups::BackupChange;
 use crate::state::change::Change;
 use crate::state::lookup::{self, node_name, service_name};
 use crate::state::replications::ReplicationChange;
@@ -134,8 +134,9 @@ pub fn repository_to_check(state: &State) -> Answer<BackupRepository> {
     Ok(settings(state)?.repository.clone())
 }
 
-pub fn check_no_damage(result: &CheckResult) -> Answer<()> {
-    match result.damage() {
+/// Also fails for what an earlier check has found, and the last one could not find.
+pub fn check_no_damage(state: &State) -> Answer<()> {
+    match &state.backups().damage {
         Some(damage) => conflict(damage.to_string()),
         None => Ok(()),
     }

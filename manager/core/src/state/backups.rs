@@ -108,7 +108,7 @@ pub enum BackupChange {
         part: BackupPart,
         result: PartResult,
     },
-    /// A user has checked the repository at this location, or has tried to.
+    /// A user or a restore has checked the repository at this location, or has tried to.
     Checked {
         location: Location,
         result: PartResult,
@@ -224,7 +224,7 @@ impl Backups {
 }
 
 impl CheckResult {
-    pub fn damage(&self) -> Option<Damage> {
+    fn damage(&self) -> Option<Damage> {
         Some(Damage {
             errors: self.errors.clone()?,
             has_read_data: self.has_read_data,
@@ -250,7 +250,7 @@ impl Damage {
     pub fn reason(&self) -> String {
         format!(
             "run `skep backup setup` with an empty folder or bucket, or repair it with restic and \
-             run `{}` (restic: {})",
+             run `{}` ({})",
             self.check_command(),
             self.errors
         )

@@ -171,12 +171,14 @@ impl World {
                     text: "it needs a longer pause".to_owned(),
                     attempts: 1,
                     is_target_unsuitable: false,
+                    is_repository_damaged: false,
                 });
             } else if outcome == "cut-off" {
                 report.failure = Some(ReplicationFailure {
                     text: "cannot reach the home".to_owned(),
                     attempts: 1,
                     is_target_unsuitable: false,
+                    is_repository_damaged: false,
                 });
             }
             (it.id, report)

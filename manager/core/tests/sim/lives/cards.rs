@@ -242,6 +242,7 @@ impl Life {
                     text,
                     attempts: previous.map_or(0, |it| it.attempts) + 1,
                     is_target_unsuitable: !matches!(failure, Failure::Temporary),
+                    is_repository_damaged: false,
                 });
             }
         }
