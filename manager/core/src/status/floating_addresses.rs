@@ -2,12 +2,18 @@
 
 use super::ClusterView;
 use crate::state::State;
+use common::Version;
+use common::cluster::event::ObjectKind;
 use common::network::floating::FloatingAddress;
 use common::node::Node;
 use common::status::network::AddressView;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// The nodes first listen for a holder, and then ask whether another device has the address.
+const ELECTED_WITHIN: Duration = Duration::from_secs(15);
 
 /// `undelivered` are the addresses that have not answered a probe.
 pub fn addresses(cluster: ClusterView<'_>, undelivered: &BTreeSet<Ipv4Addr>) -> Vec<AddressView> {
@@ -26,12 +32,27 @@ pub(super) fn problem(cluster: ClusterView<'_>, floating: FloatingAddress) -> Op
     let problem = view(cluster, floating, undelivered).problem?;
 
     let summary = format!("address {}: {problem}", floating.address);
+    let kind = if is_new(cluster, floating) {
+        ProblemKind::Progressing
+    } else {
+        ProblemKind::Address
+    };
     Some(Problem::new(
-        ProblemKind::Address,
+        kind,
         Subject::Address(floating.address),
         summary,
         "skep address ls",
     ))
+}
+
+/// Whether the address was added so recently that the nodes may still be electing its holder.
+fn is_new(cluster: ClusterView<'_>, floating: FloatingAddress) -> bool {
+    let name = floating.address.to_string();
+    let has_holder = holders(cluster.state, floating.address).next().is_some();
+
+    let mut events = cluster.state.events_after(Version::default()).into_iter();
+    let added = events.rfind(|it| it.kind == ObjectKind::Cluster && it.name == name);
+    !has_holder && added.is_some_and(|it| it.stamp.age(cluster.now) < ELECTED_WITHIN)
 }
 
 fn holders(state: &State, address: Ipv4Addr) -> impl Iterator<Item = &Node> {
