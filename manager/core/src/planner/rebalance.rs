@@ -400,8 +400,7 @@ fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option
         task.placement.node() == Some(node.id)
             && task.created.at >= changed_at
             && task.desired <= DesiredState::Running
-            && task.status.failure.is_some()
-            && task.status.failure != Some(Failure::MachineRestarted)
+            && task.status.failure.as_ref().is_some_and(may_recur)
     };
     let failed_move = service.rebalancing.failed_move.as_ref();
     if failed_move.is_some_and(|it| it.at >= changed_at)
@@ -417,6 +416,12 @@ fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option
         .unwrap_or_default();
     let quiet_since = changed_at.max(update_end).max(draft.reported.leader_since);
     Some(node.status.schedulable_at.max(quiet_since + STEADY_AFTER))
+}
+
+/// A task that has only lost its container, as in a reboot or with a new card, says nothing about
+/// the next one.
+fn may_recur(failure: &Failure) -> bool {
+    !matches!(failure, Failure::MachineRestarted | Failure::ContainerGone)
 }
 
 fn start_move(draft: &mut Draft<'_>, service: &Service, next: Move) {
