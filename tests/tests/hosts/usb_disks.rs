@@ -152,3 +152,37 @@ fn no_task_stops_for_a_kept_copy_whose_disk_is_not_mounted() {
         containers(former, "app_db").len() == 1
     });
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn no_task_stops_for_a_kept_copy_that_was_deleted() {
+    let lab = boot("gone-kept", 2);
+    form(&lab, 1);
+    let [former, home] = [1, 2].map(|it| lab.host(it));
+    // Newer engines remove named volumes only with this flag, which older ones do not have.
+    let prune = "docker container prune -f; docker volume prune -af || docker volume prune -f";
+
+    for (name, mount, deletion) in [
+        ("rows", "type=volume,src=rows", prune),
+        ("/srv/rows", "type=bind,src=/srv/rows", "rm -r /srv/rows"),
+    ] {
+        former.shell("mkdir -p /srv/rows; touch /srv/rows/row").ok();
+        skep(&lab, "node update --availability pause rasp2").ok();
+        let create =
+            format!("service create --yes --name db --mount {mount},dst=/data box:1 stamps /data");
+        skep(&lab, &create).ok();
+        skep(&lab, "node update --availability active rasp2").ok();
+        skep(&lab, &format!("volume mv --yes {name} rasp2")).ok();
+
+        let copies = rows(former, &["volume", "kept", "ls", name]);
+        let use_copy = format!("volume kept use {}", text(&copies[0], "ID"));
+        let running = containers(home, "db");
+
+        former.shell(deletion).ok();
+        lab.wait_for("the copy is refused", WAIT_LIMIT, || {
+            skep(&lab, &use_copy).stderr.contains("no longer has")
+        });
+        assert_eq!(containers(home, "db"), running);
+        skep(&lab, "service rm db").ok();
+    }
+}

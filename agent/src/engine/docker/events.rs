@@ -22,8 +22,8 @@ const OOM_CHECKS_MAX: usize = 10;
 const CONCURRENT_INSPECTIONS_MAX: usize = 16;
 const CONTAINER_EVENTS: [&str; 4] = ["start", "die", "destroy", "health_status"];
 const PAUSE_EVENTS: [&str; 2] = ["pause", "unpause"];
-/// The subscription needs only the first: containers also have `destroy` events.
-const VOLUME_EVENTS: [&str; 2] = ["create", "destroy"];
+/// `docker volume prune` causes only one event, and no `destroy` for the volumes that it removes.
+const VOLUME_EVENTS: [&str; 3] = ["create", "destroy", "prune"];
 const IMAGE_EVENTS: [&str; 6] = ["pull", "tag", "untag", "delete", "load", "import"];
 
 pub(super) async fn watch(
@@ -41,7 +41,7 @@ pub(super) async fn watch(
         &CONTAINER_EVENTS[..],
         &PAUSE_EVENTS,
         &IMAGE_EVENTS,
-        &VOLUME_EVENTS[..1],
+        &VOLUME_EVENTS,
     ]
     .concat();
     let filters = HashMap::from([
