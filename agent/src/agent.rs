@@ -732,10 +732,10 @@ impl<C: ContainerEngine> Agent<C> {
                     .streams
                     .answer_in_session(requested.id, answers, reboot::begin());
             }
-            Some(Request::CheckMounted(path)) => match &self.replications {
+            Some(Request::CheckPlace(place)) => match &self.replications {
                 Some(replications) => {
                     let answers = self.session.answers.clone();
-                    let answer = replications.check_mounted(path.into());
+                    let answer = replications.check_place(place.clone());
                     return self
                         .streams
                         .answer_in_session(requested.id, answers, answer);

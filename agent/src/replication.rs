@@ -27,11 +27,11 @@ use crate::waiting::send_if_new;
 use agent_core::container::ContainerId;
 use common::backup::BackupJob;
 use common::volume::VolumeName;
-use common::volume::home_report::HomeReport;
+use common::volume::home_report::{DiskFailure, HomeReport};
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationReport};
 use common::{NodeId, ReplicationId, TaskId};
 use copier::InstallError;
-use proto::v1::{Empty, frame};
+use proto::v1::{Empty, PlaceOfCopy, frame};
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -147,17 +147,28 @@ impl Replications {
     }
 
     /// Answers a manager that is about to stop tasks for the data at this path.
-    pub(crate) fn check_mounted(&self, path: PathBuf) -> impl Future<Output = frame::Of> + use<> {
+    pub(crate) fn check_place(
+        &self,
+        place: PlaceOfCopy,
+    ) -> impl Future<Output = frame::Of> + use<> {
         let context = self.context.clone();
+        let path = PathBuf::from(&place.path);
 
         async move {
-            match context.find_unmounted(&path).await {
-                None => frame::Of::Complete(Empty {}),
-                Some(mount_point) => frame::Of::Failure(format!(
+            if let Some(mount_point) = context.find_unmounted(&path).await {
+                return frame::Of::Failure(format!(
                     "no disk is mounted at {}: mount it, and try again",
                     mount_point.display()
-                )),
+                ));
             }
+
+            if place.must_exist && disks::check(path).await == Some(DiskFailure::Missing) {
+                return frame::Of::Failure(format!(
+                    "it no longer has {}: mount the disk with the copy, or use another copy",
+                    place.path
+                ));
+            }
+            frame::Of::Complete(Empty {})
         }
     }
 

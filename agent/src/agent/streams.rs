@@ -217,7 +217,7 @@ async fn with_images(
         | Request::Examine(_)
         | Request::ListWriters(_)
         | Request::Ping(_)
-        | Request::CheckMounted(_)
+        | Request::CheckPlace(_)
         | Request::Reboot(_)
         | Request::AccessTask(_)
         | Request::Usage(_)

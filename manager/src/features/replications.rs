@@ -7,6 +7,7 @@ use crate::cluster::ClusterHandle;
 use common::IdGen;
 use common::volume::standby::StandbyPolicyUpdate;
 use manager_core::planner::draft::Draft;
+use manager_core::requests::kept_copies::Place;
 use manager_core::requests::replications::{self, Proposal};
 use manager_core::requests::{RequestError, kept_copies};
 use manager_core::state::lookup;
@@ -61,19 +62,25 @@ pub(crate) async fn use_kept_copy(
     propose(cluster, confirmation, decide).await
 }
 
-/// Fails if the copy is on a disk that is not mounted, before any task stops for it.
+/// Fails if the copy is gone, or on a disk that is not mounted, before any task stops for it.
 async fn check_disks_of_copy(cluster: &ClusterHandle, id: &str) -> OperationResult {
     let state = cluster.state();
     let streams = cluster.streams();
 
     // The request itself says what to do about a node that is down.
     let mut places = kept_copies::places(&state, id)?;
-    places.retain(|(node, _)| state.is_up(*node));
+    places.retain(|it| state.is_up(it.node));
 
-    for (node, path) in places {
+    for Place {
+        node,
+        path,
+        must_exist,
+    } in places
+    {
         streams.wait_for_reconnect(node).await;
 
-        let answer = streams.ask_in_session(node, Request::CheckMounted(path), ANSWER_LIMIT);
+        let request = Request::CheckPlace(proto::v1::PlaceOfCopy { path, must_exist });
+        let answer = streams.ask_in_session(node, request, ANSWER_LIMIT);
         if let Err(cause) = answer.await {
             let node_name = lookup::node_name(&state, node);
             return Err(OperationError::Node { node_name, cause });

@@ -96,9 +96,18 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     Ok(Proposal { changes, risks })
 }
 
-/// Returns the paths whose disks must be mounted before the copy is put to use, each with its node.
+/// A path at which a kept copy is going to be used.
+#[derive(Debug)]
+pub struct Place {
+    pub node: NodeId,
+    pub path: String,
+    /// The copy is at this path already.
+    pub must_exist: bool,
+}
+
+/// Returns the places whose disks must be mounted before the copy is put to use.
 /// Nodes do not watch the disks of kept copies, so the caller has to ask.
-pub fn places(state: &State, given: &str) -> Answer<Vec<(NodeId, String)>> {
+pub fn places(state: &State, given: &str) -> Answer<Vec<Place>> {
     let copy = find(state, given)?;
 
     let mut places = Vec::new();
@@ -107,7 +116,11 @@ pub fn places(state: &State, given: &str) -> Answer<Vec<(NodeId, String)>> {
             VolumeKind::Bind => Some(volume.source()),
             VolumeKind::Named | VolumeKind::Device => state.bound_folder(volume),
         };
-        places.extend(path.map(|it| (copy.node, it.to_owned())));
+        places.extend(path.map(|it| Place {
+            node: copy.node,
+            path: it.to_owned(),
+            must_exist: copy.replication.is_none(),
+        }));
     }
     Ok(places)
 }
