@@ -2,12 +2,12 @@
 
 use super::ClusterView;
 use crate::state::State;
-use common::Version;
 use common::cluster::event::ObjectKind;
 use common::network::floating::FloatingAddress;
 use common::node::Node;
 use common::status::network::AddressView;
 use common::status::problem::{Problem, ProblemKind, Subject};
+use common::{Timestamp, Version};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) fn problem(cluster: ClusterView<'_>, floating: FloatingAddress) -> Op
     let problem = view(cluster, floating, undelivered).problem?;
 
     let summary = format!("address {}: {problem}", floating.address);
-    let kind = if is_new(cluster, floating) {
+    let kind = if is_in_election(cluster, floating) {
         ProblemKind::Progressing
     } else {
         ProblemKind::Address
@@ -45,14 +45,22 @@ pub(super) fn problem(cluster: ClusterView<'_>, floating: FloatingAddress) -> Op
     ))
 }
 
-/// Whether the address was added so recently that the nodes may still be electing its holder.
-fn is_new(cluster: ClusterView<'_>, floating: FloatingAddress) -> bool {
+/// Whether the nodes may still be electing the holder, because the address is new, or a node or the
+/// leader has just come or gone.
+fn is_in_election(cluster: ClusterView<'_>, floating: FloatingAddress) -> bool {
+    let state = cluster.state;
     let name = floating.address.to_string();
-    let has_holder = holders(cluster.state, floating.address).next().is_some();
-
-    let mut events = cluster.state.events_after(Version::default()).into_iter();
+    let mut events = state.events_after(Version::default()).into_iter();
     let added = events.rfind(|it| it.kind == ObjectKind::Cluster && it.name == name);
-    !has_holder && added.is_some_and(|it| it.stamp.age(cluster.now) < ELECTED_WITHIN)
+
+    let candidates = state.mapped_address(floating).candidates;
+    let nodes = candidates.iter().filter_map(|it| state.node(*it));
+    let changed_at = nodes
+        .map(|it| it.status.since.at)
+        .chain(added.map(|it| it.stamp.at))
+        .fold(cluster.reported.leader_since, Timestamp::max);
+
+    cluster.now.at.since(changed_at) < ELECTED_WITHIN
 }
 
 fn holders(state: &State, address: Ipv4Addr) -> impl Iterator<Item = &Node> {

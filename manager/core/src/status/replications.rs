@@ -21,6 +21,8 @@ use std::time::Duration;
 const OLD_AFTER_INTERVALS: u32 = 3;
 const OLD_AFTER_TRANSFER: Duration = Duration::from_secs(60);
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
+/// A target that has failed often waits for up to a minute before its next attempt.
+const RETRIED_WITHIN: Duration = Duration::from_secs(70);
 /// One failure may only mean that an agent has restarted.
 const FAILED_AFTER_ATTEMPTS: u32 = 3;
 
@@ -349,8 +351,10 @@ fn of_standby(
     );
     let report = view.reported.replication_report(standby);
     let failure = report.and_then(|it| it.failure.as_ref());
-    let has_failed =
-        failure.is_some_and(|it| it.is_target_unsuitable || it.attempts >= FAILED_AFTER_ATTEMPTS);
+    let has_failed = failure.is_some_and(|it| {
+        it.is_target_unsuitable
+            || it.attempts >= FAILED_AFTER_ATTEMPTS && !has_home_just_returned(view, standby)
+    });
 
     let limit = policy
         .every
@@ -382,6 +386,14 @@ fn of_standby(
         caused_by: causes::node_down(view.state, standby.target),
         reason: failure.map(|it| it.text.clone()),
         ..group_problem(ProblemKind::Standby, group, summary)
+    })
+}
+
+/// Whether the standby's failures may all be from the time in which its home was down.
+fn has_home_just_returned(view: ClusterView<'_>, standby: &Replication) -> bool {
+    view.state.node(standby.source).is_some_and(|home| {
+        let returned_at = home.status.since.at;
+        returned_at > standby.since.at && view.now.at.since(returned_at) < RETRIED_WITHIN
     })
 }
 
