@@ -45,8 +45,8 @@ pub enum ResticError {
     #[error("the passphrase does not open the repository")]
     WrongPassword,
     #[error(
-        "there is no repository in {0} (mount the disk; each node with data needs the same folder, \
-         so use SFTP for a disk on one machine)"
+        "there is no repository in {0} (mount the disk, or run `skep backup setup` for a new one; \
+         each node with data needs the same folder, so use SFTP for a disk on one machine)"
     )]
     NoFolder(String),
     #[error("restic: {0}")]
@@ -89,7 +89,10 @@ impl ResticError {
 
     /// Whether restic has reached the repository, and found data in it corrupt or missing.
     pub fn is_damage(&self) -> bool {
-        matches!(self, ResticError::Failed(text) if SIGNS_OF_DAMAGE.iter().any(|it| text.contains(it)))
+        let ResticError::Failed(text) = self else {
+            return false;
+        };
+        SIGNS_OF_DAMAGE.iter().any(|it| text.contains(it))
     }
 }
 

@@ -87,6 +87,12 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
                 .home(volume)
                 .and_then(|it| causes::node_down(view.state, it));
         }
+
+        // A repository that is away fails all parts in the same way.
+        let of_state = backups.failures.get(&BackupPart::State);
+        if *part != BackupPart::State && of_state == Some(failure) {
+            failed.caused_by = Some(problem(&BackupPart::State, String::new()).id());
+        }
         if failed.caused_by.is_none() && backups.pending.is_empty() {
             failed.remedies = remedies(view, part, failure);
         }
