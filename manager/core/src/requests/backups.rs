@@ -215,7 +215,13 @@ fn find_snapshot<'a>(
     match state.backups().snapshots.iter().rfind(is_wanted) {
         Some(snapshot) => Ok(snapshot),
         None if state.backups().snapshots_of(volume).next().is_none() => {
-            conflict(format!("{volume} has no snapshot (see `skep backup ls`)"))
+            conflict(match state.backups().former_location_of(volume) {
+                Some(location) => format!(
+                    "{volume} has snapshots only in the earlier repository {location}: return to \
+                     that with `skep backup setup`"
+                ),
+                None => format!("{volume} has no snapshot (see `skep backup ls`)"),
+            })
         }
         None => conflict(format!(
             "{volume} has no such snapshot (see `skep backup ls {volume}`)"

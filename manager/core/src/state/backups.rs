@@ -65,6 +65,7 @@ pub struct CheckResult {
 pub struct FormerRepository {
     pub location: Location,
     pub snapshots: Vec<Snapshot>,
+    pub damage: Option<Damage>,
 }
 
 /// What must never be used for a backup again. All passwords of a repository lead to the same
@@ -152,6 +153,16 @@ impl Backups {
     ) -> impl Iterator<Item = &'a Snapshot> {
         let newest_first = self.snapshots.iter().rev();
         newest_first.filter(|it| it.volumes.contains(volume))
+    }
+
+    /// Returns the last of the earlier targets that has data of the volume.
+    pub fn former_location_of(&self, volume: &VolumeName) -> Option<&Location> {
+        let has_data = |it: &Snapshot| it.volumes.contains(volume) && !it.empty.contains(volume);
+        let found = self
+            .former
+            .iter()
+            .rfind(|it| it.snapshots.iter().any(has_data));
+        found.map(|it| &it.location)
     }
 
     /// Returns the recorded snapshots that are not among those of the repository.
@@ -433,13 +444,19 @@ impl State {
                 former.push(FormerRepository {
                     location,
                     snapshots,
+                    damage: backups.damage.take(),
                 });
             }
-            let known = former.extract_if(.., |it| it.location == settings.repository.location);
-            let snapshots = known.flat_map(|it| it.snapshots).collect();
+
+            let is_new_target =
+                |it: &mut FormerRepository| it.location == settings.repository.location;
+            let known = former.extract_if(.., is_new_target).next();
+            let damage = known.as_ref().and_then(|it| it.damage.clone());
+            let snapshots = known.map(|it| it.snapshots).unwrap_or_default();
 
             *backups = Backups {
                 snapshots,
+                damage,
                 former,
                 stolen: std::mem::take(&mut backups.stolen),
                 run: backups.run,

@@ -49,6 +49,8 @@ fn damage_is_a_problem_until_a_check_that_could_find_it_does_not() {
         (format!("{missing}; repository sound; backup check"), false),
         (format!("{corrupt}; RUN; backup check"), true),
         (format!("{corrupt}; repository sound; RUN"), true),
+        (format!("{corrupt}; backup setup /new"), false),
+        (format!("{corrupt}; backup setup /new; backup setup"), true),
         (
             format!("{corrupt}; repository sound; backup check --read-data"),
             false,
@@ -106,6 +108,15 @@ fn the_remedy_for_lost_data_is_its_backup() {
     let why = after_backup("db.1 failed\nvolumes a\nplan\nadvance 10s\nplan\nremedies db");
 
     assert!(why.contains("skep volume restore data"), "{why}");
+    assert!(!why.contains("--forget"), "{why}");
+}
+
+#[test]
+fn data_in_an_earlier_repository_is_not_given_up() {
+    let lost = "db.1 failed\nvolumes a\nplan\nadvance 10s\nplan";
+    let why = after_backup(&format!("backup setup /new\n{lost}\nremedies db"));
+
+    assert!(why.contains("skep backup setup /backups"), "{why}");
     assert!(!why.contains("--forget"), "{why}");
 }
 

@@ -57,6 +57,7 @@ fn use_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
     use_standby(view, volume)
         .or_else(|| use_kept_copy(view, volume))
         .or_else(|| use_snapshot(view, volume))
+        .or_else(|| use_former_repository(view, volume))
 }
 
 fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
@@ -116,10 +117,23 @@ pub(in crate::status) fn use_snapshot(
         flags += "--node NODE ";
     }
 
-    let purpose = format!("restore the backup of {}", rfc3339(snapshot.time));
+    let mut purpose = format!("restore the backup of {}", rfc3339(snapshot.time));
+    if state.backups().damage.is_some() {
+        purpose += " (if it is damaged, give `--snapshot` an older one from `skep backup ls`)";
+    }
     Some(remedy(
         purpose,
         format!("skep volume restore {flags}{}", quoted(volume)),
+    ))
+}
+
+fn use_former_repository(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+    let location = view.state.backups().former_location_of(volume)?.to_string();
+
+    let purpose = "return to the earlier repository, from which it can be restored";
+    Some(remedy(
+        purpose,
+        format!("skep backup setup {}", quoted(&location)),
     ))
 }
 

@@ -1,7 +1,7 @@
 //! The commands of scenarios that concern backups.
 //!
 //! ```text
-//! backup setup
+//! backup setup             also with another folder than `/backups`
 //! backup start             a user starts a run
 //! backup                   does all that is due, and prints it; all jobs of nodes succeed
 //! repository lacks-file    what later checks find: `sound`, `lacks-file` or `corrupt-file`
@@ -41,7 +41,8 @@ impl World {
     /// Returns whether it is one of these commands.
     pub(super) fn backup_step(&mut self, words: &[&str]) -> bool {
         match words {
-            ["backup", "setup"] => self.set_up_backups(),
+            ["backup", "setup"] => self.set_up_backups("/backups"),
+            ["backup", "setup", folder] => self.set_up_backups(folder),
             ["backup", "start"] => self.commit(vec![Change::Backup(BackupChange::Start)]),
             ["backup"] => self.run_backups(),
             ["backup", "check", flags @ ..] => {
@@ -69,9 +70,9 @@ impl World {
         true
     }
 
-    fn set_up_backups(&mut self) {
+    fn set_up_backups(&mut self, folder: &str) {
         let repository = BackupRepository {
-            location: "/backups".parse().expect("it is a folder"),
+            location: folder.parse().expect("it is a folder"),
             password: Secret::default(),
             environment: Default::default(),
             ssh: None,
