@@ -1,16 +1,17 @@
 //! The status of the backups, and what needs attention about them.
 
 use super::diagnosis::use_snapshot;
-use super::{ClusterView, causes, thefts};
+use super::{ClusterView, causes, data, thefts};
 use crate::requests::backups::{HELD, HELD_REMEDY};
 use crate::requests::{self, RequestError};
 use crate::state::backups::{BackupFailure, BackupPart, Damage};
-use crate::state::{State, lookup};
+use crate::state::{State, lookup, volume_groups};
 use common::WallTime;
 use common::backup::Snapshot;
 use common::status::backup::{BackupStatus, SnapshotView};
-use common::status::problem::{Problem, ProblemKind, Severity, Subject};
+use common::status::problem::{Problem, ProblemId, ProblemKind, Severity, Subject};
 use common::status::{Remedy, RemedyAction};
+use common::volume::VolumeName;
 
 /// How much a user may see of a failure. Its reason can contain the names of files, and the output
 /// of a container.
@@ -85,7 +86,8 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
             failed.caused_by = view
                 .state
                 .home(volume)
-                .and_then(|it| causes::node_down(view.state, it));
+                .and_then(|it| causes::node_down(view.state, it))
+                .or_else(|| problem_of_missing(view, volume));
         }
 
         // A repository that is away fails all parts in the same way.
@@ -117,6 +119,13 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     }
     problems.extend(of_unsaved_volumes(view));
     problems
+}
+
+/// Returns the problem that the volume's group has if its home lacks some of it.
+fn problem_of_missing(view: ClusterView<'_>, volume: &VolumeName) -> Option<ProblemId> {
+    let group = volume_groups::group_of(view.state, volume)?;
+    data::missing_volume(view, &group)?;
+    data::problems(view, &group).first().map(Problem::id)
 }
 
 /// Another backup ends the problem of an emptied volume, but brings nothing back.
