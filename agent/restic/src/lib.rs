@@ -270,8 +270,14 @@ impl Restic {
 
     /// Returns the first errors that restic finds in the repository. Fails if it cannot look.
     pub async fn check(&self, reads_data: bool) -> Result<Option<String>, ResticError> {
-        let mut command = self.command(&["check", "--quiet"]);
-        command.args(reads_data.then_some("--read-data"));
+        // A new run kills the check of the previous one, whose lock would fail the other nodes.
+        // Reading all data can last until the next cleanup, so that needs the lock.
+        let depth = if reads_data {
+            "--read-data"
+        } else {
+            "--no-lock"
+        };
+        let command = self.command(&["check", "--quiet", depth]);
 
         match self.run(command, &[]).await {
             Ok(_) => Ok(None),
