@@ -25,7 +25,8 @@ const SMALL_MACHINE: [(&str, &str); 3] = [
 /// Without these, `ssh` would wait forever for a password, or for a server that is gone.
 const SSH_OPTIONS: &str = "-o BatchMode=yes -o ConnectTimeout=30 -o ServerAliveInterval=30";
 /// restic has no exit code for damage.
-const SIGNS_OF_DAMAGE: [&str; 5] = [
+const SIGNS_OF_DAMAGE: [&str; 6] = [
+    "no matching ID found",
     "ciphertext verification failed",
     "invalid data returned",
     "Unknown blob",
