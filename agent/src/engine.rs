@@ -15,11 +15,12 @@ use agent_core::container::{
 };
 use agent_core::health::Health;
 use common::task::assignment::Assignment;
+use common::volume::NamedVolumes;
 use common::{ClusterId, NodeId};
 use common::{image::NodeImage, node::NodeDescription};
 use common::{network::Attachment, service::TaskSpec};
 use docker::Docker;
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+use std::{net::IpAddr, time::Duration};
 use tokio::sync::mpsc;
 
 /// The owner of a container. The agent ignores the containers of other nodes and clusters.
@@ -158,8 +159,8 @@ pub trait ContainerEngine: Send + Sync + 'static {
 
     fn images(&self) -> impl Future<Output = EngineResult<Vec<NodeImage>>> + Send;
 
-    /// Returns the names of all volumes of the driver `local`, without anonymous volumes.
-    fn volumes(&self) -> impl Future<Output = EngineResult<BTreeSet<String>>> + Send;
+    /// Returns all volumes of the driver `local`, without anonymous volumes.
+    fn volumes(&self) -> impl Future<Output = EngineResult<NamedVolumes>> + Send;
 
     /// Succeeds if the volume does not exist.
     fn remove_volume(&self, name: &str) -> impl Future<Output = EngineResult> + Send;

@@ -189,6 +189,39 @@ pub struct VolumeHolder {
     pub removed_node: Option<NodeIdentity>,
     /// This is set while the node has the data that it had as the home.
     pub kept: Option<Kept>,
+    /// The named volume in which the node has last reported files.
+    pub instance: Option<VolumeInstance>,
+}
+
+/// The named volumes of a node, by their names.
+pub type NamedVolumes = BTreeMap<String, NamedVolume>;
+
+/// What a node reports about one of its named volumes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct NamedVolume {
+    /// `None` if the node cannot look into the volume, or its file system has no times of creation.
+    pub instance: Option<VolumeInstance>,
+    pub is_empty: bool,
+}
+
+/// Tells a named volume from an earlier one with the same name, which was removed. It is the time
+/// at which Docker Engine has created the volume's folder, and is only compared for equality.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeInstance(pub u64);
+
+impl NamedVolume {
+    /// Whether this is not the volume that has had the holder's data, but an empty one in its place.
+    /// `docker run -v NAME:…` creates such a volume if the name is missing.
+    ///
+    /// Another volume with files is no loss: a user has restored it by hand, or has moved Docker's
+    /// data to another disk.
+    pub fn is_empty_replacement(self, holder: &VolumeHolder) -> bool {
+        let is_other = holder
+            .instance
+            .zip(self.instance)
+            .is_some_and(|(recorded, reported)| recorded != reported);
+        is_other && self.is_empty
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,6 +14,7 @@ use agent_core::engine_health::EngineHealth;
 use common::network::{Protocol, PublicKey};
 use common::node::overload::Overload;
 use common::time::backoff;
+use common::volume::NamedVolumes;
 use common::volume::writers::RunningWriter;
 use common::{NodeId, TaskId, Timestamp, image::NodeImage, node::NodeDescription};
 use overlay::{AddressChanges, WireGuardKeys};
@@ -39,6 +40,9 @@ const LIST_LATER: Duration = Duration::from_secs(5);
 const LIST_RETRY: Duration = Duration::from_secs(1);
 /// A volume that must be removed may still be in use for a moment.
 const REMOVE_RETRY: Duration = Duration::from_secs(5);
+/// A new database creates its files soon after its start. Later ones show with each [`LIST_EVERY`].
+const FIRST_FILES_WITHIN: Duration = Duration::from_secs(15);
+const FIRST_FILES_EVERY: Duration = Duration::from_secs(2);
 /// One pull causes several events.
 const IMAGES_DEBOUNCE: Duration = Duration::from_millis(50);
 /// Docker still lists a container as running for a moment after the event of its exit.
@@ -70,7 +74,7 @@ pub(crate) struct NodeReport {
     pub(crate) description: NodeDescription,
     pub(crate) images: Vec<NodeImage>,
     /// `None` means that the volumes are not listed yet.
-    pub(crate) volumes: Option<BTreeSet<String>>,
+    pub(crate) volumes: Option<NamedVolumes>,
 }
 
 #[derive(Debug)]
@@ -98,6 +102,9 @@ struct EngineWatch<C> {
     events: mpsc::Sender<EngineWatchEvent>,
     requests: mpsc::Receiver<EngineRequest>,
     volumes_to_remove: watch::Receiver<BTreeSet<String>>,
+    has_empty_volume: bool,
+    /// Until then, a task that has just started may fill its volume at any moment.
+    first_files_until: Instant,
     clock: Clock,
     health: EngineHealth,
     published_health: watch::Sender<String>,
@@ -142,6 +149,8 @@ pub(crate) fn start<C: ContainerEngine>(
         events,
         requests: received_requests,
         volumes_to_remove: received_volumes,
+        has_empty_volume: false,
+        first_files_until: Instant::now(),
         clock: Clock::start(),
         health: EngineHealth::default(),
         published_health,
@@ -191,7 +200,7 @@ enum Done {
     Listed(Vec<ListedContainer>),
     Described(Box<NodeDescription>),
     Images(Vec<NodeImage>),
-    Volumes(BTreeSet<String>),
+    Volumes(NamedVolumes),
     OtherWriters(Vec<RunningWriter>),
     PausedTasks(BTreeSet<TaskId>),
 }
@@ -338,6 +347,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
     async fn on_event(&mut self, event: EngineEvent) -> Result<(), AgentStopped> {
         let changed = match event {
             EngineEvent::Container(event) => {
+                self.first_files_until = Instant::now() + FIRST_FILES_WITHIN;
+                self.look_for_first_files();
                 return self.send(EngineWatchEvent::Container(event)).await;
             }
             EngineEvent::Images => EngineQuery::Images,
@@ -345,6 +356,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
             EngineEvent::PausedTasks => EngineQuery::PausedTasks,
             EngineEvent::Networks => EngineQuery::Describe,
             EngineEvent::OtherContainers => {
+                self.look_for_first_files();
                 self.schedule
                     .request(EngineQuery::OtherWriters, Instant::now() + WRITERS_DELAY);
                 return Ok(());
@@ -353,6 +365,14 @@ impl<C: ContainerEngine> EngineWatch<C> {
         self.schedule
             .request(changed, Instant::now() + IMAGES_DEBOUNCE);
         Ok(())
+    }
+
+    /// Lists the volumes again if one was empty. The engine has no event for the first file.
+    fn look_for_first_files(&mut self) {
+        if self.has_empty_volume {
+            let soon = Instant::now() + IMAGES_DEBOUNCE;
+            self.schedule.request(EngineQuery::Volumes, soon);
+        }
     }
 
     fn on_request(&mut self, request: &EngineRequest) {
@@ -375,6 +395,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
 
         match done {
             Ok(Done::Listed(containers)) => {
+                self.look_for_first_files();
                 self.update_host_properties();
                 self.send(EngineWatchEvent::Listed(containers)).await?;
             }
@@ -386,11 +407,17 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 self.own_images.annotate(&mut images);
                 self.update_report(|node_report| node_report.images = images);
             }
-            Ok(Done::Volumes(names)) => {
-                if !names.is_disjoint(&self.volumes_to_remove.borrow()) {
+            Ok(Done::Volumes(volumes)) => {
+                let is_left = |name: &String| volumes.contains_key(name);
+                if self.volumes_to_remove.borrow().iter().any(is_left) {
                     self.schedule.request(query, now + REMOVE_RETRY);
                 }
-                self.update_report(|node_report| node_report.volumes = Some(names));
+
+                self.has_empty_volume = volumes.values().any(|it| it.is_empty);
+                if self.has_empty_volume && now < self.first_files_until {
+                    self.schedule.request(query, now + FIRST_FILES_EVERY);
+                }
+                self.update_report(|node_report| node_report.volumes = Some(volumes));
             }
             Ok(Done::OtherWriters(writers)) => {
                 if !writers.is_empty() {
@@ -576,19 +603,19 @@ pub(crate) async fn other_writers<C: ContainerEngine>(
 async fn remaining_volumes<C: ContainerEngine>(
     containers: &C,
     to_remove: &BTreeSet<String>,
-) -> EngineResult<BTreeSet<String>> {
-    let mut names = containers.volumes().await?;
-    let existing: Vec<String> = names.intersection(to_remove).cloned().collect();
+) -> EngineResult<NamedVolumes> {
+    let mut volumes = containers.volumes().await?;
+    let existing = Vec::from_iter(to_remove.iter().filter(|it| volumes.contains_key(*it)));
     for volume in existing {
-        match containers.remove_volume(&volume).await {
+        match containers.remove_volume(volume).await {
             Ok(()) => {
-                names.remove(&volume);
+                volumes.remove(volume);
             }
             Err(error) if error.is_transient() => return Err(error),
             Err(error) => tracing::warn!(%volume, %error, "cannot remove a volume yet"),
         }
     }
-    Ok(names)
+    Ok(volumes)
 }
 
 #[cfg(test)]

@@ -99,7 +99,7 @@ impl Cleanup {
             }
         }
 
-        self.volumes = docker.local_volumes().await.unwrap_or_default();
+        self.volumes = docker.local_volume_names().await.unwrap_or_default();
         Ok(())
     }
 

@@ -450,7 +450,10 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
         agent_message::Of::OtherWriters(_) => (Received::OtherWriters, None),
         agent_message::Of::FirewallProblems(_) => (Received::FirewallProblems, None),
         agent_message::Of::Paths(_) => panic!("this manager asks for no paths"),
-        agent_message::Of::Volumes(volumes) => (Received::Volumes(volumes.names), None),
+        agent_message::Of::Volumes(volumes) => {
+            let names = volumes.volumes.into_iter().map(|it| it.name);
+            (Received::Volumes(names.collect()), None)
+        }
         agent_message::Of::Description(description) => (Received::Description(description), None),
         agent_message::Of::Disconnect(disconnect) => {
             (Received::Disconnect(disconnect.reason()), None)

@@ -644,7 +644,9 @@ async fn volumes_are_reported_and_removed_on_request() {
     engine.add_volume("cache");
     wait_for_volumes(&mut manager, &["cache", "data"]).await;
     let names = vec!["data".to_owned(), "unknown".to_owned()];
-    manager.send(Of::RemoveVolumes(v1::Volumes { names })).await;
+    manager
+        .send(Of::RemoveVolumes(v1::StringList { words: names }))
+        .await;
     wait_for_volumes(&mut manager, &["cache"]).await;
     agent.stop().await;
 }

@@ -42,6 +42,7 @@ use common::node::overload::Overload;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeState};
 use common::task::Observation;
 use common::task::lease::QUORUM_ACK_AGE_MAX;
+use common::volume::NamedVolumes;
 use common::volume::PathState;
 use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationReport;
@@ -126,7 +127,7 @@ pub enum Input {
     },
     Volumes {
         session: SessionId,
-        names: BTreeSet<String>,
+        volumes: NamedVolumes,
     },
     Paths {
         session: SessionId,
@@ -332,9 +333,9 @@ impl Leader {
                     self.plan_due = true;
                 }
             }
-            Input::Volumes { session, names } => {
+            Input::Volumes { session, volumes } => {
                 if let Some(node) = self.sessions.node(session) {
-                    self.volumes_reported(node, names);
+                    self.volumes_reported(node, volumes);
                 }
             }
             Input::Paths { session, paths } => {
@@ -421,8 +422,8 @@ impl Leader {
         }
     }
 
-    fn volumes_reported(&mut self, node: NodeId, names: BTreeSet<String>) {
-        self.reported.set_volumes(node, names);
+    fn volumes_reported(&mut self, node: NodeId, volumes: NamedVolumes) {
+        self.reported.set_volumes(node, volumes);
         self.planner.on_volumes_reported(node);
         self.plan_due = true;
     }
@@ -551,7 +552,7 @@ impl Leader {
         self.reported
             .set_missed_milestones(&state, id, hello.milestone);
         match hello.volumes {
-            Some(names) => self.volumes_reported(id, names),
+            Some(volumes) => self.volumes_reported(id, volumes),
             // The node may have another card now.
             None => self.reported.forget_volumes(id),
         }

@@ -51,7 +51,8 @@ use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
 use common::task::Task;
-use common::{IdGen, Stamp, TaskId};
+use common::volume::{PathState, VolumeName};
+use common::{IdGen, NodeId, Stamp, TaskId};
 use std::collections::BTreeMap;
 
 /// The data that the status is derived from. Without a leader, only `state` has data.
@@ -69,6 +70,11 @@ impl ClusterView<'_> {
     pub fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
         let mut ids = IdGen::from_seed(0);
         read(&Draft::new(self.state, self.reported, self.now, &mut ids))
+    }
+
+    /// See [`ReportedState::volume_state`].
+    pub(crate) fn volume_state(&self, node: NodeId, volume: &VolumeName) -> Option<PathState> {
+        self.reported.volume_state(self.state, node, volume)
     }
 
     fn is_on_up_node(&self, task: &Task) -> bool {

@@ -66,6 +66,22 @@ impl Life<'_> {
         Ok(())
     }
 
+    pub(super) fn prune_volume(&mut self, board: usize) -> Played {
+        self.type_command("stack rm shop")?;
+        self.check_rows();
+
+        let rows = self.file.rows;
+        let script = format!("docker volume rm {rows} && docker volume create {rows}");
+        eprintln!("{script}    # on rasp{board}");
+        if self.lab.host(board).is_on() {
+            // It fails if the board has no such volume, or a container uses it.
+            self.lab.host(board).shell(&script);
+            sleep(REPORT_DELAY);
+            self.excuse_what_is_gone();
+        }
+        self.deploy("shop")
+    }
+
     /// A card leaves its board for that, so each board is off for a moment.
     pub(super) fn save_images(&mut self) {
         eprintln!("# the owner makes images of the cards of all running boards");

@@ -138,6 +138,7 @@ impl Life<'_> {
 
             Step::ComposeUp(which) => self.compose_up(self.board(which))?,
             Step::EmptyVolume => self.empty_volume(self.board(Which::Home))?,
+            Step::PruneVolume(which) => self.prune_volume(self.board(which))?,
             Step::SaveImages => {
                 let is_needed = remaining.iter().any(|it| matches!(it, Step::OldImage(_)));
                 ensure!(is_needed, "no later step uses them");

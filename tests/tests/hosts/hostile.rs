@@ -145,7 +145,10 @@ fn message(round: u64, number: u64) -> Of {
         }),
         3 => Of::Description(description(number, 20 << 10)),
         4 => Of::Volumes(v1::Volumes {
-            names: (0..60_000).map(|it| it.to_string()).collect(),
+            volumes: Vec::from_iter((0..50_000).map(|it| v1::NamedVolume {
+                name: it.to_string(),
+                ..v1::NamedVolume::default()
+            })),
         }),
         _ => Of::Heartbeat(v1::Heartbeat {
             number,

@@ -5,6 +5,8 @@ use tests::hosts::Lab;
 
 const MOUNT: &str = "cd /var/lib/data; mkdir -p disk usb; mount --bind disk usb";
 const ADD_TO_FSTAB: &str = "echo 'LABEL=data /var/lib/data/usb ext4 nofail' >>/etc/fstab";
+/// Newer engines remove named volumes only with `-a`, which older ones do not have.
+const PRUNE: &str = "docker system prune -f; docker volume prune -af || docker volume prune -f";
 
 fn deploy(lab: &Lab, folder: &str) {
     let compose = format!(
@@ -159,11 +161,11 @@ fn no_task_stops_for_a_kept_copy_that_was_deleted() {
     let lab = boot("gone-kept", 2);
     form(&lab, 1);
     let [former, home] = [1, 2].map(|it| lab.host(it));
-    // Newer engines remove named volumes only with this flag, which older ones do not have.
-    let prune = "docker container prune -f; docker volume prune -af || docker volume prune -f";
+    let prune_and_look = format!("{PRUNE}; docker run --rm -v notes:/data box:1 exists /data");
 
     for (name, mount, deletion) in [
-        ("rows", "type=volume,src=rows", prune),
+        ("rows", "type=volume,src=rows", PRUNE),
+        ("notes", "type=volume,src=notes", &prune_and_look),
         ("/srv/rows", "type=bind,src=/srv/rows", "rm -r /srv/rows"),
     ] {
         former.shell("mkdir -p /srv/rows; touch /srv/rows/row").ok();
@@ -185,4 +187,37 @@ fn no_task_stops_for_a_kept_copy_that_was_deleted() {
         assert_eq!(containers(home, "db"), running);
         skep(&lab, "service rm db").ok();
     }
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn an_empty_volume_does_not_pass_for_a_pruned_one() {
+    let lab = boot("pruned", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+
+    let compose = r#"
+services:
+  db: {image: "box:1", command: [stamps, /data], volumes: ["rows:/data"]}
+volumes: {rows: {}}
+"#;
+    host.write_file("/root/app.yml", compose.as_bytes());
+    skep(&lab, "stack deploy -c /root/app.yml app").ok();
+    skep(&lab, "stack stop app").ok();
+
+    host.shell(PRUNE).ok();
+    host.shell("docker run --rm -v app_rows:/data box:1 exists /data")
+        .ok();
+    skep(&lab, "stack start -d app").ok();
+    wait_for_text(&lab, "status", "app_rows is missing on rasp1");
+    assert_eq!(containers(host, "app_db"), [""; 0]);
+
+    // The owner restores the files by hand.
+    host.shell("docker run --rm -v app_rows:/data box:1 touch /data/row")
+        .ok();
+    wait_running(&lab, host, "app_db", 1);
+
+    // The network was pruned too.
+    let tasks = skep(&lab, "service ps app_db").ok();
+    assert!(!tasks.contains("not found"), "{tasks}");
 }

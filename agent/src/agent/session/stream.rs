@@ -449,7 +449,7 @@ impl Session {
             }
             Of::Configs(configs) => SessionEvent::Configs(configs.try_into()?),
             Of::RemoveVolumes(volumes) => {
-                SessionEvent::VolumesToRemove(volumes.names.into_iter().collect())
+                SessionEvent::VolumesToRemove(volumes.words.into_iter().collect())
             }
             Of::Replications(orders) => SessionEvent::Replications(orders.try_into()?),
             Of::LeaseVersion(version) => SessionEvent::LeaseVersion(Version(version)),
@@ -534,8 +534,13 @@ pub(super) fn images(node_report: &NodeReport) -> v1::Images {
 }
 
 pub(super) fn volumes(node_report: &NodeReport) -> Option<v1::Volumes> {
-    let names = node_report.volumes.as_ref()?;
+    let volumes = node_report.volumes.as_ref()?;
+    let messages = volumes.iter().map(|(name, volume)| v1::NamedVolume {
+        name: name.clone(),
+        instance: volume.instance.map(|it| it.0),
+        is_empty: volume.is_empty,
+    });
     Some(v1::Volumes {
-        names: limits::list(names.iter().cloned()),
+        volumes: limits::list(messages),
     })
 }

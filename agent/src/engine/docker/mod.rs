@@ -47,6 +47,7 @@ use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
 pub(crate) use build::BuilderError;
 use common::image::registry::RegistryCredentials;
 use common::task::assignment::Assignment;
+use common::volume::NamedVolumes;
 use common::{NodeId, image::NodeImage, node::NodeDescription, volume::is_anonymous};
 use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;
@@ -210,16 +211,19 @@ impl Docker {
     }
 
     /// Returns the names of all volumes of the driver `local`, including anonymous volumes.
-    pub(crate) async fn local_volumes(&self) -> EngineResult<BTreeSet<String>> {
+    pub(crate) async fn local_volume_names(&self) -> EngineResult<BTreeSet<String>> {
+        let volumes = self.local_volumes().await?;
+        Ok(volumes.into_iter().map(|it| it.name).collect())
+    }
+
+    async fn local_volumes(&self) -> EngineResult<Vec<bollard::models::Volume>> {
         let client = self.client().await?;
 
         // The engine would query other drivers one by one, and one that hangs would block the list.
         let filters = HashMap::from([("driver", vec!["local"])]);
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let list = self.quickly(client.list_volumes(Some(options))).await?;
-
-        let names = list.volumes.into_iter().flatten().map(|it| it.name);
-        Ok(names.collect())
+        Ok(list.volumes.unwrap_or_default())
     }
 
     /// Unlike [`ContainerEngine::start`], this also starts a container that has run before.
@@ -308,10 +312,10 @@ impl ContainerEngine for Docker {
         Ok(self.inventory().await?.into_values().collect())
     }
 
-    async fn volumes(&self) -> EngineResult<BTreeSet<String>> {
-        let mut names = self.local_volumes().await?;
-        names.retain(|it| !is_anonymous(it));
-        Ok(names)
+    async fn volumes(&self) -> EngineResult<NamedVolumes> {
+        let mut volumes = self.local_volumes().await?;
+        volumes.retain(|it| !is_anonymous(&it.name));
+        Ok(volume_files::look_into(volumes).await)
     }
 
     async fn remove_volume(&self, name: &str) -> EngineResult {

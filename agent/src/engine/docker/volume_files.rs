@@ -2,15 +2,18 @@
 
 use super::convert::{NODE_LABEL, TASK_LABEL};
 use super::{Docker, health_checks};
+use crate::engine::mount_namespace::prefer_host_namespace;
+use crate::engine::mount_points::has_data;
 use crate::engine::{EngineError, EngineResult};
 use bollard::errors::Error;
 use bollard::models::{ContainerStateStatusEnum, ContainerSummary, VolumeCreateRequest};
-use bollard::query_parameters::{ListContainersOptionsBuilder, ListVolumesOptionsBuilder};
+use bollard::query_parameters::ListContainersOptionsBuilder;
 use common::NodeId;
-use common::volume::bound_folder;
 use common::volume::writers::{RunningWriter, WritableMount};
+use common::volume::{NamedVolume, NamedVolumes, VolumeInstance, bound_folder};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const COMPOSE_SERVICE_LABEL: &str = "com.docker.compose.service";
@@ -158,19 +161,51 @@ impl Docker {
     /// For a volume that binds a folder, a container lists only where the engine mounts that.
     /// Returns the folder for each such path.
     pub(super) async fn bound_folders(&self) -> EngineResult<BTreeMap<PathBuf, PathBuf>> {
-        // Without the filter, the list would wait for plugins.
-        let filters = HashMap::from([("driver", vec!["local"])]);
-        let local = ListVolumesOptionsBuilder::new().filters(&filters).build();
-
-        let client = self.client().await?;
-        let listed = self
-            .quickly(Box::pin(client.list_volumes(Some(local))))
-            .await?;
-        let volumes = listed.volumes.into_iter().flatten();
+        let volumes = Box::pin(self.local_volumes()).await?.into_iter();
         let bound =
             volumes.filter_map(|it| Some((PathBuf::from(&it.mountpoint), folder_bound_by(&it)?)));
         Ok(bound.collect())
     }
+}
+
+/// Finds out which instance each volume is, and whether it has files.
+pub(super) async fn look_into(volumes: Vec<bollard::models::Volume>) -> NamedVolumes {
+    let look_into_all = move || {
+        let describe = |volume: &bollard::models::Volume| {
+            (
+                volume.name.clone(),
+                look_into_one(volume).unwrap_or_default(),
+            )
+        };
+        prefer_host_namespace(|| volumes.iter().map(describe).collect())
+    };
+    tokio::task::spawn_blocking(look_into_all)
+        .await
+        .expect("it does not panic")
+}
+
+/// Returns `None` if the files cannot be seen. Those of a volume with options are somewhere else,
+/// and are mounted only while a container runs.
+fn look_into_one(volume: &bollard::models::Volume) -> Option<NamedVolume> {
+    if !volume.options.is_empty() {
+        return None;
+    }
+
+    // An installation replaces the folder with the files, but not the one around it. The engine's
+    // own `CreatedAt` is of no use: before version 24, it changes with the files.
+    let files = Path::new(&volume.mountpoint);
+    let status = statx(CWD, files.parent()?, AtFlags::empty(), StatxFlags::BTIME).ok()?;
+    if !StatxFlags::from_bits_retain(status.stx_mask).contains(StatxFlags::BTIME) {
+        return None;
+    }
+
+    let seconds = status.stx_btime.tv_sec.unsigned_abs();
+    let created_millis =
+        seconds.wrapping_mul(1_000) + u64::from(status.stx_btime.tv_nsec / 1_000_000);
+    Some(NamedVolume {
+        instance: Some(VolumeInstance(created_millis)),
+        is_empty: !has_data(files).ok()?,
+    })
 }
 
 fn running_writer(container: ContainerSummary, node: NodeId) -> RunningWriter {

@@ -17,7 +17,8 @@ use common::image::NodeImage;
 use common::node::resources::Resources;
 use common::node::{Engine, NodeDescription};
 use common::task::assignment::Assignment;
-use std::{collections::BTreeSet, time::Duration};
+use common::volume::{NamedVolume, NamedVolumes};
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 
@@ -266,9 +267,10 @@ impl ContainerEngine for FakeEngine {
         Ok(self.state().images.iter().map(image).collect())
     }
 
-    async fn volumes(&self) -> EngineResult<BTreeSet<String>> {
+    async fn volumes(&self) -> EngineResult<NamedVolumes> {
         self.answer().await?;
-        Ok(self.state().volumes.clone())
+        let names = self.state().volumes.clone().into_iter();
+        Ok(names.map(|it| (it, NamedVolume::default())).collect())
     }
 
     async fn remove_volume(&self, name: &str) -> EngineResult {

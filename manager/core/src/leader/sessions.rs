@@ -23,6 +23,7 @@ use common::node::overload::Overload;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
 use common::secret::Secret;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
+use common::volume::NamedVolumes;
 use common::volume::replication::ReplicationOrder;
 use common::{NodeId, Timestamp, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +41,7 @@ pub struct Hello {
     /// `None` means that the agent has not listed its images yet.
     pub images: Option<Vec<NodeImage>>,
     /// `None` means that the agent has not listed its volumes yet.
-    pub volumes: Option<BTreeSet<String>>,
+    pub volumes: Option<NamedVolumes>,
     pub kind: NodeKind,
     pub address: SocketAddr,
     pub digests: Digests,

@@ -12,7 +12,7 @@ use common::service::{Service, TaskSpec};
 use common::task::{
     DesiredState, Failure, Observation, Placement, Slot, Task, TaskState, TaskStatus,
 };
-use common::volume::VolumeName;
+use common::volume::{PathState, VolumeName};
 use common::{IdGen, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -179,6 +179,11 @@ impl<'a> Draft<'a> {
     pub fn observed(&self, task: &Task) -> TaskState {
         let ahead = self.reported.newer_than(task.id, task.status.state);
         ahead.map_or(task.status.state, |(observed, _)| observed.state)
+    }
+
+    /// See [`ReportedState::volume_state`].
+    pub(crate) fn volume_state(&self, node: NodeId, volume: &VolumeName) -> Option<PathState> {
+        self.reported.volume_state(self.state, node, volume)
     }
 
     pub fn create_task(&mut self, service: &Service, slot: Slot) {

@@ -30,7 +30,7 @@ impl LocalInputs {
     /// Returns an input that a task would lack on this node.
     pub(crate) fn missing_on(&self, draft: &Draft<'_>, node: NodeId) -> Option<&VolumeName> {
         for (path, last_node) in &self.0 {
-            let is_missing = match draft.reported.volume_state(node, path) {
+            let is_missing = match draft.volume_state(node, path) {
                 Some(PathState::Content) => false,
                 Some(PathState::Missing) => true,
                 // The user may have emptied the folder, or its disk is only spinning up.
@@ -75,7 +75,7 @@ fn record(draft: &mut Draft<'_>, service: &Service, path: VolumeName) {
     let live = draft.tasks_of(service.id).filter(|it| it.is_live());
     let with_files = live
         .filter_map(|it| it.placement.node())
-        .find(|it| draft.reported.volume_state(*it, &path) == Some(PathState::Content));
+        .find(|it| draft.volume_state(*it, &path) == Some(PathState::Content));
 
     if let Some(node) = with_files
         && with_files != last_node(draft.state, service, &path)

@@ -301,7 +301,7 @@ fn carry_out(
 fn left_behind(draft: &Draft<'_>, replication: &Replication) -> LeftBehind {
     let is_missing = |volume| {
         let home = draft.state.home(volume).filter(|it| is_up(draft, *it));
-        let found = home.and_then(|it| draft.reported.volume_state(it, volume));
+        let found = home.and_then(|it| draft.volume_state(it, volume));
         matches!(found, Some(PathState::Missing | PathState::Empty))
     };
     if replication.step.is_failover() && replication.volumes.iter().all(is_missing) {

@@ -20,6 +20,7 @@ use common::node::overload::Overload;
 use common::node::{CLONE_HELLO_PERIOD, Node};
 use common::task::lease::MARGIN;
 use common::task::{Observation, Task, TaskState};
+use common::volume::NamedVolumes;
 use common::volume::writers::RunningWriter;
 use common::volume::{PathState, VolumeKind, VolumeName};
 use common::{Name, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
@@ -35,7 +36,7 @@ pub struct ReportedState {
     images: BTreeMap<NodeId, Arc<[NodeImage]>>,
     /// The nodes that have an image, by its name or version, with its position in their `images`.
     holders: Arc<BTreeMap<String, BTreeMap<NodeId, usize>>>,
-    volumes: BTreeMap<NodeId, BTreeSet<String>>,
+    volumes: BTreeMap<NodeId, NamedVolumes>,
     /// The volumes that pending tasks need, and since when.
     inspected: BTreeMap<VolumeName, Timestamp>,
     /// What the nodes have at the paths among them.
@@ -214,26 +215,37 @@ impl ReportedState {
         self.images.get(&node).into_iter().flat_map(|it| it.iter())
     }
 
-    /// Stores the names of all named volumes on the node.
-    pub fn set_volumes(&mut self, node: NodeId, names: BTreeSet<String>) {
-        self.volumes.insert(node, names);
+    /// Stores all named volumes on the node.
+    pub fn set_volumes(&mut self, node: NodeId, volumes: NamedVolumes) {
+        self.volumes.insert(node, volumes);
     }
 
     /// Returns the named volumes. `None` means that the node has not reported to this leader yet.
-    pub fn volumes_of(&self, node: NodeId) -> Option<&BTreeSet<String>> {
+    pub fn volumes_of(&self, node: NodeId) -> Option<&NamedVolumes> {
         self.volumes.get(&node)
     }
 
     /// Whether the node has the volume. `None` means that it has not reported that yet.
-    pub fn volume_state(&self, node: NodeId, volume: &VolumeName) -> Option<PathState> {
+    ///
+    /// A named volume is missing, too, if an empty one has taken its place.
+    pub fn volume_state(
+        &self,
+        state: &State,
+        node: NodeId,
+        volume: &VolumeName,
+    ) -> Option<PathState> {
         if volume.kind() != VolumeKind::Named {
             return self.paths.get(&node)?.get(volume.source()).copied();
         }
-        let exists = self.volumes_of(node)?.contains(volume.as_str());
-        Some(if exists {
-            PathState::Content
-        } else {
+
+        let Some(found) = self.volumes_of(node)?.get(volume.as_str()) else {
+            return Some(PathState::Missing);
+        };
+        let holder = state.volume(volume).and_then(|it| it.holders.get(&node));
+        Some(if holder.is_some_and(|it| found.is_empty_replacement(it)) {
             PathState::Missing
+        } else {
+            PathState::Content
         })
     }
 

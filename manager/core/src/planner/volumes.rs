@@ -7,7 +7,9 @@ use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, Tie};
 use common::node::Node;
 use common::task::Task;
-use common::volume::{NodeIdentity, PathState, Volume, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::volume::{
+    NamedVolumes, NodeIdentity, PathState, Volume, VolumeHolderPhase, VolumeKind, VolumeName,
+};
 use common::{NodeId, TaskId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,7 +35,7 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     let mut changes = Vec::new();
 
     for volume in draft.state.volumes().filter(|it| it.is_leaving(node)) {
-        if reported.contains(volume.name.as_str()) {
+        if reported.contains_key(volume.name.as_str()) {
             for task in old_tasks_with(draft, volume, node) {
                 draft.remove_task(task);
             }
@@ -47,6 +49,7 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     for volume in created_by_tasks(draft, node) {
         changes.push(VolumeChange::Found { volume, node });
     }
+    changes.extend(filled_instances(draft.state, node, reported));
     for mount in draft
         .reported
         .other_writers(node)
@@ -68,6 +71,23 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     for change in changes {
         draft.push(Change::Volume(change));
     }
+}
+
+/// Returns a change for each volume whose files are in another instance than the recorded one.
+fn filled_instances(state: &State, node: NodeId, reported: &NamedVolumes) -> Vec<VolumeChange> {
+    let change_of = |volume: &Volume| {
+        let holder = volume.holders.get(&node)?;
+        let found = reported.get(volume.name.as_str())?;
+        let instance = found.instance?;
+
+        let is_new = !found.is_empty && holder.instance != Some(instance);
+        is_new.then(|| VolumeChange::Filled {
+            volume: volume.name.clone(),
+            node,
+            instance,
+        })
+    };
+    state.volumes().filter_map(|it| change_of(it)).collect()
 }
 
 /// Returns the volumes that have moved away from the node without it knowing, as after a start from
@@ -161,7 +181,7 @@ pub(crate) fn search_after_recovery(draft: &mut Draft<'_>) {
 fn search_result(draft: &Draft<'_>, node: NodeId) -> Option<VolumeChange> {
     let mut found = BTreeSet::new();
     for volume in draft.state.volumes_to_search(node) {
-        if draft.reported.volume_state(node, &volume)? == PathState::Content {
+        if draft.volume_state(node, &volume)? == PathState::Content {
             found.insert(volume);
         }
     }
@@ -196,7 +216,7 @@ fn created_by_tasks(draft: &Draft<'_>, node: NodeId) -> BTreeSet<VolumeName> {
 
     let local = mounted.filter(|it| it.name.kind() == VolumeKind::Named && it.tie != Tie::Shared);
     let is_new = |name: &VolumeName| {
-        draft.reported.volume_state(node, name) == Some(PathState::Content)
+        draft.volume_state(node, name) == Some(PathState::Content)
             && state
                 .phase_on(name, node)
                 .is_none_or(|it| it == VolumeHolderPhase::Expected)
@@ -229,7 +249,7 @@ fn old_tasks_with(draft: &Draft<'_>, volume: &Volume, node: NodeId) -> Vec<TaskI
 fn earlier_membership(draft: &Draft<'_>, node: &Node) -> Option<NodeId> {
     let mut fitting = BTreeSet::new();
     for volume in draft.state.volumes() {
-        if draft.reported.volume_state(node.id, &volume.name) != Some(PathState::Content) {
+        if draft.volume_state(node.id, &volume.name) != Some(PathState::Content) {
             continue;
         }
         let mut tasks = draft.state.tasks_on(node.id);

@@ -188,7 +188,7 @@ fn find<'a>(state: &'a State, given: &str) -> Answer<KeptCopy<'a>> {
 fn check_folders_are_bound(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> Answer<()> {
     for volume in &copy.volumes {
         if copy.replication.is_none()
-            && draft.reported.volume_state(copy.node, volume) == Some(PathState::Missing)
+            && draft.volume_state(copy.node, volume) == Some(PathState::Missing)
             && let Some(folder) = draft.state.bound_folder(volume)
         {
             let node = node_of(draft.state, copy);
@@ -214,7 +214,7 @@ fn risks_for_group(
     let restart = |it: &_| format!("{} restarts", service_name(state, *it));
     let mut risks: Vec<String> = group.services.iter().map(restart).collect();
 
-    let is_lost = |it| draft.reported.volume_state(group.home, it) == Some(PathState::Missing);
+    let is_lost = |it| draft.volume_state(group.home, it) == Some(PathState::Missing);
     let can_move = state.is_up(group.home) && !group.volumes.iter().any(is_lost);
 
     for missing in group.volumes.difference(&copy.volumes) {

@@ -24,6 +24,7 @@ use common::service::ServiceSpec;
 use common::service::update::{UpdateFailure, UpdateState};
 use common::stack::ComposeFile;
 use common::task::{DesiredState, Observation, Task};
+use common::volume::VolumeInstance;
 use common::volume::{Home, VolumeName, VolumeOptions};
 use common::{
     ConfigId, Name, NetworkId, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp, Version,
@@ -307,6 +308,12 @@ pub enum VolumeChange {
     },
     /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
+    /// The node has files in this instance of a named volume.
+    Filled {
+        volume: VolumeName,
+        node: NodeId,
+        instance: VolumeInstance,
+    },
     /// A container outside the cluster, or a task of a node without a leader, may have written to
     /// the kept copy. So that must not expire.
     UsedOutside { volume: VolumeName, node: NodeId },

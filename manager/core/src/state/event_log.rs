@@ -387,7 +387,9 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             entry(ObjectKind::Volume, "keep", found.first()?)
                 .with(format!("the copy on {node}, {}", KeptReason::Recovered))
         }
-        VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
+        VolumeChange::Found { .. } | VolumeChange::Filled { .. } | VolumeChange::Gone { .. } => {
+            return None;
+        }
     })
 }
 

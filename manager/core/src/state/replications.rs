@@ -656,6 +656,10 @@ impl State {
 
             self.set_kept_in_place(name, replication.target, None);
             if let Some(volume) = self.volume_mut(name) {
+                // The installation may have gone into a new volume, and may have no files.
+                if let Some(holder) = volume.holders.get_mut(&replication.target) {
+                    holder.instance = None;
+                }
                 volume.home = Some(Home {
                     node: replication.target,
                     reason: home_reason,

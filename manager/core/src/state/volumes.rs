@@ -216,6 +216,16 @@ impl State {
             VolumeChange::FoundBeforeTask { volume, node } => {
                 self.record_found(volume, *node, true)?;
             }
+            VolumeChange::Filled {
+                volume,
+                node,
+                instance,
+            } => {
+                let recorded = self.volume_mut(volume);
+                if let Some(holder) = recorded.and_then(|it| it.holders.get_mut(node)) {
+                    holder.instance = Some(*instance);
+                }
+            }
             VolumeChange::NodeReturned { previous, node } => self.move_holders(*previous, *node)?,
             VolumeChange::Remove { volume, nodes } => self.remove_copies(volume, nodes)?,
             VolumeChange::Gone { volume, node } => {
@@ -679,6 +689,7 @@ impl State {
             phase,
             removed_node: None,
             kept: None,
+            instance: None,
         };
         let holder = volume.holders.entry(node).or_insert(new);
         if holder.phase == VolumeHolderPhase::Expected {

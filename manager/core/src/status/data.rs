@@ -116,7 +116,7 @@ pub(super) fn missing_volume<'a>(
 ) -> Option<&'a VolumeName> {
     let missing = group.volumes.iter().filter(|volume| {
         view.state.phase_on(volume, group.home) == Some(VolumeHolderPhase::Kept)
-            && view.reported.volume_state(group.home, volume) == Some(PathState::Missing)
+            && view.volume_state(group.home, volume) == Some(PathState::Missing)
     });
     missing.min_by_key(|it| usable_standby(view, group, it).is_none())
 }

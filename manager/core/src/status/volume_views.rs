@@ -114,7 +114,7 @@ fn of_volume(
 
 fn holder(view: ClusterView<'_>, volume: &Volume, node: NodeId) -> HolderView {
     let holder = &volume.holders[&node];
-    let is_missing = view.reported.volume_state(node, &volume.name) == Some(PathState::Missing);
+    let is_missing = view.volume_state(node, &volume.name) == Some(PathState::Missing);
     let state = match holder.phase {
         VolumeHolderPhase::Leaving => HolderState::Leaving,
         VolumeHolderPhase::Kept if is_missing => HolderState::Lost,

@@ -5,7 +5,7 @@ use common::{IdGen, NodeId, Stamp, Timestamp, Version};
 use manager_core::leader::{Disconnect, Hello, Input, Leader, Output, SessionId};
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ fn leader() -> Leader {
         milestone: None,
         description: NodeDescription::default(),
         images: Some(Vec::new()),
-        volumes: Some(BTreeSet::new()),
+        volumes: Some(BTreeMap::new()),
         kind: NodeKind::AgentOnly,
         address: ADDRESS,
     };

@@ -9,7 +9,7 @@ use manager_core::leader::{
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::state::outcome::Event;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ fn leader() -> Leader {
         milestone: None,
         description: NodeDescription::default(),
         images: Some(Vec::new()),
-        volumes: Some(BTreeSet::new()),
+        volumes: Some(BTreeMap::new()),
         kind: NodeKind::AgentOnly,
         address: ADDRESS,
     };

@@ -37,6 +37,70 @@ fn a_single_task_stays_with_its_data() {
 }
 
 #[test]
+fn an_empty_volume_does_not_pass_for_the_one_that_has_had_the_data() {
+    check(
+        "node a
+         service db replicas=1 volume=data
+         settle
+         volumes a data#1
+         plan
+         db.1 rebooted
+         volumes a data#2:empty
+         advance 10s
+         plan
+         volumes a data#2
+         plan",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            data#1 has files
+            --
+            db.1 new
+            db.1 waits: no suitable node: 1 missing volume data (is its disk mounted? `skep why` shows how else to go on)
+            --
+            data#2 has files
+            db.1 on a placed
+        "#]],
+    );
+}
+
+#[test]
+fn a_volume_may_be_emptied_and_an_empty_one_may_be_replaced() {
+    check(
+        "node a
+         service db replicas=1 volume=data
+         settle
+         volumes a data#1:empty
+         plan
+         db.1 rebooted
+         volumes a data#2:empty
+         advance 10s
+         plan
+         settle
+         volumes a data#2
+         plan
+         db.1 rebooted
+         volumes a data#2:empty
+         advance 60s
+         plan",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            --
+            db.1 on a new
+            --
+            --
+            --
+            data#2 has files
+            --
+            db.1 on a new
+        "#]],
+    );
+}
+
+#[test]
 fn a_task_waits_for_the_node_with_its_volume() {
     check(
         "node a

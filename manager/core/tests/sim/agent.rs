@@ -24,6 +24,7 @@ use agent_core::start_check::StartCheck;
 use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
 use common::node::overload::Overload;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
+use common::volume::NamedVolumes;
 use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationOrder;
 use common::{NodeId, TaskId, Timestamp};
@@ -92,7 +93,7 @@ pub(crate) struct Agent {
     watch: Option<Watch>,
     /// As reported by the engine. None before its first response.
     images: Option<BTreeSet<String>>,
-    volumes: Option<BTreeSet<String>>,
+    volumes: Option<NamedVolumes>,
     /// Volumes that the leader wants removed.
     volumes_to_remove: BTreeSet<String>,
     /// The containers of the last list. None while there is no valid list.
@@ -177,7 +178,7 @@ impl Agent {
         self.images.as_ref()
     }
 
-    pub(crate) fn volumes(&self) -> Option<&BTreeSet<String>> {
+    pub(crate) fn volumes(&self) -> Option<&NamedVolumes> {
         self.volumes.as_ref()
     }
 

@@ -14,8 +14,8 @@ use agent_core::container::{
 use agent_core::health::Health;
 use common::container::ImageShare;
 use common::task::assignment::Assignment;
-use common::volume::PathState;
 use common::volume::writers::{RunningWriter, WritableMount};
+use common::volume::{NamedVolume, NamedVolumes, PathState, VolumeInstance};
 use common::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ const HUNG_MS: u64 = 200;
 #[derive(Debug)]
 pub(crate) struct Engine {
     images: BTreeSet<String>,
-    volumes: BTreeSet<String>,
+    volumes: NamedVolumes,
     /// The devices, and the directories to which a container has written.
     paths: BTreeSet<String>,
     /// At most one per task, because the container's name contains the task ID.
@@ -92,7 +92,7 @@ impl Engine {
     pub(crate) fn new(images: BTreeSet<String>) -> Engine {
         Engine {
             images,
-            volumes: BTreeSet::new(),
+            volumes: NamedVolumes::new(),
             paths: BTreeSet::from([databases::DEVICE.to_owned()]),
             containers: BTreeMap::new(),
             foreign: None,
@@ -114,18 +114,43 @@ impl Engine {
         &self.images
     }
 
-    pub(crate) fn volumes(&self) -> &BTreeSet<String> {
+    pub(crate) fn volumes(&self) -> &NamedVolumes {
         &self.volumes
     }
 
     /// Adds a named volume, or the path of a bind mount.
     pub(crate) fn add_volume(&mut self, name: &str) {
-        let known = if name.starts_with('/') {
-            &mut self.paths
+        if name.starts_with('/') {
+            self.paths.insert(name.to_owned());
         } else {
-            &mut self.volumes
+            let first = NamedVolume {
+                instance: Some(VolumeInstance(0)),
+                is_empty: false,
+            };
+            self.volumes.entry(name.to_owned()).or_insert(first);
+        }
+    }
+
+    /// Removes a volume that no container has mounted, and creates an empty one with its name.
+    /// Returns whether it did.
+    pub(crate) fn replace_volume(&mut self, name: &str, now: u64) -> bool {
+        let is_mounted = self.containers.values().any(|it| it.volumes.contains(name));
+        if is_mounted || self.foreign.is_some() || !self.volumes.contains_key(name) {
+            return false;
+        }
+
+        let empty = NamedVolume {
+            instance: Some(VolumeInstance(now)),
+            is_empty: true,
         };
-        known.insert(name.to_owned());
+        self.volumes.insert(name.to_owned(), empty);
+        true
+    }
+
+    /// Returns whether the volume was empty.
+    pub(crate) fn fill_volume(&mut self, name: &str) -> bool {
+        let volume = self.volumes.get_mut(name);
+        volume.is_some_and(|it| std::mem::take(&mut it.is_empty))
     }
 
     /// The disk with the paths of bind mounts is no longer mounted.
@@ -134,7 +159,7 @@ impl Engine {
     }
 
     pub(crate) fn has_volume(&self, name: &str) -> bool {
-        self.volumes.contains(name) || self.paths.contains(name)
+        self.volumes.contains_key(name) || self.paths.contains(name)
     }
 
     pub(crate) fn writers(&self) -> Vec<RunningWriter> {
@@ -214,7 +239,7 @@ impl Engine {
         let mounted = self.containers.values().flat_map(|it| &it.volumes);
         let used: BTreeSet<String> = mounted.cloned().collect();
         self.volumes
-            .retain(|it| !names.contains(it) || used.contains(it));
+            .retain(|it, _| !names.contains(it) || used.contains(it));
     }
 
     fn find(&mut self, id: &ContainerId) -> Result<(TaskId, &mut Container), OperationFailure> {
@@ -235,7 +260,9 @@ impl Engine {
         let sources = bootstrap::sources(&assignment.spec, assignment.slot);
         let (paths, volumes): (BTreeSet<_>, BTreeSet<_>) =
             sources.partition(|it| it.starts_with('/'));
-        self.volumes.extend(volumes.iter().cloned());
+        for volume in &volumes {
+            self.add_volume(volume);
+        }
         let container = Container {
             id: id.clone(),
             phase: Phase::Created,

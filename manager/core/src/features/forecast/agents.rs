@@ -13,6 +13,7 @@ use common::forecast::Caveat;
 use common::node::Node;
 use common::service::TaskSpec;
 use common::task::{DesiredState, Failure, Observation, Task, TaskState};
+use common::volume::NamedVolume;
 use common::volume::home_report::HomeReport;
 use common::volume::replication::{
     Installation, PointTime, Replication, ReplicationReport, ReplicationStep,
@@ -138,7 +139,7 @@ impl Trial<'_> {
             // Without its share, the task would get an empty folder.
             let is_share = volume.tie == Tie::Shared && volume.name.kind() == VolumeKind::Bind;
 
-            let found = view.reported.volume_state(node.id, &volume.name);
+            let found = view.volume_state(node.id, &volume.name);
             if (is_of_each_node && must_exist || is_share) && found != Some(PathState::Content) {
                 caveats.push(Caveat::NeedsPath(volume.name.clone()));
             }
@@ -167,9 +168,9 @@ impl Trial<'_> {
         let reported = &mut self.cluster.reported;
 
         for volume in volumes.filter(|it| it.kind() == VolumeKind::Named) {
-            let mut names = reported.volumes_of(node).cloned().unwrap_or_default();
-            names.insert(volume.to_string());
-            reported.set_volumes(node, names);
+            let mut all = reported.volumes_of(node).cloned().unwrap_or_default();
+            all.insert(volume.to_string(), NamedVolume::default());
+            reported.set_volumes(node, all);
             self.planner.on_volumes_reported(node);
         }
     }
@@ -243,7 +244,10 @@ impl Trial<'_> {
         let mut is_news = false;
 
         for path in cluster.reported.inspected_paths() {
-            let known = cluster.reported.volume_state(node, &VolumeName::new(&path));
+            let known =
+                cluster
+                    .reported
+                    .volume_state(&cluster.state, node, &VolumeName::new(&path));
             is_news |= known.is_none();
 
             let found = known.unwrap_or_else(|| {

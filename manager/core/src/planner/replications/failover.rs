@@ -100,7 +100,7 @@ pub(crate) fn failed_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Tim
 
 /// Whether the home reports that it lacks a volume which it has had, such as with a new card.
 pub(crate) fn is_missing_at_home(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
-    let is_missing = |it| draft.reported.volume_state(group.home, it) == Some(PathState::Missing);
+    let is_missing = |it| draft.volume_state(group.home, it) == Some(PathState::Missing);
     group.exists(draft.state) && group.volumes.iter().any(is_missing)
 }
 
@@ -362,7 +362,7 @@ fn failure_of<'a>(draft: &Draft<'a>, replication: &Replication) -> Option<&'a Re
 /// Returns `None` once the home has reported that it has none of the data.
 fn check_rejoined_home(draft: &Draft<'_>, replication: &Replication) -> Option<Decision> {
     let home = node_name(draft.state, replication.source);
-    let state_at_home = |it| draft.reported.volume_state(replication.source, it);
+    let state_at_home = |it| draft.volume_state(replication.source, it);
     let found: Option<Vec<PathState>> = replication.volumes.iter().map(state_at_home).collect();
 
     if is_up(draft, replication.source)

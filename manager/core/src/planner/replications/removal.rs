@@ -260,7 +260,7 @@ pub(crate) fn present_volumes(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> BTreeSe
     let mut volumes = copy.volumes.clone();
     if copy.replication.is_none() {
         volumes.retain(|it| {
-            draft.reported.volume_state(copy.node, it) != Some(PathState::Missing)
+            draft.volume_state(copy.node, it) != Some(PathState::Missing)
                 || draft.state.bound_folder(it).is_some()
         });
     }
@@ -332,7 +332,7 @@ fn is_at_home(draft: &Draft<'_>, volume: &VolumeName) -> bool {
     };
 
     // Nodes report on the path of a bind mount only while a task waits for it.
-    if let Some(found) = draft.reported.volume_state(home, volume) {
+    if let Some(found) = draft.volume_state(home, volume) {
         return found == PathState::Content;
     }
     let mut running = state

@@ -238,7 +238,7 @@ fn check_exists(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId) -> Optio
     draft.inspect(name);
 
     let must_exist = draft.state.phase_on(name, home) == Some(VolumeHolderPhase::Kept);
-    match draft.reported.volume_state(home, name) {
+    match draft.volume_state(home, name) {
         Some(PathState::Missing) if name.kind() == VolumeKind::Device => {
             Some(Refusal::DeviceMissing {
                 device: name.clone(),
@@ -292,7 +292,7 @@ fn await_reports(
     let mut ready = draft
         .nodes()
         .filter(|it| it.status.state == NodeState::Ready);
-    let is_incomplete = ready.any(|it| draft.reported.volume_state(it.id, name).is_none());
+    let is_incomplete = ready.any(|it| draft.volume_state(it.id, name).is_none());
 
     if is_incomplete && draft.now.at < until {
         let refusal = Refusal::VolumesNotReported { until: Some(until) };
@@ -301,7 +301,7 @@ fn await_reports(
 }
 
 fn has_content(draft: &Draft<'_>, name: &VolumeName, node: NodeId) -> bool {
-    draft.reported.volume_state(node, name) == Some(PathState::Content)
+    draft.volume_state(node, name) == Some(PathState::Content)
         && draft.state.phase_on(name, node) != Some(VolumeHolderPhase::Leaving)
 }
 

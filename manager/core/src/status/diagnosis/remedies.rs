@@ -162,7 +162,7 @@ fn other_home(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<R
     let state = view.state;
     let at_home = state
         .home(volume)
-        .and_then(|it| view.reported.volume_state(it, volume));
+        .and_then(|it| view.volume_state(it, volume));
     if at_home == Some(PathState::Missing) {
         return Some(replace_data(view, volume));
     }

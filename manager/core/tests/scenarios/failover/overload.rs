@@ -5,6 +5,7 @@ use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::node::{Engine, NodeDescription};
 use common::service::{Mode, ServiceSpec};
 use common::task::TaskState;
+use common::volume::NamedVolume;
 use common::{NodeId, TaskId};
 use manager_core::leader::Input;
 use std::sync::Arc;
@@ -161,7 +162,7 @@ fn a_volume_gets_no_home_until_a_slow_engine_has_listed_its_volumes() {
 
     cluster.input(Input::Volumes {
         session: cluster.agents.sessions[&2],
-        names: ["data".to_owned()].into(),
+        volumes: [("data".to_owned(), NamedVolume::default())].into(),
     });
     cluster.run(1_000);
     assert_eq!(cluster.spread("web"), [0, 1]);

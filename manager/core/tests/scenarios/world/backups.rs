@@ -161,7 +161,7 @@ impl World {
 
         let mut empty = assignment.volumes.clone();
         empty.retain(|it| {
-            self.reported.volume_state(assignment.node, it) == Some(PathState::Missing)
+            self.reported.volume_state(&self.state, assignment.node, it) == Some(PathState::Missing)
         });
 
         let id = format!("{:08}", self.state.version().0);

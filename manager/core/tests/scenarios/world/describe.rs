@@ -78,6 +78,11 @@ impl World {
                     self.state.node(*node).expect("a node").name
                 )
             }
+            Change::Volume(VolumeChange::Filled {
+                volume, instance, ..
+            }) => {
+                format!("{volume}#{} has files", instance.0)
+            }
             Change::Volume(VolumeChange::NodeReturned { node, .. }) => {
                 format!(
                     "{} has returned",

@@ -248,7 +248,7 @@ impl World {
                 images: Some(vec![common::image::NodeImage::named(
                     "docker.io/library/web:1",
                 )]),
-                volumes: (self.agents.listing_volumes != Some(node)).then(BTreeSet::new),
+                volumes: (self.agents.listing_volumes != Some(node)).then(BTreeMap::new),
                 kind: NodeKind::Full,
                 address: ADDRESS,
             });

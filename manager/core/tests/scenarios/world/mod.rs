@@ -57,6 +57,7 @@ use common::service::{Mode, ServiceSpec};
 use common::status::{Progress, ServiceStatus};
 use common::task::{DesiredState, Failure, Observation, Slot, Task, TaskState};
 use common::volume::VolumeKind;
+use common::volume::{NamedVolume, NamedVolumes, VolumeInstance};
 use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, WallTime};
 use expect_test::Expect;
 use leader::{Agents, Raft};
@@ -227,9 +228,9 @@ impl World {
             }
             ["images", name, images @ ..] => self.report_images(name, images),
             ["volumes", name, volumes @ ..] => {
-                let names = volumes.iter().map(|it| (*it).to_owned()).collect();
+                let volumes = volumes.iter().map(|it| named_volume(it)).collect();
                 let node = self.node(name).id;
-                self.reported.set_volumes(node, names);
+                self.reported.set_volumes(node, volumes);
                 self.planner.on_volumes_reported(node);
             }
             [command @ ("remove-volume" | "forget-volume"), name] => {
@@ -399,7 +400,7 @@ impl World {
         node.description.hostname = given.get("hostname").unwrap_or(&name).to_string();
         node.status.state = NodeState::Ready;
         self.reported.set_up_to_date(id, true);
-        self.reported.set_volumes(id, BTreeSet::new());
+        self.reported.set_volumes(id, NamedVolumes::new());
         self.commit(vec![Change::AddNode(Box::new(node))]);
     }
 
@@ -588,12 +589,14 @@ impl World {
         for volume in homes::volumes_of_task(&self.state, task) {
             let source = volume.name.source().to_owned();
             match volume.name.kind() {
-                VolumeKind::Named => names.insert(source),
-                VolumeKind::Bind if volume.source.is_writable => {
-                    self.files.entry(node).or_default().insert(source)
+                VolumeKind::Named => {
+                    names.entry(source).or_default();
                 }
-                VolumeKind::Bind | VolumeKind::Device => false,
-            };
+                VolumeKind::Bind if volume.source.is_writable => {
+                    self.files.entry(node).or_default().insert(source);
+                }
+                VolumeKind::Bind | VolumeKind::Device => {}
+            }
         }
         self.reported.set_volumes(node, names);
     }
@@ -615,4 +618,16 @@ impl World {
         let (changes, _) = draft.finish();
         self.commit(changes);
     }
+}
+
+/// Reads `data`, or `data#2` for an instance with files, or `data#2:empty`.
+fn named_volume(text: &str) -> (String, NamedVolume) {
+    let rest = text.trim_end_matches(":empty");
+    let (name, instance) = rest.split_once('#').unwrap_or((rest, ""));
+
+    let volume = NamedVolume {
+        instance: instance.parse().ok().map(VolumeInstance),
+        is_empty: rest != text,
+    };
+    (name.to_owned(), volume)
 }

@@ -151,8 +151,9 @@ fn report_volumes(world: &mut World, node: NodeId) {
     machine
         .engine
         .remove_volumes(&machine.agent.volumes_to_remove);
-    let names = machine.engine.volumes().clone();
-    if !names.is_disjoint(&machine.agent.volumes_to_remove) {
+    let volumes = machine.engine.volumes().clone();
+    let mut to_remove = machine.agent.volumes_to_remove.iter();
+    if to_remove.any(|it| volumes.contains_key(it)) {
         soon(
             world,
             node,
@@ -161,10 +162,10 @@ fn report_volumes(world: &mut World, node: NodeId) {
         );
     }
     let machine = world.machine_mut(node);
-    let known = machine.agent.volumes.replace(names.clone());
-    if known.as_ref() != Some(&names)
+    let known = machine.agent.volumes.replace(volumes.clone());
+    if known.as_ref() != Some(&volumes)
         && let Some(session) = machine.agent.session.as_ref().map(|it| it.id)
     {
-        world.send_to_leader(node, session, Input::Volumes { session, names });
+        world.send_to_leader(node, session, Input::Volumes { session, volumes });
     }
 }

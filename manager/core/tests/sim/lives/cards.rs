@@ -108,12 +108,25 @@ impl Life {
         }
     }
 
-    /// Deletes the data of the volumes that the agent has removed.
+    /// Deletes the data of the volumes that the agent has removed, and tells the engine which ones
+    /// have files.
     fn follow_engine(&mut self, node: NodeId) {
         let existing = self.world.machine(node).engine.volumes();
         let card = self.cards.get_mut(&node).expect("each machine has a card");
-        card.places
-            .retain(|name, _| name.kind() != VolumeKind::Named || existing.contains(name.as_str()));
+        card.places.retain(|name, _| {
+            name.kind() != VolumeKind::Named || existing.contains_key(name.as_str())
+        });
+
+        for name in card.places.keys() {
+            if self
+                .world
+                .machine_mut(node)
+                .engine
+                .fill_volume(name.as_str())
+            {
+                agent::images_changed(&mut self.world, node);
+            }
+        }
     }
 
     /// The agent reports the volumes that it should send, and that no task could write to.

@@ -8,6 +8,7 @@ use common::service::Mode;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::status::volume::VolumeAction;
 use common::status::{Remedy, RemedyAction};
+use common::volume::VolumeName;
 use common::{IdGen, NodeId};
 use manager_core::state::volume_groups::{self, VolumeGroup};
 use manager_core::status::{self, ClusterView};
@@ -198,6 +199,14 @@ impl Life {
     /// Returns `None` if the home has no rows to copy, or a disk has a fault.
     fn has_all_copies(&self, group: &VolumeGroup) -> Option<bool> {
         let state = self.world.log.state();
+        if group
+            .volumes
+            .iter()
+            .any(|it| self.is_pruned(it, group.home))
+        {
+            return Some(false);
+        }
+
         let at_home = &self.cards[&group.home].places;
         let has_rows =
             group.exists(state) && group.volumes.iter().all(|it| at_home.contains_key(it));
@@ -211,6 +220,17 @@ impl Life {
         });
         let wanted = group.standby_policy(state).map_or(0, |(it, _)| it.copies);
         Some(complete.count() >= wanted as usize)
+    }
+
+    /// Whether the node has only an empty volume, which is newer than the cluster's record of data.
+    fn is_pruned(&self, name: &VolumeName, node: NodeId) -> bool {
+        let recorded = self.world.log.state().volume(name);
+        let holder = recorded.and_then(|it| it.holders.get(&node));
+        let found = self.world.machine(node).engine.volumes().get(name.as_str());
+
+        holder.zip(found).is_some_and(|(holder, found)| {
+            found.is_empty && holder.instance.is_some() && holder.instance != found.instance
+        })
     }
 
     fn is_connected(&self, node: NodeId) -> bool {

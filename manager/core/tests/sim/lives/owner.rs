@@ -88,6 +88,7 @@ impl Life {
                 self.card(home).places.remove(&VolumeName::new(rows));
                 self.excuse_what_is_gone();
             }
+            Step::PruneVolume(on) => self.prune_volume(self.node(on)),
             Step::SaveImages => {
                 self.tell("# the owner makes images of all cards".to_owned());
                 self.images.clone_from(&self.cards);
@@ -163,6 +164,30 @@ impl Life {
 
         let detail = format!("these do not run: {:?}", self.stalled_services());
         self.world.report_violation(Rule::Replicas, detail);
+    }
+
+    fn prune_volume(&mut self, node: NodeId) {
+        let rows = self.file.rows;
+        self.run("stack rm shop");
+        self.run_for(15);
+
+        let now = self.world.now;
+        if self
+            .world
+            .machine_mut(node)
+            .engine
+            .replace_volume(rows, now)
+        {
+            self.tell(format!(
+                "# on node{}: docker volume prune; docker run -v {rows}:/d",
+                node.0
+            ));
+            self.card(node).places.remove(&VolumeName::new(rows));
+            agent::images_changed(&mut self.world, node);
+            self.excuse_what_is_gone();
+            self.run_for(2);
+        }
+        self.deploy("shop");
     }
 
     /// If the status is quiet about data with `failover: auto`, a standby must really take over.

@@ -33,6 +33,9 @@ pub(super) enum Step {
     /// Docker Compose runs the database, while skep does not.
     ComposeUp(Which),
     EmptyVolume,
+    /// The stack is removed. `docker volume prune` deletes the volume, and a look at it with
+    /// `docker run` creates an empty one. Then the stack is deployed again.
+    PruneVolume(Which),
     SaveImages,
     OldImage(Which),
     NewCard(Which),
@@ -199,7 +202,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::BackUp, restore, restore],
         vec![Step::BackUp, Step::RestoreCluster, Step::RestoreCluster],
         vec![Step::FollowRemedies],
-        vec![Step::EmptyVolume],
+        vec![Step::EmptyVolume, Step::PruneVolume(node)],
         vec![Step::SaveImages, Step::OldImage(node), Step::OldImage(node)],
         vec![Step::NewCard(node)],
         vec![Step::BreakDisk(node, fault)],

@@ -9,6 +9,7 @@ use common::image::NodeImage;
 use common::network::ListeningPorts;
 use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
+use common::volume::{NamedVolume, NamedVolumes, VolumeInstance};
 use common::{NodeId, TaskId, Timestamp, WallTime};
 use manager_core::leader::{
     AgentCommand, Digests, Disconnect, Heartbeat, Hello, Input, Membership, SessionId,
@@ -86,7 +87,7 @@ pub(super) fn read(
         },
         Of::Volumes(volumes) => Input::Volumes {
             session,
-            names: read_volumes(volumes),
+            volumes: read_volumes(volumes),
         },
         Of::Paths(paths) => Input::Paths {
             session,
@@ -161,8 +162,15 @@ fn read_images(images: v1::Images) -> Reply<Vec<NodeImage>> {
     Ok(images.map(NodeImage::try_from).collect::<Result<_, _>>()?)
 }
 
-fn read_volumes<T: FromIterator<String>>(volumes: v1::Volumes) -> T {
-    limits::list(volumes.names).into_iter().collect()
+fn read_volumes(report: v1::Volumes) -> NamedVolumes {
+    let read = |given: v1::NamedVolume| {
+        let volume = NamedVolume {
+            instance: given.instance.map(VolumeInstance),
+            is_empty: given.is_empty,
+        };
+        (given.name, volume)
+    };
+    limits::list(report.volumes).into_iter().map(read).collect()
 }
 
 fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
@@ -205,8 +213,8 @@ pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::Manage
         AgentCommand::Configs(set) => Of::Configs((&set).into()),
         AgentCommand::NetworkMap(update) => Of::Map((&update).into()),
         AgentCommand::Assignments(set) => Of::Assignments((&set).into()),
-        AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::Volumes {
-            names: names.into_iter().collect(),
+        AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::StringList {
+            words: names.into_iter().collect(),
         }),
         AgentCommand::Replications(orders) => Of::Replications(orders.as_slice().into()),
         AgentCommand::InspectPaths(paths) => Of::InspectPaths(v1::StringList {

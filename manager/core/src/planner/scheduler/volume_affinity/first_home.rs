@@ -76,7 +76,7 @@ fn require_existing(
     name: &VolumeName,
     candidates: &mut [Candidate],
 ) {
-    let state_on = |node| draft.reported.volume_state(node, name);
+    let state_on = |node| draft.volume_state(node, name);
     if name.kind() == VolumeKind::Device {
         let missing = Refusal::DeviceMissing {
             device: name.clone(),
@@ -115,7 +115,7 @@ fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeS
         .filter(|it| !it.status.state.is_down())
         .map(|it| it.id);
 
-    let has_data = |node: &NodeId| match draft.reported.volume_state(*node, name) {
+    let has_data = |node: &NodeId| match draft.volume_state(*node, name) {
         Some(_) => has_content(draft, name, *node),
         None => draft.state.phase_on(name, *node) == Some(VolumeHolderPhase::Kept),
     };
