@@ -14,7 +14,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+/// The period on the home of volumes with standbys, where a failure can lead to a failover.
+const CHECK_HOME_EVERY: Duration = Duration::from_secs(5);
+/// The period on other nodes, where a failure is only reported.
+const CHECK_EVERY: Duration = Duration::from_secs(30);
 
 /// For each device, the count of errors with which it has last accepted a write. The count stays
 /// until an `fsck`, and must not cause a write at each check.
@@ -27,7 +30,7 @@ struct Disks {
     data_root: Option<PathBuf>,
 }
 
-/// Reports on the volumes that this node sends to others. Without such volumes, it sleeps.
+/// Reports on the disks of skep and Docker, and on the volumes that this node sends to others.
 pub(super) async fn report(
     context: Context,
     mut orders: watch::Receiver<Orders>,
@@ -53,11 +56,7 @@ pub(super) async fn report(
                 failed_volumes.insert(volume.clone(), failure);
             }
         }
-        let system_disk = if volumes.is_empty() {
-            None
-        } else {
-            disks.check_system().await
-        };
+        let system_disk = disks.check_system().await;
 
         home.send_if_modified(|report| {
             let is_news =
@@ -67,10 +66,14 @@ pub(super) async fn report(
             is_news
         });
 
+        let period = if volumes.is_empty() {
+            CHECK_EVERY
+        } else {
+            CHECK_HOME_EVERY
+        };
         tokio::select! {
             Ok(()) = orders.changed() => disks.paths.clear(),
-            () = tokio::time::sleep(CHECK_EVERY), if !volumes.is_empty() => {}
-            else => return,
+            () = tokio::time::sleep(period) => {}
         }
     }
 }

@@ -221,3 +221,16 @@ volumes: {rows: {}}
     let tasks = skep(&lab, "service ps app_db").ok();
     assert!(!tasks.contains("not found"), "{tasks}");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_card_that_turns_read_only_is_reported_without_a_standby() {
+    let lab = Lab::with_cards("idle-card", 1, 2_000);
+    form(&lab, 1);
+
+    let fail = "device=$(findmnt -nvo SOURCE /var/lib/docker | tail -n 1)
+        mount -o remount,errors=remount-ro /var/lib/docker
+        echo worn >/sys/fs/ext4/${device#/dev/}/trigger_fs_error";
+    lab.host(1).shell(fail).ok();
+    wait_for_text(&lab, "status", "Docker on node rasp1 is read-only");
+}
