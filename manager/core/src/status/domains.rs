@@ -27,8 +27,6 @@ const OWN_CERTIFICATE_WARNING: Duration = Duration::from_secs(14 * 86_400);
 const PROXY_FAILURES_MIN: u32 = 3;
 /// So many requests in a row must fail before a site counts as broken.
 const ERRORS_MIN: u64 = 5;
-/// This is less than the delay of the alert, so one visit to a broken page sends none.
-const ERRORS_SHOWN_FOR: Duration = Duration::from_secs(240);
 /// Orders wait for each other, and for DNS.
 const RENEWED_WITHIN: Duration = Duration::from_secs(3_600);
 const LIST_COMMAND: &str = "skep domain ls";
@@ -159,9 +157,11 @@ fn problem_of_answers(view: ClusterView<'_>, service: &Service) -> Option<Proble
 }
 
 /// Returns a text if tasks run or the machines answer, and all the last requests have failed.
+///
+/// Only a request that succeeds, or a new task, ends that. A broken site soon has no visitors.
 fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
     let errors = view.reported.errors_in_a_row(service.id)?;
-    if errors.count < ERRORS_MIN || view.now.at.since(errors.last_at) > ERRORS_SHOWN_FOR {
+    if errors.count < ERRORS_MIN {
         return None;
     }
 
@@ -180,7 +180,7 @@ fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
 
     let name = &service.spec.name;
     Some(format!(
-        "the last {} requests to {name} have failed with 5xx",
+        "the last {} requests to {name} have failed with 5xx, and none has succeeded since",
         errors.count
     ))
 }

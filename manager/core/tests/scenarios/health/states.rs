@@ -158,6 +158,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (
+        "the visitors have given up",
+        "SITE; answers db 502; advance 10m; loads",
+    ),
+    (
         "requests succeed again",
         "SITE; answers db 502; answers db 200",
     ),
