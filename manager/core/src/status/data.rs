@@ -319,7 +319,7 @@ fn without_standby(
     summary: String,
 ) -> Problem {
     Problem {
-        remedies: vec![replace_data(view, volume)],
+        remedies: replace_data(view, volume),
         ..group_problem(ProblemKind::DataMissing, group, summary)
     }
 }

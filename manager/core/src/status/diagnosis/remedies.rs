@@ -47,17 +47,28 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
     }
 }
 
-/// Returns the remedy for a volume whose home has lost it, or is lost itself.
-pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
-    use_copy(view, volume).unwrap_or_else(|| give_up(view, volume))
+/// Returns at least one remedy for a volume whose home has lost it, or is lost itself.
+pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
+    let mut remedies = use_copies(view, volume);
+    if remedies.is_empty() {
+        remedies.push(give_up(view, volume));
+    }
+    remedies
 }
 
-/// Returns the way to the best copy of the volume, or `None` if there is no copy with data.
-fn use_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
-    use_standby(view, volume)
-        .or_else(|| use_kept_copy(view, volume))
-        .or_else(|| use_snapshot(view, volume))
-        .or_else(|| use_former_repository(view, volume))
+/// Returns the ways to the copies of the volume that may be the best one.
+///
+/// A standby is the newest. Between a kept copy and a backup, the user has to choose.
+fn use_copies(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
+    if let Some(remedy) = use_standby(view, volume) {
+        return vec![remedy];
+    }
+
+    let backup = use_snapshot(view, volume).or_else(|| use_former_repository(view, volume));
+    backup
+        .into_iter()
+        .chain(use_kept_copy(view, volume))
+        .collect()
 }
 
 fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
@@ -164,7 +175,7 @@ fn other_home(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<R
         .home(volume)
         .and_then(|it| view.volume_state(it, volume));
     if at_home == Some(PathState::Missing) {
-        return Some(replace_data(view, volume));
+        return replace_data(view, volume).into_iter().next();
     }
 
     state.check_not_moving(volume).ok()?;
@@ -298,13 +309,14 @@ impl Remedies<'_> {
 
     pub(super) fn of_down_node(&self, node: &Node, volume: Option<&VolumeName>) -> Vec<Remedy> {
         let may_be_lost = node.status.since.age(self.view.now) >= GIVE_UP_AFTER;
-        let replace = |volume| {
-            use_copy(self.view, volume).or_else(|| may_be_lost.then(|| give_up(self.view, volume)))
-        };
 
-        std::iter::once(inspect(node))
-            .chain(volume.and_then(replace))
-            .collect()
+        let mut remedies = vec![inspect(node)];
+        match volume {
+            Some(volume) if may_be_lost => remedies.extend(replace_data(self.view, volume)),
+            Some(volume) => remedies.extend(use_copies(self.view, volume)),
+            None => {}
+        }
+        remedies
     }
 
     pub(super) fn of_slow_start(&self, state: TaskState) -> Vec<Remedy> {
@@ -472,10 +484,9 @@ impl Remedies<'_> {
             "let {} join again",
             self.view.state.holder_name(volume, home)
         );
-        Some(vec![
-            remedy(purpose, "skep join-token worker".to_owned()),
-            replace_data(self.view, volume),
-        ])
+        let mut remedies = vec![remedy(purpose, "skep join-token worker".to_owned())];
+        remedies.extend(replace_data(self.view, volume));
+        Some(remedies)
     }
 
     fn of_refusal(&self, node: &Node, refusal: &Refusal) -> Vec<Remedy> {
@@ -515,7 +526,7 @@ impl Remedies<'_> {
                 let remove = taken.map(|it| self.update("run without the port", &flags(it.target)));
                 scale_down.chain(remove).collect()
             }
-            Refusal::VolumeMissing { volume } => vec![replace_data(self.view, volume)],
+            Refusal::VolumeMissing { volume } => replace_data(self.view, volume),
             Refusal::DeviceMissing { device } => {
                 if self.view.state.home(device).is_none() {
                     return Vec::new();

@@ -155,6 +155,14 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "a backup finds the volume empty",
         "backup setup; BACK_UP; volumes a; advance 1m; BACK_UP; volumes a data",
     ),
+    (
+        "lost data has a kept copy and a backup",
+        "MOVED; backup setup; BACK_UP; volumes b; plan",
+    ),
+    (
+        "Docker has created the lost volume again",
+        "volumes a data#1; plan; remove db; settle; volumes a data#2:empty; plan",
+    ),
     ("a proxy is full", "SITE; a proxy-full"),
     ("all requests fail", "SITE; answers db 502"),
     (
