@@ -330,9 +330,11 @@ fn of_standbys(
             standbys.len()
         );
         // A node that is down cannot get a standby.
-        let mut nodes = view.state.nodes();
+        let mut nodes = view
+            .with_draft(|it| target::possible_targets(it, group))
+            .into_iter();
         Some(Problem {
-            caused_by: nodes.find_map(|it| causes::node_down(view.state, it.id)),
+            caused_by: nodes.find_map(|it| causes::node_down(view.state, it)),
             ..group_problem(ProblemKind::Standby, group, summary)
         })
     })

@@ -80,7 +80,7 @@ fn for_placement(subject: &Affected) -> Vec<Remedy> {
 /// Whether a policy for standbys would not help, because no other node may run the services.
 fn lacks_node_for_standby(draft: &Draft<'_>, volume: &VolumeName) -> bool {
     let group = volume_groups::group_of(draft.state, volume);
-    group.is_some_and(|it| target::candidates(draft, &it).is_empty())
+    group.is_some_and(|it| target::possible_targets(draft, &it).is_empty())
 }
 
 /// Returns `None` for what skep cannot copy, such as a device.

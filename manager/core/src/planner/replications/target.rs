@@ -62,7 +62,24 @@ pub(crate) fn check_allowed(
     node: &Node,
 ) -> Result<(), Unsuitable> {
     filter::check_availability(node).map_err(Unsuitable::Unavailable)?;
+    check_allowed_once_available(draft, group, node)
+}
 
+/// Returns the other nodes that may have a standby, now or once they are up and active.
+pub(crate) fn possible_targets(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> {
+    draft
+        .nodes()
+        .filter(|it| it.id != group.home && !group.has_other_processor(draft.state, it))
+        .filter(|it| check_allowed_once_available(draft, group, it).is_ok())
+        .map(|it| it.id)
+        .collect()
+}
+
+fn check_allowed_once_available(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    node: &Node,
+) -> Result<(), Unsuitable> {
     for service in services(draft, group).flat_map(|it| draft.state.sharing_network(it)) {
         filter::check_constraints(node, &service.spec.task)
             .map_err(|refusal| cannot_run(service, refusal))?;
