@@ -172,7 +172,8 @@ fn problem_of_exit(view: ClusterView<'_>, service: &Service) -> Option<Problem> 
         "service {name} runs {} of {} tasks",
         status.running, status.desired
     );
-    let reason = "its program has exited with code 0, and only `restart: always` starts it again";
+    let reason = "its program has exited with code 0, after which only `restart: always` and \
+                  `unless-stopped` start it again";
     let restart = RemedyAction::Restart {
         service: name.to_string(),
     };
