@@ -35,7 +35,7 @@ pub(crate) async fn update(
 
     let attempt = || async {
         let mut baseline = None;
-        if update.availability == Some(Availability::Drain) {
+        if update.availability == Some(Availability::Drain) || update.role == Some(Role::Worker) {
             baseline = Some(Baseline::take(cluster).await);
         }
 
