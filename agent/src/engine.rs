@@ -105,6 +105,8 @@ pub enum EngineEvent {
     Images,
     /// A volume was added or removed.
     Volumes,
+    /// It may have been one of the cluster, as with `docker system prune`.
+    BridgeRemoved,
     /// A macvlan or ipvlan network was created or removed.
     Networks,
     /// A container that is no task of this node has started or ended.

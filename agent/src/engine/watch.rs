@@ -353,6 +353,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
             }
             EngineEvent::Images => EngineQuery::Images,
             EngineEvent::Volumes => EngineQuery::Volumes,
+            // The bridges are listed after each list of the containers.
+            EngineEvent::BridgeRemoved => EngineQuery::List,
             EngineEvent::PausedTasks => EngineQuery::PausedTasks,
             EngineEvent::Networks => EngineQuery::Describe,
             EngineEvent::OtherContainers => {

@@ -101,6 +101,10 @@ async fn convert_event(
         }
         (Some(Type::NETWORK), Some(actor)) => {
             let driver = actor.attributes.unwrap_or_default().remove("type");
+            if action == "destroy" && driver.as_deref() == Some("bridge") {
+                return Ok(Some(EngineEvent::BridgeRemoved));
+            }
+
             let is_for_tasks = driver.is_some_and(|it| NODE_NETWORK_DRIVERS.contains(&it.as_str()));
             Ok(is_for_tasks.then_some(EngineEvent::Networks))
         }
