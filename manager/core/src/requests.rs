@@ -5,7 +5,7 @@
 
 pub mod autoscaling;
 pub mod backups;
-mod bypasses;
+pub mod bypasses;
 pub mod configs;
 pub mod dashboard;
 pub mod domains;

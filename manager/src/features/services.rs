@@ -84,6 +84,11 @@ pub(crate) async fn create(
     warnings.extend(
         writers::check_service(cluster, &state, name, &mut created.changes, confirmation).await?,
     );
+    warnings.extend(requests::bypasses::after(
+        &state,
+        &created.changes,
+        created.id,
+    ));
     cluster.commit(created.changes).await?;
 
     warnings.extend(created.warnings);

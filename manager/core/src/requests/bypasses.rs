@@ -3,12 +3,15 @@
 //! Each may be intended, such as an open path for webhooks. So they are warnings.
 
 use crate::state::State;
+use crate::state::change::Change;
 use common::Name;
+use common::ServiceId;
 use common::container::ContainerNetwork;
 use common::domains::Route;
 use common::domains::protection::{Protection, route_for};
 use common::network::Protocol;
 use common::service::ServiceSpec;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 /// Where a route leads. Routes of different services reach the same program if this and their
@@ -80,6 +83,22 @@ pub(super) fn between_services(state: &State, spec: &ServiceSpec) -> Vec<String>
         }
     }
     warnings
+}
+
+/// Like [`between_services`], for the changes of a command that creates or updates one service.
+pub fn after(state: &State, changes: &[Change], service: ServiceId) -> Vec<String> {
+    // The commit reports a conflict.
+    let Ok(after) = state.dry_run(changes.to_vec()) else {
+        return Vec::new();
+    };
+
+    // A port of the service also leads to its sidecars.
+    let changed = after.service(service).into_iter();
+    let sharing = changed.flat_map(|it| after.sharing_network(it));
+    let warnings: BTreeSet<String> = sharing
+        .flat_map(|it| between_services(&after, &it.spec))
+        .collect();
+    Vec::from_iter(warnings)
 }
 
 /// Returns the protections that an update removes. An override in a second Compose file replaces

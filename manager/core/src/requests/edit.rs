@@ -29,7 +29,8 @@ pub fn edit_service(
     let merged = merge(as_json(&service.spec), &as_json(old), as_json(new));
     let spec =
         serde_json::from_value(merged).map_err(|it| RequestError::Invalid(it.to_string()))?;
-    let (mut changes, warnings) = update_service(state, id, base, spec)?;
+    let (mut changes, mut warnings) = update_service(state, id, base, spec)?;
+    warnings.extend(super::bypasses::after(state, &changes, id));
 
     let is_scaled_by_hand = old.mode != new.mode && old.autoscale == new.autoscale;
     if is_scaled_by_hand {

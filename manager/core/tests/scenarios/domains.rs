@@ -490,6 +490,27 @@ fn each_plan_points_out_the_ways_around_a_rule() {
 }
 
 #[test]
+fn an_update_of_one_service_points_out_the_way_around_the_login_of_its_sidecar() {
+    let mut world = World::with_blog();
+    world.deploy(vec![
+        spec("web", Vec::new()),
+        sidecar_of_web(with_login("a.example")),
+    ]);
+
+    let web = world.state.service_named("web").expect("it was deployed");
+    let with_port = ServiceSpec {
+        ports: vec![published(8080, 80)],
+        ..web.spec.clone()
+    };
+    let edited = requests::edit_service(&world.state, web.id, web.version, &web.spec, &with_port);
+
+    let (_, warnings) = edited.expect("the spec is valid");
+    let expected = "in web, port 80 is published, and reaches the service without the login of \
+                    a.example: a domain needs no published port";
+    assert_eq!(warnings, [expected]);
+}
+
+#[test]
 fn the_rule_of_a_path_outlasts_a_rollback_and_its_removal_is_pointed_out() {
     let open = spec("web", vec![route("a.example")]);
     let routes = vec![route("a.example"), only_local("a.example/admin")];
