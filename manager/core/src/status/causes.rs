@@ -59,10 +59,18 @@ pub(super) fn link(view: ClusterView<'_>, groups: &[VolumeGroup], problems: &mut
     }
 }
 
+/// A chain ends before a suspected cause that turns out not to exist.
 fn first_cause(causes: &Causes, effect: &ProblemId) -> Option<ProblemId> {
-    let mut cause = causes.get(effect)?.as_ref()?;
+    let cause_of = |id: &ProblemId| {
+        causes
+            .get(id)?
+            .as_ref()
+            .filter(|it| causes.contains_key(it))
+    };
+
+    let mut cause = cause_of(effect)?;
     for _ in 0..CHAIN_MAX {
-        match causes.get(cause)? {
+        match cause_of(cause) {
             Some(earlier) => cause = earlier,
             None => return Some(cause.clone()),
         }

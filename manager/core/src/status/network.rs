@@ -2,7 +2,6 @@
 
 use super::{ClusterView, Goal};
 use crate::state::lookup::{node_name, slot_name};
-use common::NodeId;
 use common::domains::Route;
 use common::network::Protocol;
 use common::network::report::NetworkReport;
@@ -11,6 +10,7 @@ use common::service::Service;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
 use common::status::{Progress, RemedyAction};
 use common::task::{Task, TaskState};
+use common::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -53,6 +53,24 @@ pub(super) fn problems_of_paths(view: ClusterView<'_>) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Returns the problem that lists the path between two nodes, if it is blocked.
+pub(super) fn problem_of_path(
+    view: ClusterView<'_>,
+    one: NodeId,
+    other: NodeId,
+) -> Option<ProblemId> {
+    if !blocked_paths(view).get(&one)?.contains(&other) {
+        return None;
+    }
+
+    let is_end = |name: &Name| {
+        let node = view.state.node_named(name.as_str());
+        node.is_some_and(|it| [one, other].contains(&it.id))
+    };
+    let mut ids = problems_of_paths(view).into_iter().map(|it| it.id());
+    ids.find(|it| matches!(&it.subject, Subject::Node(name) if is_end(name)))
 }
 
 /// Returns the pairs of managers that are up, and of which one cannot connect to the other.

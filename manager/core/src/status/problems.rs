@@ -68,6 +68,7 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
         .iter()
         .flat_map(|it| it.judge(view, quorum))
         .collect();
+    problems.extend(replications::problem_of_few_managers(&problems));
 
     // The homes only seem to be down, and have newer data than this leader knows of.
     if problems.iter().any(|it| it.kind == ProblemKind::OldState) {

@@ -1,7 +1,7 @@
 //! The copies of volumes, and what needs attention about standbys.
 
 use super::data::{self, group_problem};
-use super::{ClusterView, causes};
+use super::{ClusterView, causes, network};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::target::Unsuitable;
 use crate::planner::replications::{leases, moves, target};
@@ -25,6 +25,10 @@ const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
 const RETRIED_WITHIN: Duration = Duration::from_secs(70);
 /// One failure may only mean that an agent has restarted.
 const FAILED_AFTER_ATTEMPTS: u32 = 3;
+const FEW_MANAGERS: ProblemId = ProblemId {
+    kind: ProblemKind::Standby,
+    subject: Subject::Cluster,
+};
 
 /// Why a volume gets no standby, and what would help.
 const IS_NOT_PLAIN: &str = "it has a driver or options, or shares its folder: use a plain volume";
@@ -385,7 +389,8 @@ fn of_standby(
         Some(_) => return None,
     };
     Some(Problem {
-        caused_by: causes::node_down(view.state, standby.target),
+        caused_by: causes::node_down(view.state, standby.target)
+            .or_else(|| network::problem_of_path(view, standby.source, standby.target)),
         reason: failure.map(|it| it.text.clone()),
         ..group_problem(ProblemKind::Standby, group, summary)
     })
@@ -473,12 +478,9 @@ fn of_fencing(
 
     let state = view.state;
     if !leases::has_enough_managers(state) {
-        let summary = format!(
-            "{name} fails over only by command, because {}: add some, or set `failover: manual`",
-            Obstacle::FewManagers
-        );
+        let summary = format!("{name} fails over only by command");
         return Some(Problem {
-            command: "skep node promote --help".to_owned(),
+            caused_by: Some(FEW_MANAGERS),
             ..group_problem(ProblemKind::Standby, group, summary)
         });
     }
@@ -497,6 +499,25 @@ fn of_fencing(
         return Some(data::operation(group, summary, at).judge(view));
     }
     Some(group_problem(ProblemKind::Standby, group, summary))
+}
+
+/// Returns the common cause, if some of the problems are that data lacks managers for its failover.
+pub(super) fn problem_of_few_managers(problems: &[Problem]) -> Option<Problem> {
+    problems
+        .iter()
+        .find(|it| it.caused_by == Some(FEW_MANAGERS))?;
+
+    let summary = format!(
+        "there is no automatic failover, because {}: add some, or set `failover: manual`",
+        Obstacle::FewManagers
+    );
+    let ProblemId { kind, subject } = FEW_MANAGERS;
+    Some(Problem::new(
+        kind,
+        subject,
+        summary,
+        "skep node promote --help",
+    ))
 }
 
 fn input_missing_on_all_standbys(view: ClusterView<'_>, group: &VolumeGroup) -> Option<VolumeName> {

@@ -95,6 +95,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "node c; a cannot-reach b; c cannot-reach b; monitor 2m",
     ),
     (
+        "a cut keeps two standbys from their homes",
+        "TWO_STANDBYS; advance 10m; b cannot-reach a",
+    ),
+    (
         "an unreachable node is down",
         "a cannot-reach b; down b; plan",
     ),
