@@ -10,7 +10,8 @@ use common::NodeId;
 use common::formats::units::display_bytes;
 use common::status::VolumeLocation;
 use common::status::volume::{
-    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, VolumeView,
+    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, NodePresence,
+    VolumeView,
 };
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
@@ -121,7 +122,11 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
 
 pub(crate) fn kept_copies(copies: &[KeptCopyView]) -> List {
     let node = |copy: &KeptCopyView| {
-        let remark = if copy.presence.is_up() { "" } else { " (down)" };
+        let remark = match copy.presence {
+            NodePresence::Up => "",
+            NodePresence::Down => " (down)",
+            NodePresence::Removed => " (removed)",
+        };
         format!("{}{remark}", copy.node_name)
     };
 
