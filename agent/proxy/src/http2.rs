@@ -67,7 +67,7 @@ pub(crate) async fn serve(stream: Box<dyn Stream>, client: Arc<Client>) -> Resul
 
     poll_fn(|context| {
         if !is_ending {
-            let is_wasteful = meter.has_much_residue() && !client.shared.budget.is_half_free();
+            let is_wasteful = meter.has_much_residue() && client.shared.budget.is_under_pressure();
             is_ending = is_wasteful || ending.as_mut().poll(context).is_ready();
             if is_ending {
                 connection.graceful_shutdown();

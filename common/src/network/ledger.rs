@@ -4,6 +4,9 @@
 //! connection, until there is room again. Memory is the more expensive, the longer its stream has
 //! stalled. The local network and each site lose nothing while they are within their reserves.
 //!
+//! An attacker can avoid stalls with a little traffic, and a visitor stalls whenever a task is
+//! slow. So a client within its share loses nothing while another one is beyond it.
+//!
 //! Only whole connections are closed, because only that frees all that libraries have buffered.
 
 use crate::{ServiceId, Timestamp};
@@ -11,8 +14,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The local network keeps the limit divided by this. All sites share a reserve of the same size.
-const RESERVE_DIVISOR: usize = 4;
+/// The local network keeps the limit divided by this.
+const LOCAL_RESERVE_DIVISOR: usize = 2;
+/// All sites together keep the limit divided by this.
+const SITES_RESERVE_DIVISOR: usize = 4;
+/// The share of a client is the limit divided by this. So 50 attackers cannot reach the limit
+/// within their shares.
+const SHARE_DIVISOR: usize = 60;
+/// The pressure lasts so long after an eviction, because an attack may come in waves.
+const PRESSURE_MS: u64 = 60_000;
 /// An eviction frees the limit divided by this in addition, so that evictions are rare.
 const HEADROOM_DIVISOR: usize = 32;
 /// A stream that is slower than this stalls, so single bytes are no progress.
@@ -30,6 +40,7 @@ pub struct Ledger {
     limit_bytes: usize,
     used_bytes: usize,
     last_number: u64,
+    evicted_at: Option<Timestamp>,
     connections: BTreeMap<ConnectionId, Connection>,
 }
 
@@ -88,13 +99,15 @@ impl Ledger {
             limit_bytes,
             used_bytes: 0,
             last_number: 0,
+            evicted_at: None,
             connections: BTreeMap::new(),
         }
     }
 
-    /// Whether a server may spend memory on speed.
-    pub fn is_half_free(&self) -> bool {
-        self.used_bytes < self.limit_bytes / 2
+    /// Whether a server must save memory at the cost of speed.
+    pub fn is_under_pressure(&self, now: Timestamp) -> bool {
+        let was_exceeded = self.evicted_at.is_some_and(|it| now.0 < it.0 + PRESSURE_MS);
+        was_exceeded || self.used_bytes >= self.limit_bytes / 2
     }
 
     pub fn open(&mut self, owner: Owner, now: Timestamp) -> ConnectionId {
@@ -186,12 +199,16 @@ impl Ledger {
         if !self.is_exceeded() {
             return evicted;
         }
+        self.evicted_at = Some(now);
 
         let mut candidates = self.candidates(now);
         let target_bytes = self.limit_bytes - self.limit_bytes / HEADROOM_DIVISOR;
         while self.used_bytes > target_bytes {
-            let unprotected = beyond_reserves(&candidates, self.limit_bytes / RESERVE_DIVISOR);
-            let id = most_expensive(&unprotected).expect("the reserves are half of the limit");
+            let unprotected = beyond_reserves(&candidates, self.limit_bytes);
+            let of_large_clients = beyond_shares(&unprotected, self.limit_bytes);
+            let id = most_expensive(&of_large_clients)
+                .or_else(|| most_expensive(&unprotected))
+                .expect("the reserves are less than the target");
 
             candidates.retain(|it| it.id != id);
             self.close(id);
@@ -266,7 +283,10 @@ pub fn network_of(client: IpAddr, ipv6_prefix_bits: u32) -> IpAddr {
     }
 }
 
-fn beyond_reserves(candidates: &[Candidate], reserve_bytes: usize) -> Vec<Candidate> {
+fn beyond_reserves(candidates: &[Candidate], limit_bytes: usize) -> Vec<Candidate> {
+    let local_reserve_bytes = limit_bytes / LOCAL_RESERVE_DIVISOR;
+    let sites_reserve_bytes = limit_bytes / SITES_RESERVE_DIVISOR;
+
     let mut local_bytes = 0;
     let mut site_bytes: BTreeMap<Destination, usize> = BTreeMap::new();
     for candidate in candidates {
@@ -278,8 +298,19 @@ fn beyond_reserves(candidates: &[Candidate], reserve_bytes: usize) -> Vec<Candid
 
     candidates
         .iter()
-        .filter(|it| !it.owner.is_local || local_bytes > reserve_bytes)
-        .filter(|it| site_bytes[&it.owner.site] > reserve_bytes / site_bytes.len())
+        .filter(|it| !it.owner.is_local || local_bytes > local_reserve_bytes)
+        .filter(|it| site_bytes[&it.owner.site] > sites_reserve_bytes / site_bytes.len())
+        .copied()
+        .collect()
+}
+
+/// The candidates are in the order of their addresses. With IPv6, the largest network has a share.
+fn beyond_shares(candidates: &[Candidate], limit_bytes: usize) -> Vec<Candidate> {
+    let share_bytes = limit_bytes / SHARE_DIVISOR;
+
+    networks(candidates, IPV6_PREFIX_BITS[0])
+        .filter(|members| members.iter().map(|it| it.bytes).sum::<usize>() > share_bytes)
+        .flatten()
         .copied()
         .collect()
 }
@@ -287,10 +318,7 @@ fn beyond_reserves(candidates: &[Candidate], reserve_bytes: usize) -> Vec<Candid
 /// The candidates are in the order of their addresses. Among equals, the oldest is chosen.
 fn most_expensive(mut candidates: &[Candidate]) -> Option<ConnectionId> {
     for bits in IPV6_PREFIX_BITS {
-        let network = |it: &Candidate| network_of(it.owner.client, bits);
-        let networks = candidates.chunk_by(|one, next| network(one) == network(next));
-
-        candidates = networks.max_by_key(|members| {
+        candidates = networks(candidates, bits).max_by_key(|members| {
             let cost: u64 = members.iter().map(|it| it.cost).sum();
             (cost, Reverse(members[0].id))
         })?;
@@ -298,6 +326,12 @@ fn most_expensive(mut candidates: &[Candidate]) -> Option<ConnectionId> {
 
     let chosen = candidates.iter().max_by_key(|it| (it.cost, Reverse(it.id)));
     chosen.map(|it| it.id)
+}
+
+/// Groups candidates that are in the order of their addresses.
+fn networks(candidates: &[Candidate], ipv6_prefix_bits: u32) -> impl Iterator<Item = &[Candidate]> {
+    let network = move |it: &Candidate| network_of(it.owner.client, ipv6_prefix_bits);
+    candidates.chunk_by(move |one, next| network(one) == network(next))
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ impl Window {
     /// The limit for the bytes that are queued or on their way.
     pub(super) fn target_bytes(&self) -> u32 {
         let own_uploads = self.large_uploads.load(Relaxed);
-        if own_uploads == 0 || !self.shared.budget.is_half_free() {
+        if own_uploads == 0 || self.shared.budget.is_under_pressure() {
             return CONNECTION_BYTES_MIN as u32;
         }
 

@@ -71,9 +71,9 @@ impl Budget {
         })
     }
 
-    /// Whether the server may spend memory on speed.
-    pub fn is_half_free(&self) -> bool {
-        self.state().ledger.is_half_free()
+    /// Whether the server must save memory at the cost of speed.
+    pub fn is_under_pressure(&self) -> bool {
+        self.state().ledger.is_under_pressure(self.now())
     }
 
     fn edit<T>(&self, edit: impl FnOnce(&mut Ledger) -> T) -> T {

@@ -106,3 +106,45 @@ fn neither_single_bytes_nor_another_stream_hide_a_stall() {
     ledger.record_progress(stalled, 10, now);
     assert_eq!(ledger.evict(now), [stalled.connection]);
 }
+
+/// Each of 50 addresses holds a 49th of the limit, and none stalls.
+fn fill_without_stalls(ledger: &mut Ledger, now: Timestamp) {
+    for number in 0..50 {
+        let attacker = visitor(&format!("198.51.100.{number}"), 0);
+        hold(ledger, attacker, LIMIT / 49, now);
+    }
+}
+
+#[test]
+fn attackers_that_never_stall_go_before_a_share_and_before_the_local_network() {
+    let neighbor = Owner {
+        is_local: true,
+        ..visitor("192.168.1.2", 0)
+    };
+
+    for (owner, bytes) in [
+        (visitor("192.0.2.1", 0), LIMIT / SHARE_DIVISOR),
+        (neighbor, LIMIT / 2),
+    ] {
+        let mut ledger = Ledger::new(LIMIT);
+        let stalled = hold(&mut ledger, owner, bytes, Timestamp(0));
+
+        let now = Timestamp(60_000);
+        fill_without_stalls(&mut ledger, now);
+        let evicted = ledger.evict(now);
+        assert!(!evicted.is_empty(), "{owner:?}");
+        assert!(!evicted.contains(&stalled.connection), "{owner:?}");
+    }
+}
+
+#[test]
+fn the_pressure_outlasts_a_wave_of_an_attack() {
+    let mut ledger = Ledger::new(LIMIT);
+    let start = Timestamp(0);
+    assert!(!ledger.is_under_pressure(start));
+
+    hold(&mut ledger, visitor("192.0.2.1", 0), 2 * LIMIT, start);
+    ledger.evict(start);
+    assert!(ledger.is_under_pressure(Timestamp(PRESSURE_MS - 1)));
+    assert!(!ledger.is_under_pressure(Timestamp(PRESSURE_MS)));
+}
