@@ -5,6 +5,7 @@
 
 mod frames;
 mod queue;
+mod turns;
 mod window;
 
 pub(crate) use queue::QueuedBody;
@@ -31,9 +32,13 @@ use std::task::Poll;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use turns::Turns;
 use window::Window;
 
 const STREAMS_MAX: usize = 100;
+/// So many streams fit into the share of a client while they wait for their turns. A browser keeps
+/// further requests until a stream is free.
+const STREAMS_UNDER_PRESSURE_MAX: usize = 40;
 
 /// A piece of an answer. h2 drops it once it is written, which closes the channel.
 struct Chunk {
@@ -51,9 +56,15 @@ pub(crate) async fn serve(stream: Box<dyn Stream>, client: Arc<Client>) -> Resul
     client.account.grow(memory::HTTP2_BYTES);
     let meter = FrameMeter::new(&client.account);
     let window = Arc::new(Window::new(&client.shared));
+    let turns = Turns::new(&client);
 
+    let streams_max = if client.shared.budget.is_under_pressure() && !client.is_local() {
+        STREAMS_UNDER_PRESSURE_MAX
+    } else {
+        STREAMS_MAX
+    };
     let handshake = Builder::new()
-        .max_concurrent_streams(STREAMS_MAX as u32)
+        .max_concurrent_streams(streams_max as u32)
         .max_header_list_size(memory::HEAD_BYTES_MAX as u32)
         .initial_window_size(window::STREAM_BYTES as u32)
         .initial_connection_window_size(window.target_bytes())
@@ -91,7 +102,7 @@ pub(crate) async fn serve(stream: Box<dyn Stream>, client: Arc<Client>) -> Resul
                     return Poll::Ready(Ok(()));
                 };
                 let open = client.open_request(&request);
-                streams.push(serve_stream(open, request, respond, &window));
+                streams.push(serve_stream(open, request, respond, &window, &turns));
             }
 
             // The streams must count what has arrived, before another connection reads.
@@ -118,8 +129,20 @@ async fn serve_stream(
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
     window: &Arc<Window>,
+    turns: &Turns,
 ) {
     let (head, received) = request.into_parts();
+
+    // An upload cannot wait, because its data would use up the window of the others.
+    let mut turn = None;
+    if received.is_end_stream() {
+        turn = tokio::select! {
+            biased;
+            turn = turns.wait() => turn,
+            _ = poll_fn(|it| respond.poll_reset(it)) => return,
+        };
+    }
+    open.record_start();
 
     let (filler, upload) = if received.is_end_stream() {
         (None, None)
@@ -132,9 +155,10 @@ async fn serve_stream(
     let answering = Box::pin(answer(Arc::clone(&open), request, &mut respond));
     open.charge.grow(size_of_val(&*answering));
 
-    let answered = match filler {
-        Some(filler) => filler.fill_during(answering).await,
-        None => answering.await,
+    let answered = match (filler, turn) {
+        (Some(filler), _) => filler.fill_during(answering).await,
+        (None, Some(turn)) => turn.hold_during(answering).await,
+        (None, None) => answering.await,
     };
 
     if let Err(error) = answered {

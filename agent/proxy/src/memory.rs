@@ -28,10 +28,10 @@ pub(crate) const CONNECTION_BYTES: usize = 24 << 10;
 pub(crate) const TLS_BYTES: usize = 12 << 10;
 /// The larger buffers of h2, and its two tables of headers.
 pub(crate) const HTTP2_BYTES: usize = 24 << 10;
-/// Its state and the head of its answer.
+/// The state of a request that has started, and the head of its answer.
 pub(crate) const REQUEST_BYTES: usize = 8 << 10;
-/// A head exists as it was received, as the copy for an attempt, and as it is sent.
-pub(crate) const COPIES_PER_HEAD: usize = 3;
+/// The head of a request that has started is copied for an attempt, and again when it is sent.
+pub(crate) const COPIES_PER_HEAD: usize = 2;
 /// Its task, a buffer for each direction, and what hyper has read ahead.
 pub(crate) const TUNNEL_BYTES: usize = 24 << 10;
 

@@ -71,6 +71,7 @@ pub(crate) struct Shared {
 pub(crate) struct OpenRequest {
     pub(crate) client: Arc<Client>,
     pub(crate) charge: Charge,
+    head_bytes: usize,
     /// The largest chunks so far, by which the buffers of the two bodies are counted.
     upload_chunk_bytes: AtomicUsize,
     download_chunk_bytes: AtomicUsize,
@@ -201,20 +202,27 @@ impl Client {
             + uri.authority().map_or(0, |it| it.as_str().len())
             + uri.path_and_query().map_or(0, |it| it.as_str().len())
             + memory::of_fields(request.headers());
-        let bytes = memory::REQUEST_BYTES + memory::COPIES_PER_HEAD * head_bytes;
 
         self.open_requests.fetch_add(1, Relaxed);
         Arc::new(OpenRequest {
             client: Arc::clone(self),
-            charge: self.account.open_stream(bytes),
+            charge: self.account.open_stream(head_bytes),
+            head_bytes,
             upload_chunk_bytes: AtomicUsize::new(0),
             download_chunk_bytes: AtomicUsize::new(0),
         })
     }
 
+    pub(crate) fn is_local(&self) -> bool {
+        self.owner(Destination::Server).is_local
+    }
+
+    fn owner(&self, site: Destination) -> Owner {
+        self.shared.owner(self.peer, self.own, site)
+    }
+
     fn count_against(&self, site: Destination) {
-        let owner = self.shared.owner(self.peer, self.own, site);
-        self.account.set_owner(owner);
+        self.account.set_owner(self.owner(site));
     }
 
     /// Whether the client's next request belongs to another proxy.
@@ -253,6 +261,12 @@ impl Client {
 }
 
 impl OpenRequest {
+    /// Counts what the request needs beside its head, once the proxy begins to answer it.
+    pub(crate) fn record_start(&self) {
+        let of_copies = memory::COPIES_PER_HEAD * self.head_bytes;
+        self.charge.grow(memory::REQUEST_BYTES + of_copies);
+    }
+
     /// Counts a connection to a task. That of the client now belongs to this sender and this site.
     pub(crate) fn record_route(&self, facts: RequestFacts<'_>, route: &SiteRoute) {
         let site = Destination::Service(route.service);
@@ -414,6 +428,8 @@ async fn relay_to_dashboard(
 async fn serve_http1(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result<()> {
     let service = service_fn(|request| {
         let open = client.open_request(&request);
+        open.record_start();
+
         let request = request.map(|it| Upload::new(Either::Left(it), &open));
         request::answer(open, request)
     });

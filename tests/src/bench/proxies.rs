@@ -14,8 +14,8 @@ services:
     x-domain: {name: site.local, port: 80, allow: [all]}
     deploy: {placement: {constraints: [node.hostname==rasp2]}}";
 
-/// The application answers with 1 KiB. It also has a large file, a path at which requests wait, and
-/// one that answers only after it has read the whole body.
+/// The application answers with 1 KiB. It also has a picture, a large file, a path at which
+/// requests wait, and one that answers only after it has read the whole body.
 const APPLICATION: &str =
     "daemon off; master_process off; user root; pid /pid; error_log stderr crit;
 events { worker_connections 16384; }
@@ -25,6 +25,7 @@ http {
     server {
         listen 80 backlog=4096 sndbuf=64k; root /;
         location / { return 200 BODY; }
+        location /picture { sendfile on; }
         location /large { sendfile on; }
         location /wait { limit_req zone=waiting burst=1000000; }
         location /upload { proxy_pass http://127.0.0.1/; }
@@ -225,6 +226,7 @@ fn application(host: &Host) -> Image {
             "/nginx.conf",
             APPLICATION.replace("BODY", &"x".repeat(1_024)),
         )
+        .file("/picture", vec![0_u8; 30_000])
         .file("/large", vec![0_u8; 8 << 20])
         .file("/etc/passwd", "root:x:0:0::/:\n")
         .file("/etc/group", "root:x:0:\n")

@@ -24,7 +24,8 @@ const FRAMES_PER_TURN: usize = 8;
 const READ_AHEAD_BYTES: usize = 4 << 10;
 
 const LISTED_FRAME_BYTES: usize = 512;
-/// Its entries in h2's lists, and the head of its answer while that is not written.
+/// Its entries in h2's lists. Also its state while it waits for a turn, or the head of its answer
+/// while that is not written.
 const LISTED_STREAM_BYTES: usize = 3 << 10;
 /// h2 joins up to seven frames.
 const INCOMPLETE_BLOCK_BYTES: usize = 384 << 10;

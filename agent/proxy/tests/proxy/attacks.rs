@@ -8,12 +8,14 @@ use crate::world::{NAME, World};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::process::Stdio;
+use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
 /// Of 64 MiB, this leaves the rest to the program's file, which is larger in a test.
 const ANONYMOUS_KIB_MAX: u64 = 52 << 10;
-const ATTACKS_DEFAULT: &str = "refused_trailers,trailers,fields,closed_window,mixture";
+const ATTACKS_DEFAULT: &str =
+    "split_headers,busy_uploads,refused_trailers,trailers,fields,closed_window,mixture";
 
 fn script(arguments: &str) -> Command {
     let mut command = Command::new("python3");
@@ -28,6 +30,21 @@ fn status_kib(field: &str) -> u64 {
     let mut words = status.split_whitespace().skip_while(|it| *it != field);
     let value = words.nth(1).expect("the field exists");
     value.parse().expect("it is a number")
+}
+
+async fn start_proxy(task_port: u16) -> World {
+    let mut world = World::start().await;
+    add_certificate(&mut world);
+    world.edit_site(|site| {
+        for target in &mut site.routes[0].targets {
+            target.address.set_port(task_port);
+        }
+    });
+
+    // On loopback, only a trusted proxy is not local.
+    let strangers = "127.0.1.0/24".parse().expect("it is a subnet");
+    world.edit_config(|it| it.settings.trusted_proxies.push(strangers));
+    world
 }
 
 #[tokio::test]
@@ -47,16 +64,11 @@ async fn attacks_neither_exhaust_the_memory_nor_keep_a_visitor_out() {
     let mut output = BufReader::new(application.stdout.take().unwrap()).lines();
     let task_port = output.next_line().await.unwrap().unwrap().parse().unwrap();
 
-    let mut world = World::start().await;
-    add_certificate(&mut world);
-    world.edit_site(|site| {
-        for target in &mut site.routes[0].targets {
-            target.address.set_port(task_port);
-        }
-    });
-
-    let port = world.https.port();
     for attack in attacks.split(',') {
+        // A proxy that is still under the pressure of the previous attack would admit less.
+        let world = start_proxy(task_port).await;
+        let port = world.https.port();
+
         let run = format!("run {attack} {seconds} 1 127.0.0.1 {port} {NAME} 127.0.1 127.0.0.1");
         let output = script(&run).output().await.unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stderr), "");
@@ -68,5 +80,6 @@ async fn attacks_neither_exhaust_the_memory_nor_keep_a_visitor_out() {
         assert!(counts["attacks"] > 0);
         assert!(peak_kib < ANONYMOUS_KIB_MAX);
         assert_eq!(counts["visitor_lost"] + counts["local_lost"], 0);
+        world.scope.stop(Duration::from_secs(60)).await.unwrap();
     }
 }

@@ -7,8 +7,8 @@ use agent_core::proxy::TargetState::Draining;
 use bytes::Bytes;
 use common::domains::RouteProtocol;
 use h2::client::{Builder, ResponseFuture, SendRequest};
-use h2::{Ping, Reason, SendStream};
-use http::{HeaderMap, Request};
+use h2::{Ping, Reason, RecvStream, SendStream};
+use http::{HeaderMap, Request, Response};
 use std::future::poll_fn;
 use std::time::Duration;
 
@@ -64,6 +64,28 @@ async fn upload(stream: &mut SendStream<Bytes>, mut count: usize) {
         sent.expect("the stream is open");
         count -= granted;
     }
+}
+
+/// Makes the proxy evict connections. The budget is in use until the answers are dropped.
+async fn exceed_budget(world: &mut World) -> Vec<Response<RecvStream>> {
+    let mut stalled = Vec::new();
+    for _ in 0..35 {
+        let sender = connect(world, CLOSED).await;
+        for _ in 0..40 {
+            let (response, mut stream) = post(&sender, NAME).await;
+            stream.send_data("x".into(), true).expect("it is open");
+            stalled.push(soon(response).await.expect("the task answers"));
+        }
+    }
+
+    assert!(soon(world.server.next_report()).await.was_full);
+    stalled
+}
+
+/// A trusted proxy is not local, although it connects from loopback.
+fn trust_loopback(world: &mut World) {
+    let loopback = "127.0.0.0/8".parse().expect("it is a subnet");
+    world.edit_config(|it| it.settings.trusted_proxies.push(loopback));
 }
 
 #[tokio::test]
@@ -147,25 +169,31 @@ async fn an_upload_that_is_broken_off_frees_its_task() {
 #[tokio::test]
 async fn stalled_answers_make_room_and_a_websocket_of_another_client_stays() {
     let mut world = World::start().await;
-    let loopback = "127.0.0.0/8".parse().unwrap();
-    world.edit_config(|it| it.settings.trusted_proxies.push(loopback));
+    trust_loopback(&mut world);
     let visitor = "X-Forwarded-For: 192.0.2.1\nX-Forwarded-Proto: https\n";
     let upgrade = "GET /socket HTTP/1.1\nHost: a.example\nConnection: upgrade\nUpgrade: websocket";
     let mut socket = world.send(&format!("{upgrade}\n{visitor}\n")).await;
     socket.read_until("\r\n\r\n").await;
 
-    let mut stalled = Vec::new();
-    for _ in 0..14 {
-        let sender = connect(&mut world, CLOSED).await;
-        for _ in 0..100 {
-            let (response, mut stream) = post(&sender, NAME).await;
-            stream.send_data(Bytes::new(), true).unwrap();
-            stalled.push(soon(response).await.unwrap());
-        }
-    }
-
-    assert!(soon(world.server.next_report()).await.was_full);
+    let _stalled = exceed_budget(&mut world).await;
     assert_has(&world.request("GET /", visitor).await, "200 OK");
     socket.write("ping").await;
     socket.read_until("ping").await;
+}
+
+#[tokio::test]
+async fn under_pressure_event_streams_do_not_keep_their_turns() {
+    let mut world = World::start().await;
+    trust_loopback(&mut world);
+    let _stalled = exceed_budget(&mut world).await;
+    let sender = connect(&mut world, OPEN).await;
+
+    let mut endless = Vec::new();
+    for _ in 0..3 {
+        let request = Request::get(format!("https://{NAME}/events")).body(());
+        let mut sender = sender.clone().ready().await.unwrap();
+        let (response, _) = sender.send_request(request.unwrap(), true).unwrap();
+        endless.push(soon(response).await.unwrap());
+    }
+    assert!(endless.iter().all(|it| it.status() == 200));
 }
