@@ -417,8 +417,9 @@ async fn relay_to_dashboard(
     let stream = Observed::new(stream, client.account.open_stream(memory::TUNNEL_BYTES));
 
     let relay = &client.shared.dashboard;
+    let owner = client.owner(Destination::Dashboard);
     tokio::select! {
-        relayed = relay.pass_on(stream, client.peer, managers) => relayed,
+        relayed = relay.pass_on(stream, owner, managers) => relayed,
         () = client.wait_until_must_reconnect() => Ok(()),
     }
 }

@@ -1,13 +1,14 @@
 //! On a worker, passes connections to the dashboard at a floating address on to the managers.
 
 use common::NodeId;
+use common::network::ledger::Owner;
 use common::network::map::NetworkMap;
 use runtime::net::http::{Stream, accept_on, listen_in_advance};
 use runtime::net::reconfigure::serve_latest;
 use runtime::net::relay::Relay;
 use runtime::supervisor::Scope;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use tokio::sync::watch;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -49,17 +50,15 @@ impl Addresses {
             let relay = relay.clone();
             let managers = self.managers.clone();
 
-            accept_on(
-                scope,
-                listen_in_advance(*address)?,
-                move |stream, client| pass_on(relay.clone(), stream, client, managers.clone()),
-            );
+            accept_on(scope, listen_in_advance(*address)?, move |stream, owner| {
+                pass_on(relay.clone(), stream, owner, managers.clone())
+            });
         }
         Ok(())
     }
 }
 
 /// The browser reports a failure, and tries again.
-async fn pass_on(relay: Relay, stream: Box<dyn Stream>, client: IpAddr, managers: Vec<SocketAddr>) {
-    drop(relay.pass_on(stream, client, &managers).await);
+async fn pass_on(relay: Relay, stream: Box<dyn Stream>, owner: Owner, managers: Vec<SocketAddr>) {
+    drop(relay.pass_on(stream, owner, &managers).await);
 }

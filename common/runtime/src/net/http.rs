@@ -57,8 +57,8 @@ pub fn serve(
 pub fn serve_on(scope: &Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
     let rates = Quota::new(usize::MAX);
 
-    accept_on(scope, listener, move |stream, client| {
-        let permit = rates.acquire(client_network(client));
+    accept_on(scope, listener, move |stream, owner| {
+        let permit = rates.acquire(client_network(owner.client));
         let permit = permit.expect("the number of permits has no limit");
         connect(stream, tls.clone(), Arc::new(permit), Arc::clone(&handler))
     });
@@ -82,7 +82,7 @@ pub fn listen_in_advance(address: SocketAddr) -> std::io::Result<TcpListener> {
 pub fn accept_on<F: Future<Output = ()> + Send + 'static>(
     scope: &Scope,
     listener: TcpListener,
-    handle: impl Fn(Box<dyn Stream>, IpAddr) -> F + Send + 'static,
+    handle: impl Fn(Box<dyn Stream>, Owner) -> F + Send + 'static,
 ) {
     let accepting = accept(scope.clone(), listener, handle);
     scope.spawn_until_cancelled("http listener", OnFailure::Log, accepting);
@@ -107,7 +107,7 @@ pub fn response(status: StatusCode, content_type: &'static str, text: String) ->
 async fn accept<F: Future<Output = ()> + Send + 'static>(
     scope: Scope,
     listener: TcpListener,
-    handle: impl Fn(Box<dyn Stream>, IpAddr) -> F,
+    handle: impl Fn(Box<dyn Stream>, Owner) -> F,
 ) {
     let budget = Budget::new(BUDGET_BYTES);
 
@@ -122,14 +122,15 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
         drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
 
         let client = client.ip().to_canonical();
-        let account = budget.open(Owner {
+        let owner = Owner {
             client,
             is_local: is_private(client),
             site: Destination::Server,
-        });
+        };
+        let account = budget.open(owner);
         let stream = Observed::new(stream, account.open_stream(CONNECTION_BYTES));
 
-        let connection = Box::pin(handle(Box::new(stream), client));
+        let connection = Box::pin(handle(Box::new(stream), owner));
         scope.spawn_until_cancelled("http connection", OnFailure::Log, async move {
             account.run(connection).await;
         });

@@ -1,6 +1,7 @@
 //! Passes a connection on to the first of several servers that answers, without reading it.
 
-use super::quota::{Quota, client_network};
+use super::quota::{Permit, Quota, client_network};
+use common::network::ledger::Owner;
 use futures_util::future::select_ok;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -17,18 +18,24 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 const PROBE_PERIOD: Duration = Duration::from_secs(1);
 /// A browser opens up to six.
 const CONNECTIONS_PER_CLIENT_MAX: usize = 8;
+/// This is a quarter of what a server accepts, so the rest stays for the local network.
+const CONNECTIONS_OF_STRANGERS_MAX: usize = 32;
+/// A server takes new connections from this node eight times as fast.
 const CONNECTION_COST: Duration = Duration::from_millis(200);
 
-/// Limits each client. The servers cannot, because they see only the address of this node.
+/// Limits each client, and all clients outside the local network together. The servers cannot,
+/// because they see only the address of this node.
 #[derive(Debug, Clone)]
 pub struct Relay {
     of_client: Quota<IpAddr>,
+    of_strangers: Quota<()>,
 }
 
 impl Default for Relay {
     fn default() -> Relay {
         Relay {
             of_client: Quota::new(CONNECTIONS_PER_CLIENT_MAX),
+            of_strangers: Quota::new(CONNECTIONS_OF_STRANGERS_MAX),
         }
     }
 }
@@ -38,15 +45,24 @@ impl Relay {
     pub async fn pass_on(
         &self,
         stream: impl AsyncRead + AsyncWrite,
-        client: IpAddr,
+        owner: Owner,
         servers: &[SocketAddr],
     ) -> io::Result<()> {
-        let permit = self.of_client.acquire(client_network(client));
-        let permit = permit.ok_or(io::ErrorKind::QuotaExceeded)?;
-        permit.throttle(CONNECTION_COST).await;
+        let _own_permit = admit(&self.of_client, client_network(owner.client)).await?;
+        let _shared_permit = if owner.is_local {
+            None
+        } else {
+            Some(admit(&self.of_strangers, ()).await?)
+        };
 
         copy_both_ways(stream, servers).await
     }
+}
+
+async fn admit<K: Ord>(quota: &Quota<K>, key: K) -> io::Result<Permit> {
+    let permit = quota.acquire(key).ok_or(io::ErrorKind::QuotaExceeded)?;
+    permit.throttle(CONNECTION_COST).await;
+    Ok(permit)
 }
 
 async fn copy_both_ways(
@@ -88,26 +104,60 @@ async fn connect(servers: &[SocketAddr]) -> io::Result<TcpStream> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::network::ledger::Destination;
     use futures_util::FutureExt as _;
     use tokio::net::TcpListener;
 
+    fn neighbor(number: usize) -> Owner {
+        Owner {
+            client: [10, 0, 0, number as u8].into(),
+            is_local: true,
+            site: Destination::Dashboard,
+        }
+    }
+
+    fn stranger(number: usize) -> Owner {
+        Owner {
+            client: [198, 51, 100, number as u8].into(),
+            is_local: false,
+            site: Destination::Dashboard,
+        }
+    }
+
     #[tokio::test]
-    async fn one_client_cannot_use_up_the_connections_of_the_others() {
+    async fn neither_one_client_nor_all_strangers_use_up_the_connections_of_the_others() {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let servers = [server.local_addr().unwrap()];
         let relay = Relay::default();
 
         let mut open = Vec::new();
-        let mut is_accepted = |client: [u8; 4]| {
+        let mut is_accepted = |owner: Owner| {
             let (stream, other_end) = tokio::io::duplex(1);
-            let mut relayed = Box::pin(relay.pass_on(stream, client.into(), &servers));
+            let mut relayed = Box::pin(relay.pass_on(stream, owner, &servers));
             let is_open = relayed.as_mut().now_or_never().is_none();
             open.push((relayed, other_end));
             is_open
         };
 
-        assert!((0..CONNECTIONS_PER_CLIENT_MAX).all(|_| is_accepted([10, 0, 0, 1])));
-        assert!(!is_accepted([10, 0, 0, 1]));
-        assert!(is_accepted([10, 0, 0, 2]));
+        assert!((0..CONNECTIONS_PER_CLIENT_MAX).all(|_| is_accepted(neighbor(1))));
+        assert!(!is_accepted(neighbor(1)));
+        assert!(is_accepted(neighbor(2)));
+
+        assert!((0..CONNECTIONS_OF_STRANGERS_MAX).all(|it| is_accepted(stranger(it))));
+        assert!(!is_accepted(stranger(100)));
+        assert!(is_accepted(neighbor(3)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_connections_of_strangers_delay_only_strangers() {
+        let relay = Relay::default();
+        // Without a server, a connection ends as soon as it is admitted.
+        let is_delayed = |owner: Owner| {
+            let relayed = relay.pass_on(tokio::io::empty(), owner, &[]);
+            relayed.now_or_never().is_none()
+        };
+
+        assert!((0..250).any(|it| is_delayed(stranger(it))));
+        assert!(!is_delayed(neighbor(1)));
     }
 }
