@@ -13,6 +13,7 @@ fn after(commands: &str) -> String {
 #[test]
 fn the_status_the_cards_and_the_alerts_agree() {
     let row = |(state, commands): &(&str, &str)| {
+        eprintln!("# {state}");
         let health = after(&format!("{commands}; monitor 40s; health"));
         format!("# {state}\n{health}\n")
     };

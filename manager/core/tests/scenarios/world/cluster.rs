@@ -74,7 +74,11 @@ impl World {
 
         let batch = Batch::new(self.stamp(), Atomicity::BestEffort, changes);
         let applied = self.apply(&batch);
-        assert_eq!(applied.refused, vec![], "the state accepts all changes");
+        assert_eq!(
+            applied.refused,
+            vec![],
+            "the state refuses a part of {batch:?}"
+        );
     }
 
     /// Changes the state, and notifies the leader or the planner.
