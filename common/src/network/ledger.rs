@@ -23,6 +23,9 @@ const SITES_RESERVE_DIVISOR: usize = 4;
 const SHARE_DIVISOR: usize = 60;
 /// The pressure lasts so long after an eviction, because an attack may come in waves.
 const PRESSURE_MS: u64 = 60_000;
+/// A request that has started before the pressure could not wait for its turn. So for this time, in
+/// which a page loads, it does not count against the share of its client.
+const EARLY_STREAM_MS: u64 = 5_000;
 /// An eviction frees the limit divided by this in addition, so that evictions are rare.
 const HEADROOM_DIVISOR: usize = 32;
 /// A stream that is slower than this stalls, so single bytes are no progress.
@@ -82,6 +85,8 @@ struct Connection {
 struct Held {
     bytes: usize,
     stalled_since: Timestamp,
+    /// From this time on, it counts against the share of its client.
+    in_share_from: Timestamp,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -89,6 +94,7 @@ struct Candidate {
     id: ConnectionId,
     owner: Owner,
     bytes: usize,
+    bytes_in_share: usize,
     cost: u64,
 }
 
@@ -147,8 +153,13 @@ impl Ledger {
         self.last_number += 1;
         let number = self.last_number;
 
+        let mut stream = Held::empty(now);
+        if !self.is_under_pressure(now) {
+            stream.in_share_from = Timestamp(now.0 + EARLY_STREAM_MS);
+        }
+
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.streams.insert(number, Held::empty(now));
+            connection.streams.insert(number, stream);
         }
         StreamId {
             connection: id,
@@ -221,10 +232,12 @@ impl Ledger {
     fn candidates(&self, now: Timestamp) -> Vec<Candidate> {
         let mut candidates = Vec::new();
         for (id, connection) in &self.connections {
+            let in_share = connection.held().filter(|it| it.in_share_from <= now);
             candidates.push(Candidate {
                 id: *id,
                 owner: connection.owner,
                 bytes: connection.bytes(),
+                bytes_in_share: in_share.map(|it| it.bytes).sum(),
                 cost: connection.held().map(|it| it.cost(now)).sum(),
             });
         }
@@ -254,6 +267,7 @@ impl Held {
         Held {
             bytes: 0,
             stalled_since: now,
+            in_share_from: now,
         }
     }
 
@@ -309,7 +323,7 @@ fn beyond_shares(candidates: &[Candidate], limit_bytes: usize) -> Vec<Candidate>
     let share_bytes = limit_bytes / SHARE_DIVISOR;
 
     networks(candidates, IPV6_PREFIX_BITS[0])
-        .filter(|members| members.iter().map(|it| it.bytes).sum::<usize>() > share_bytes)
+        .filter(|members| members.iter().map(|it| it.bytes_in_share).sum::<usize>() > share_bytes)
         .flatten()
         .copied()
         .collect()

@@ -303,9 +303,6 @@ def visit_with_http2(connection, pictures):
 
 def visit_from(connect, role, pictures, end, counts):
     load_page = functools.partial(visit_with_http2, pictures=pictures)
-    # A page that began to load at full speed is not safe from an attack that starts all at once.
-    time.sleep(1)
-
     while time.monotonic() < end:
         for visit, requests in [(visit_with_http1, 1), (load_page, pictures)]:
             counts[f"{role}_requests"] += requests

@@ -138,6 +138,23 @@ fn attackers_that_never_stall_go_before_a_share_and_before_the_local_network() {
 }
 
 #[test]
+fn a_page_that_began_to_load_before_an_attack_gets_some_time() {
+    for (attack_at, is_evicted) in [(EARLY_STREAM_MS - 1, false), (EARLY_STREAM_MS, true)] {
+        let mut ledger = Ledger::new(LIMIT);
+        let page = hold(
+            &mut ledger,
+            visitor("192.0.2.1", 0),
+            LIMIT / 8,
+            Timestamp(0),
+        );
+
+        let now = Timestamp(attack_at);
+        fill_without_stalls(&mut ledger, now);
+        assert_eq!(ledger.evict(now).contains(&page.connection), is_evicted);
+    }
+}
+
+#[test]
 fn the_pressure_outlasts_a_wave_of_an_attack() {
     let mut ledger = Ledger::new(LIMIT);
     let start = Timestamp(0);
