@@ -11,7 +11,7 @@ pub use retention::Retention;
 
 use crate::secret::Secret;
 use crate::time::cron::{Cron, TimeZone};
-use crate::volume::{VolumeKind, VolumeName};
+use crate::volume::{VolumeInstance, VolumeKind, VolumeName};
 use crate::{NodeId, TaskId, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,6 +139,8 @@ pub enum BackupWork {
 pub struct VolumesToSave {
     /// A path inside another one is left out.
     pub volumes: Vec<VolumeName>,
+    /// The named volumes with the data, as far as they are known.
+    pub instances: BTreeMap<VolumeName, VolumeInstance>,
     pub hooks: Vec<BackupHook>,
     pub max_pause: Duration,
 }

@@ -210,14 +210,13 @@ pub struct NamedVolume {
 pub struct VolumeInstance(pub u64);
 
 impl NamedVolume {
-    /// Whether this is not the volume that has had the holder's data, but an empty one in its place.
+    /// Whether this is not the volume that has had the data, but an empty one in its place.
     /// `docker run -v NAME:…` creates such a volume if the name is missing.
     ///
     /// Another volume with files is no loss: a user has restored it by hand, or has moved Docker's
     /// data to another disk.
-    pub fn is_empty_replacement(self, holder: &VolumeHolder) -> bool {
-        let is_other = holder
-            .instance
+    pub fn is_empty_replacement(self, with_data: Option<VolumeInstance>) -> bool {
+        let is_other = with_data
             .zip(self.instance)
             .is_some_and(|(recorded, reported)| recorded != reported);
         is_other && self.is_empty

@@ -291,7 +291,10 @@ impl Backup {
     ) -> Result<Staging, BackupError> {
         let mut volumes = Vec::new();
         for name in &given.volumes {
-            let path = source::locate(&self.context, name).await?.path;
+            let instance = given.instances.get(name).copied();
+            let path = source::locate_data(&self.context, name, instance)
+                .await?
+                .path;
             source::check_current(&self.context, std::slice::from_ref(&path)).await?;
             volumes.push((name.clone(), path));
         }

@@ -1,10 +1,11 @@
 //! Finds the disks that have failed. The checks use only the kernel's caches while a disk works, so
 //! they neither write to a card nor keep a hard disk spinning.
 
-use super::source::{SourceError, locate};
+use super::source::{SourceError, is_replaced, locate};
 use super::{Context, Orders, on_host_thread, unmount_order};
 use common::volume::VolumeName;
 use common::volume::home_report::{DiskFailure, HomeReport};
+use common::volume::replication::ReplicatedVolume;
 use rustix::fs::{Access, Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -43,17 +44,17 @@ pub(super) async fn report(
     };
 
     loop {
-        let volumes: Vec<VolumeName> = orders
+        let volumes: Vec<ReplicatedVolume> = orders
             .borrow_and_update()
             .values()
             .flat_map(|it| &it.volumes)
-            .map(|it| it.name.clone())
+            .cloned()
             .collect();
 
         let mut failed_volumes = BTreeMap::new();
         for volume in &volumes {
             if let Some(failure) = disks.check_volume(volume).await {
-                failed_volumes.insert(volume.clone(), failure);
+                failed_volumes.insert(volume.name.clone(), failure);
             }
         }
         let system_disk = disks.check_system().await;
@@ -79,7 +80,8 @@ pub(super) async fn report(
 }
 
 impl Disks {
-    async fn check_volume(&mut self, name: &VolumeName) -> Option<DiskFailure> {
+    async fn check_volume(&mut self, volume: &ReplicatedVolume) -> Option<DiskFailure> {
+        let name = &volume.name;
         let path = match self.paths.remove(name) {
             Some(path) => path,
             None => match locate(&self.context, name).await {
@@ -93,7 +95,9 @@ impl Disks {
             },
         };
 
-        if self.context.find_unmounted(&path).await.is_some() {
+        if self.context.find_unmounted(&path).await.is_some()
+            || is_replaced(&path, volume.instance).await
+        {
             return Some(DiskFailure::Missing);
         }
 

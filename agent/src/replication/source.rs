@@ -15,12 +15,12 @@ pub(crate) use process::thaw_after_crash;
 
 use super::{COPIES, Context, Orders, on_host_thread};
 use crate::engine::EngineError;
-use crate::engine::docker::{RunningMount, Writer};
+use crate::engine::docker::{RunningMount, Writer, look_into};
 use crate::transfer::REQUEST_BYTES_MAX;
 use agent_core::replication::too_busy::TooBusy;
 use common::formats::units::display_bytes;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationWork};
-use common::volume::{VolumeKind, VolumeName};
+use common::volume::{VolumeInstance, VolumeKind, VolumeName};
 use common::{ReplicationId, Version};
 use proto::v1::volume_source_server::{VolumeSource, VolumeSourceServer};
 use proto::v1::{self, from_volume_source, to_volume_source};
@@ -238,7 +238,7 @@ impl Connection {
     ) -> Result<(), SourceError> {
         let mut volumes = Vec::new();
         for volume in &order.volumes {
-            volumes.push(locate(&context, &volume.name).await?);
+            volumes.push(locate_data(&context, &volume.name, volume.instance).await?);
         }
         let mut inner_volumes = Vec::new();
         for path in &order.inner_paths {
@@ -323,7 +323,11 @@ impl Connection {
                 Some(Of::Sync(request)) => match self.check(request).await {
                     Ok(instruction) => drop(self.instruct(&instruction).await),
                     // The next connection checks whether the new folder continues the copy.
-                    Err(error @ (SourceError::StaleMount { .. } | SourceError::NoDisk(_))) => {
+                    Err(
+                        error @ (SourceError::StaleMount { .. }
+                        | SourceError::NoDisk(_)
+                        | SourceError::Missing(_)),
+                    ) => {
                         return Err(error);
                     }
                     Err(error) => {
@@ -345,9 +349,13 @@ impl Connection {
 
         check_current(&self.context, &self.paths).await?;
 
+        let order = wait_for_order(&self.orders, self.id, |_| true).await?;
+        for volume in order.volumes.iter().filter(|it| it.instance.is_some()) {
+            locate_data(&self.context, &volume.name, volume.instance).await?;
+        }
+
         let time_ms = request.wall_millis;
         if !request.is_final {
-            let order = wait_for_order(&self.orders, self.id, |_| true).await?;
             let max_pause = order.max_pause;
             return Ok(ToProcess::Sync { time_ms, max_pause });
         }
@@ -441,6 +449,32 @@ pub(super) async fn locate(
 
     let name = name.clone();
     Ok(SourceVolume { name, path })
+}
+
+/// Like [`locate`], but a volume is also missing if an empty one has taken its place.
+///
+/// The leader knows that too, but a sync may begin before it can change the order.
+pub(super) async fn locate_data(
+    context: &Context,
+    name: &VolumeName,
+    instance: Option<VolumeInstance>,
+) -> Result<SourceVolume, SourceError> {
+    let volume = locate(context, name).await?;
+    if is_replaced(&volume.path, instance).await {
+        return Err(SourceError::Missing(volume.name));
+    }
+    Ok(volume)
+}
+
+/// Whether the folder is that of an empty volume, in the place of the one with the data.
+pub(super) async fn is_replaced(folder: &Path, with_data: Option<VolumeInstance>) -> bool {
+    if with_data.is_none() {
+        return false;
+    }
+
+    let folder = folder.to_owned();
+    let found = on_host_thread(move || look_into(&folder)).await;
+    found.is_ok_and(|it| it.is_empty_replacement(with_data))
 }
 
 /// Fails unless the paths lead to the data in use. A copy of anything else would look up to date.

@@ -140,6 +140,8 @@ pub struct ReplicatedVolume {
     pub driver_options: BTreeMap<String, String>,
     /// The managers know of data in the volume's place, so that is no reason to refuse.
     pub has_listed_data: bool,
+    /// The named volume with the data. Only the order of the source has it.
+    pub instance: Option<super::VolumeInstance>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

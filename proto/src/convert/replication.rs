@@ -4,13 +4,13 @@ use super::Malformed;
 use super::field::{Field, enums, same_messages};
 use crate::{limits, v1};
 use common::ReplicationId;
-use common::volume::VolumeName;
 use common::volume::home_report::{DiskFailure, HomeReport};
 use common::volume::replication::{
     CopyProgress, Installation, Loss, PointTime, ReplicatedVolume, ReplicationFailure,
     ReplicationOrder, ReplicationReport, ReplicationWork, Rescue, Rescued, Restore, RestoreOrder,
 };
 use common::volume::standby::{FailoverMode, StandbyPolicy, StandbyPolicyUpdate};
+use common::volume::{VolumeInstance, VolumeName};
 use std::collections::BTreeMap;
 
 same_messages! {
@@ -36,6 +36,16 @@ enums! {
     "home.disk": v1::DiskFailure = DiskFailure { ReadOnly Missing Unreadable }
     "order.work": v1::replication_order::Work = ReplicationWork {
         Sync Keep Finish Download Promote Remove
+    }
+}
+
+impl Field<u64> for VolumeInstance {
+    fn read(wire: u64, _: &'static str) -> Result<VolumeInstance, Malformed> {
+        Ok(VolumeInstance(wire))
+    }
+
+    fn write(&self) -> u64 {
+        self.0
     }
 }
 

@@ -234,3 +234,35 @@ fn a_card_that_turns_read_only_is_reported_without_a_standby() {
     lab.host(1).shell(fail).ok();
     wait_for_text(&lab, "status", "Docker on node rasp1 is read-only");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_does_not_follow_the_empty_volume_that_replaces_a_pruned_one() {
+    let lab = boot("pruned-home", 2);
+    form(&lab, 2);
+    let [home, standby] = [1, 2].map(|it| lab.host(it));
+
+    let compose = r#"
+services:
+  db: {image: "box:1", command: [stamps, /data], volumes: ["rows:/data"]}
+volumes: {rows: {x-standby: {every: 2s}}}
+"#;
+    home.write_file("/root/app.yml", compose.as_bytes());
+    skep(&lab, "node update --availability pause rasp2").ok();
+    skep(&lab, "stack deploy -c /root/app.yml app").ok();
+    home.shell("docker run --rm -v app_rows:/data box:1 touch /data/row")
+        .ok();
+    skep(&lab, "node update --availability active rasp2").ok();
+    wait_for_text(&lab, "status", "Nothing needs attention");
+    skep(&lab, "stack stop app").ok();
+
+    home.shell(&format!("{PRUNE}; docker volume create app_rows"))
+        .ok();
+    wait_for_text(&lab, "volume inspect app_rows", "the home has no volume");
+    assert_eq!(rows(home, &["volume", "kept", "ls"]).len(), 0);
+
+    skep(&lab, "volume failover --yes app_rows").ok();
+    standby
+        .shell("docker run --rm -v app_rows:/data box:1 cat /data/row")
+        .ok();
+}

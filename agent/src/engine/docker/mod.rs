@@ -60,7 +60,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{path::Path, sync::Arc, sync::OnceLock, time::Duration};
 use tokio::sync::{Mutex, mpsc};
-pub(crate) use volume_files::Writer;
+pub(crate) use volume_files::{Writer, look_into};
 
 /// Docker Engine 19.03, the oldest one that supports our requests to create containers.
 const API_VERSION_MIN: ClientVersion = ClientVersion {
@@ -315,7 +315,7 @@ impl ContainerEngine for Docker {
     async fn volumes(&self) -> EngineResult<NamedVolumes> {
         let mut volumes = self.local_volumes().await?;
         volumes.retain(|it| !is_anonymous(&it.name));
-        Ok(volume_files::look_into(volumes).await)
+        Ok(volume_files::look_into_all(volumes).await)
     }
 
     async fn remove_volume(&self, name: &str) -> EngineResult {

@@ -9,12 +9,14 @@ use bollard::errors::Error;
 use bollard::models::{ContainerStateStatusEnum, ContainerSummary, VolumeCreateRequest};
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use common::NodeId;
+use common::time::millis;
 use common::volume::writers::{RunningWriter, WritableMount};
 use common::volume::{NamedVolume, NamedVolumes, VolumeInstance, bound_folder};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const COMPOSE_SERVICE_LABEL: &str = "com.docker.compose.service";
 
@@ -169,43 +171,45 @@ impl Docker {
 }
 
 /// Finds out which instance each volume is, and whether it has files.
-pub(super) async fn look_into(volumes: Vec<bollard::models::Volume>) -> NamedVolumes {
-    let look_into_all = move || {
-        let describe = |volume: &bollard::models::Volume| {
-            (
-                volume.name.clone(),
-                look_into_one(volume).unwrap_or_default(),
-            )
-        };
-        prefer_host_namespace(|| volumes.iter().map(describe).collect())
+pub(super) async fn look_into_all(mut volumes: Vec<bollard::models::Volume>) -> NamedVolumes {
+    let unknown = volumes
+        .iter()
+        .map(|it| (it.name.clone(), NamedVolume::default()));
+    let mut all: NamedVolumes = unknown.collect();
+
+    // The files of these are somewhere else, and are mounted only while a container runs.
+    volumes.retain(|it| it.options.is_empty());
+
+    let look = move || -> NamedVolumes {
+        let found = volumes
+            .iter()
+            .map(|it| (it.name.clone(), look_into(it.mountpoint.as_ref())));
+        found.collect()
     };
-    tokio::task::spawn_blocking(look_into_all)
-        .await
-        .expect("it does not panic")
+    let looked = tokio::task::spawn_blocking(move || prefer_host_namespace(look)).await;
+    all.extend(looked.expect("it does not panic"));
+    all
 }
 
-/// Returns `None` if the files cannot be seen. Those of a volume with options are somewhere else,
-/// and are mounted only while a container runs.
-fn look_into_one(volume: &bollard::models::Volume) -> Option<NamedVolume> {
-    if !volume.options.is_empty() {
-        return None;
+/// `files` is the folder of a named volume in the engine's data root.
+pub(crate) fn look_into(files: &Path) -> NamedVolume {
+    NamedVolume {
+        instance: instance_of(files),
+        is_empty: files.is_dir() && has_data(files).is_ok_and(|it| !it),
     }
+}
 
-    // An installation replaces the folder with the files, but not the one around it. The engine's
-    // own `CreatedAt` is of no use: before version 24, it changes with the files.
-    let files = Path::new(&volume.mountpoint);
+/// An installation replaces the folder with the files, but not the one around it. The engine's own
+/// `CreatedAt` is of no use: in older versions, it changes with the files.
+fn instance_of(files: &Path) -> Option<VolumeInstance> {
     let status = statx(CWD, files.parent()?, AtFlags::empty(), StatxFlags::BTIME).ok()?;
     if !StatxFlags::from_bits_retain(status.stx_mask).contains(StatxFlags::BTIME) {
         return None;
     }
 
-    let seconds = status.stx_btime.tv_sec.unsigned_abs();
-    let created_millis =
-        seconds.wrapping_mul(1_000) + u64::from(status.stx_btime.tv_nsec / 1_000_000);
-    Some(NamedVolume {
-        instance: Some(VolumeInstance(created_millis)),
-        is_empty: !has_data(files).ok()?,
-    })
+    let created = status.stx_btime;
+    let created = Duration::new(created.tv_sec.unsigned_abs(), created.tv_nsec);
+    Some(VolumeInstance(millis(created)))
 }
 
 fn running_writer(container: ContainerSummary, node: NodeId) -> RunningWriter {

@@ -223,9 +223,12 @@ fn plan_volumes(
         return Err(PartResult::failed(format!("{home} is down")).into());
     }
 
+    let with_instance = |it: &VolumeName| Some((it.clone(), state.instance_on(it, group.home)?));
+
     assignment.node = group.home;
     assignment.job.work = BackupWork::SaveVolumes(VolumesToSave {
         volumes: volume_groups::outermost(&volumes).cloned().collect(),
+        instances: volumes.iter().filter_map(with_instance).collect(),
         hooks: hooks(state, &group),
         max_pause: settings.max_pause,
     });

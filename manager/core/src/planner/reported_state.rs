@@ -241,12 +241,13 @@ impl ReportedState {
         let Some(found) = self.volumes_of(node)?.get(volume.as_str()) else {
             return Some(PathState::Missing);
         };
-        let holder = state.volume(volume).and_then(|it| it.holders.get(&node));
-        Some(if holder.is_some_and(|it| found.is_empty_replacement(it)) {
-            PathState::Missing
-        } else {
-            PathState::Content
-        })
+        Some(
+            if found.is_empty_replacement(state.instance_on(volume, node)) {
+                PathState::Missing
+            } else {
+                PathState::Content
+            },
+        )
     }
 
     /// Sets the volumes that pending tasks need. Reports about other paths are dropped, so that no

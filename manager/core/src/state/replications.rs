@@ -167,11 +167,11 @@ pub fn orders(state: &State, node: NodeId) -> Vec<ReplicationOrder> {
     state
         .replications()
         .filter(|it| it.target == node || (it.source == node && needs_source(it)))
-        .map(|it| order(state, it))
+        .map(|it| order(state, it, node))
         .collect()
 }
 
-fn order(state: &State, replication: &Replication) -> ReplicationOrder {
+fn order(state: &State, replication: &Replication, node: NodeId) -> ReplicationOrder {
     let work = match replication.step {
         ReplicationStep::Standby if state.awaits_search(replication.target) => {
             ReplicationWork::Keep
@@ -204,6 +204,9 @@ fn order(state: &State, replication: &Replication) -> ReplicationOrder {
             driver_options: options.driver_options,
             has_listed_data: state.phase_on(name, replication.target)
                 == Some(VolumeHolderPhase::Kept),
+            instance: state
+                .instance_on(name, node)
+                .filter(|_| node != replication.target),
         }
     };
     let outermost: BTreeSet<VolumeName> = volume_groups::outermost(&replication.volumes)

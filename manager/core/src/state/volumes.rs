@@ -15,8 +15,8 @@ use common::task::{Task, TaskState};
 use common::volume::kept::KeptReason;
 use common::volume::replication::ReplicationStep;
 use common::volume::{
-    Home, HomeReason, NodeIdentity, Volume, VolumeHolder, VolumeHolderPhase, VolumeKind,
-    VolumeName, VolumeOptions,
+    Home, HomeReason, NodeIdentity, Volume, VolumeHolder, VolumeHolderPhase, VolumeInstance,
+    VolumeKind, VolumeName, VolumeOptions,
 };
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
@@ -47,6 +47,11 @@ impl State {
 
     pub(crate) fn phase_on(&self, volume: &VolumeName, node: NodeId) -> Option<VolumeHolderPhase> {
         self.volume(volume)?.phase_on(node)
+    }
+
+    /// The named volume in which the node has last reported files.
+    pub(crate) fn instance_on(&self, volume: &VolumeName, node: NodeId) -> Option<VolumeInstance> {
+        self.volume(volume)?.holders.get(&node)?.instance
     }
 
     /// The name of a node that holds the volume, even of a removed one.

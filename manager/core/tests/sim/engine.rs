@@ -14,6 +14,7 @@ use agent_core::container::{
 use agent_core::health::Health;
 use common::container::ImageShare;
 use common::task::assignment::Assignment;
+use common::volume::replication::ReplicatedVolume;
 use common::volume::writers::{RunningWriter, WritableMount};
 use common::volume::{NamedVolume, NamedVolumes, PathState, VolumeInstance};
 use common::{NodeId, TaskId};
@@ -160,6 +161,13 @@ impl Engine {
 
     pub(crate) fn has_volume(&self, name: &str) -> bool {
         self.volumes.contains_key(name) || self.paths.contains(name)
+    }
+
+    /// Whether the source of a replication finds the volume, and not an empty one in its place.
+    pub(crate) fn has_data_of(&self, volume: &ReplicatedVolume) -> bool {
+        let name = volume.name.as_str();
+        let named = self.volumes.get(name);
+        self.has_volume(name) && !named.is_some_and(|it| it.is_empty_replacement(volume.instance))
     }
 
     pub(crate) fn writers(&self) -> Vec<RunningWriter> {

@@ -141,8 +141,9 @@ impl Life {
             .flat_map(|it| &it.volumes);
 
         let mut failed = BTreeMap::new();
-        for name in sent.map(|it| &it.name) {
-            if !machine.engine.has_volume(name.as_str()) {
+        for volume in sent {
+            let name = &volume.name;
+            if !machine.engine.has_data_of(volume) {
                 failed.insert(name.clone(), DiskFailure::Missing);
             } else if is_read_only {
                 failed.insert(name.clone(), DiskFailure::ReadOnly);
@@ -340,16 +341,13 @@ impl Life {
         }
 
         let source = self.world.machine(order.source);
-        let has_order = source.agent.replications.iter().any(|it| it.id == order.id);
+        let mut orders_of_source = source.agent.replications.iter();
+        let can_send = orders_of_source.any(|sent| {
+            sent.id == order.id && sent.volumes.iter().all(|it| source.engine.has_data_of(it))
+        });
         let is_reachable =
             self.is_working(order.source) && self.world.reaches(order.source, order.target);
-        if !has_order
-            || !is_reachable
-            || !order
-                .volumes
-                .iter()
-                .all(|it| source.engine.has_volume(it.name.as_str()))
-        {
+        if !can_send || !is_reachable {
             return Err(Failure::Temporary);
         }
 
