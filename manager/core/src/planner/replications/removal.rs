@@ -14,7 +14,7 @@ use common::task::TaskState;
 use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
-use common::volume::{PathState, VolumeName};
+use common::volume::{PathState, VolumeKind, VolumeName};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -248,10 +248,30 @@ pub(crate) fn is_gone(draft: &Draft<'_>, copy: &KeptCopy<'_>) -> bool {
             .and_then(|it| it.failure.as_ref());
         let is_missing =
             replication.is_set_aside && failure.is_some_and(|it| it.is_target_unsuitable);
-        return is_missing || is_empty(draft, replication);
+        return is_missing || is_pruned(draft, replication) || is_empty(draft, replication);
     }
 
     present_volumes(draft, copy).is_empty()
+}
+
+/// Whether the node no longer lists a named volume that it has set aside. It measures such a copy
+/// only once, so its report on the replication does not change.
+fn is_pruned(draft: &Draft<'_>, replication: &Replication) -> bool {
+    let was_measured = draft
+        .reported
+        .replication_report(replication)
+        .is_some_and(|it| it.point.is_some());
+    let is_unlisted = |volume: &VolumeName| {
+        let set_aside = volume.kept_as(replication.id);
+        volume.kind() == VolumeKind::Named
+            && draft.state.bound_folder(volume).is_none()
+            && draft.volume_state(replication.target, &set_aside) == Some(PathState::Missing)
+    };
+
+    replication.is_set_aside
+        && replication.step == ReplicationStep::Kept
+        && was_measured
+        && replication.volumes.iter().any(is_unlisted)
 }
 
 /// Leaves out the volumes that the node reports as missing from their places. A folder that a
