@@ -135,6 +135,10 @@ fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -
     if let BackupPart::Volumes(name) = part
         && failure.has_snapshot
         && let Some(newest) = backups.snapshots_of(name).next()
+        && !newest
+            .empty
+            .iter()
+            .any(|it| was_replaced_after(view, it, newest.time))
         && let Some(restore) = newest.empty.iter().find_map(|it| use_snapshot(view, it))
     {
         return vec![
@@ -143,6 +147,13 @@ fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -
         ];
     }
     vec![RemedyAction::BackUp.remedy("back up now")]
+}
+
+/// Whether a restore, a failover or a kept copy has given the volume other data since then.
+fn was_replaced_after(view: ClusterView<'_>, name: &VolumeName, time: WallTime) -> bool {
+    let volume = view.state.volume(name);
+    let at_home = volume.and_then(|it| it.holders.get(&it.home_node()?));
+    at_home.is_some_and(|it| it.since.wall > time)
 }
 
 fn of_damage(view: ClusterView<'_>) -> Option<Problem> {

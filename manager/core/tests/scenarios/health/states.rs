@@ -160,6 +160,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "backup setup; BACK_UP; volumes a; advance 1m; BACK_UP; volumes a data",
     ),
     (
+        "other data has arrived since an empty backup",
+        "backup setup; BACK_UP; volumes a; advance 1m; BACK_UP; volumes a data; advance 1m; MOVED",
+    ),
+    (
         "lost data has a kept copy and a backup",
         "MOVED; backup setup; BACK_UP; volumes b; plan",
     ),
