@@ -26,7 +26,7 @@ use socket2::SockRef;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -444,7 +444,14 @@ async fn serve_http1(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result
 }
 
 /// A machine has several IPv6 addresses, and any of its users can connect from one to another.
-fn is_own_ipv6_address(mut peer: SocketAddr) -> bool {
-    peer.set_port(0);
-    peer.ip().to_canonical().is_ipv6() && std::net::UdpSocket::bind(peer).is_ok()
+///
+/// The kernel chooses an address as the source for itself only if it is its own. No packet is sent.
+/// A `bind` would not show that: with `ip_nonlocal_bind`, it succeeds for any address.
+fn is_own_ipv6_address(peer: SocketAddr) -> bool {
+    let source_for_peer = || -> io::Result<IpAddr> {
+        let socket = std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?;
+        socket.connect(peer)?;
+        Ok(socket.local_addr()?.ip())
+    };
+    peer.ip().to_canonical().is_ipv6() && source_for_peer().is_ok_and(|it| it == peer.ip())
 }

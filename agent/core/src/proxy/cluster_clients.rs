@@ -23,7 +23,7 @@ const LOOPBACK_USER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 pub struct ClusterClients {
     /// The networks of containers.
     subnets: Vec<Subnet>,
-    /// The tunnel address of each node, by each of its other addresses.
+    /// The tunnel address of each node, by each address from which its users can connect.
     of_nodes: BTreeMap<IpAddr, IpAddr>,
     of_this_node: Option<IpAddr>,
     /// All addresses that [`ClusterClients::identify`] gives to clients.
@@ -38,12 +38,25 @@ impl ClusterClients {
             of_nodes.extend(addresses.map(|it| (*it, peer.inner)));
         }
 
+        // A user can also connect from these. They do not show on which node that is.
+        let of_this_node = view.map.peers.get(&view.own).map(|it| it.inner);
+        if let Some(inner) = of_this_node {
+            let floating = view
+                .map
+                .floating
+                .all
+                .iter()
+                .map(|it| it.floating.address.into());
+            let gateways = view.map.segments.values().map(|it| it.gateway);
+            of_nodes.extend(floating.chain(gateways).map(|it| (it, inner)));
+        }
+
         let of_networks = view.map.segments.values().map(|it| it.subnet);
         ClusterClients {
             subnets: of_networks.chain(view.engine_subnets.clone()).collect(),
             assigned: of_nodes.values().copied().chain([LOOPBACK_USER]).collect(),
             of_nodes,
-            of_this_node: view.map.peers.get(&view.own).map(|it| it.inner),
+            of_this_node,
         }
     }
 

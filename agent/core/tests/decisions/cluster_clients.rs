@@ -3,12 +3,21 @@
 use crate::network::{service, view};
 use agent_core::proxy::{Decision, ProxyTable, RequestFacts};
 use common::domains::Route;
+use common::network::floating::{FloatingAddress, MappedAddress};
 use common::network::map::MappedRoute;
 use std::collections::BTreeMap;
 
 fn admits(name: &str, allow: Option<&str>, peer: &str) -> bool {
     let mut view = view();
     view.engine_subnets = ["172.17.0.0/16".parse().expect("a subnet")].into();
+    view.map.floating.all.push(MappedAddress {
+        floating: FloatingAddress {
+            address: [192, 168, 0, 51].into(),
+            uses_node_mac: false,
+        },
+        candidates: Vec::new(),
+        substitutes: Vec::new(),
+    });
     service(&mut view).routes.push(MappedRoute {
         route: Route {
             allow: Vec::from_iter(allow.map(|it| it.parse().expect("a rule"))),
@@ -52,6 +61,8 @@ fn containers_and_users_are_admitted_only_by_rules_that_mean_them() {
         ("a user at localhost", "127.0.0.1:2000", "cluster"),
         ("any user with IPv6", "[::1]:40000", "cluster"),
         ("a user of the holder", "192.168.0.50:2000", "cluster"),
+        ("a user at a floating IP", "192.168.0.51:2000", "cluster"),
+        ("a user at a gateway", "10.1.0.1:2000", "cluster"),
         ("a remote task", "[::ffff:192.168.0.2]:2000", "cluster"),
         ("a local task", "10.1.1.2:40000", "cluster 10.1.0.0/20"),
         ("a plain container", "172.17.0.2:40000", "cluster"),
