@@ -22,14 +22,16 @@ const REMOTE_USER: HeaderName = HeaderName::from_static("remote-user");
 const WRONG_PASSWORD_COST: Duration = Duration::from_secs(2);
 
 /// With these headers, Authelia, authentik, oauth2-proxy and others name the user.
-const IDENTITY_PREFIXES: [&str; 8] = [
+const IDENTITY_PREFIXES: [&str; 10] = [
     "remote-",
     "x-auth-request-",
+    "x-authenticated-",
     "x-authentik-",
     "x-forwarded-email",
     "x-forwarded-groups",
     "x-forwarded-preferred-username",
     "x-forwarded-user",
+    "x-remote-",
     "x-webauth-",
 ];
 

@@ -16,7 +16,7 @@ const DOTS: &str = "%2e %2E %252e %%32e %u002e %c0%ae %ef%bc%8e .%09 .%00 .%ff";
 const ENDS: &str = "/ ?a #a ;a %00 %20 %0a /. .json";
 const PATH_HEADERS: &str = "X-Original-URL X-Rewrite-URL";
 const IDENTITY_HEADERS: &str = "Remote-User Remote-Groups X-Real-IP X-Forwarded-For X-Forwarded-User \
-                                X-Auth-Request-Email X-Webauth-User True-Client-IP";
+                                X-Auth-Request-Email X-Webauth-User X-Remote-User True-Client-IP";
 const HYPHENS: &str = "_ _ _ . . . ! # $ % & ' * + ^ ` | ~ [";
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
