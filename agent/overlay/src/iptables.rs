@@ -79,7 +79,8 @@ fn input_rules() -> Vec<String> {
         format!("-i {BRIDGE_PREFIX}+ -p tcp --dport {DNS_PORT}"),
         // `skep doctor` pings other nodes through the tunnels.
         format!("-i {}+ -p icmp", plain.device()),
-        // The proxies of other nodes connect to the tasks on the host's network.
+        // The proxies of this node and of others connect to the tasks on the host's network.
+        format!("-s {} -i lo -p tcp", proxies::subnet()),
         format!("-s {} -i {} -p tcp", proxies::subnet(), plain.device()),
         // The nftables rules have already dropped packets from other hosts than cluster nodes.
         format!("-p udp --dport {}", plain.port()),
