@@ -134,6 +134,9 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
         let fault = Fault::new(entry.at, text).suggest(name, extensions);
         if fault.has_hint() {
             report.warn(fault);
+        } else if !std::ptr::eq(object, &TOP) {
+            // At the top, such a name may well be that of a YAML anchor.
+            warn_if_misplaced(name, entry, report);
         }
         return;
     }
@@ -160,6 +163,19 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
     }
 
     report.error(fault);
+}
+
+/// Warns about an extension that skep reads only in other places.
+fn warn_if_misplaced(name: &str, entry: &Entry, report: &Report) {
+    let mut paths = Vec::from_iter(keys().into_keys());
+    paths.retain(|it| it.rsplit('.').next() == Some(name));
+    if paths.is_empty() {
+        return;
+    }
+
+    let places = Vec::from_iter(paths.iter().map(|it| format!("`{it}`")));
+    let fault = Fault::new(entry.at, format!("{} is ignored here", quote(name)));
+    report.warn(fault.hint(format!("skep reads it as {}", places.join(" or "))));
 }
 
 /// Returns all keys by their paths. `*` stands for any name, `[]` for the items of a list.

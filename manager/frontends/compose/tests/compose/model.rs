@@ -451,6 +451,7 @@ fn other_keys() {
             "user: ${GONE:-}",
             "user: 1000:1000",
             "x-at-most-onee: true",
+            "x-standby: true",
             "x-anything: {a: [b]}",
             "use_api_socket: false",
             "volumes_from: []",
@@ -480,6 +481,9 @@ fn other_keys() {
             x-at-most-onee: true
               {} [] [] Missing None {}
               warning: compose.yml:4:5: `x-at-most-onee` is ignored: unknown extension; did you mean `x-at-most-one`?
+            x-standby: true
+              {} [] [] Missing None {}
+              warning: compose.yml:4:5: `x-standby` is ignored here; skep reads it as `services.*.volumes.[].bind.x-standby` or `volumes.*.x-standby` or `x-standby`
             x-anything: {a: [b]}
               {} [] [] Missing None {}
             use_api_socket: false
