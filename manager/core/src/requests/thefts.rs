@@ -56,6 +56,12 @@ fn removal(state: &State, node: &Node, force: bool) -> Answer<Vec<Change>> {
             base: node.version,
         }]);
     }
+    if node.spec.role == Role::Worker && !node.status.state.is_down() && !force {
+        let name = &node.name;
+        return conflict(format!(
+            "{name} is not down: if it really is the stolen one, add --force"
+        ));
+    }
     remove_node(state, &node.id.to_string(), force)
 }
 
