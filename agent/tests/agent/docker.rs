@@ -15,6 +15,7 @@ use common::container::{
 };
 use common::node::resources::Resources;
 use common::service::TaskSpec;
+use common::volume::{VolumeInstance, VolumeName};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -432,4 +433,36 @@ async fn an_unavailable_engine() {
         address: address.clone(),
     };
     assert_eq!(Docker::new(&address).ping().await, Err(bad));
+}
+
+#[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
+async fn a_volume_that_was_removed_after_the_placement_is_not_created_again() {
+    let engine = TestEngine::open().await;
+    let name = format!("rows-{}", engine.owner.node);
+    let source = MountSource::Volume(VolumeMount {
+        name: Some(name.clone()),
+        ..VolumeMount::default()
+    });
+    let mounts = vec![Mount {
+        target: "/data".to_owned(),
+        access: Access::ReadWrite,
+        source,
+    }];
+
+    let mut assignment = engine.assignment(ContainerSpec {
+        mounts,
+        ..engine.script("true")
+    });
+    assignment.volume_instances = [(VolumeName::new(&name), VolumeInstance(1))].into();
+
+    let attachments = NetworkAttachments::default();
+    let created = engine
+        .docker
+        .create(engine.owner, &assignment, &attachments)
+        .await;
+
+    let detail = format!("volume {name} is missing on this node");
+    assert_eq!(created, Err(OperationFailure::Refused { detail }));
+    assert!(!engine.volume_exists(&name).await);
 }

@@ -134,6 +134,7 @@ impl TestEngine {
             was_running: false,
             is_job: false,
             keeps_anonymous_volumes: false,
+            volume_instances: BTreeMap::new(),
             accepted_writers: Default::default(),
             data_lease: None,
             created_at: Default::default(),

@@ -474,6 +474,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,
         created_at: Default::default(),

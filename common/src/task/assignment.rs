@@ -5,6 +5,7 @@ use crate::id::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
 use crate::service::{ONE_OFF_LABEL, TaskSpec};
 use crate::task::lease::LEASE;
 use crate::task::{DesiredState, Slot};
+use crate::volume::{VolumeInstance, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -33,6 +34,8 @@ pub struct Assignment {
     pub is_job: bool,
     /// The container gets the anonymous volumes of the slot's previous container on the node.
     pub keeps_anonymous_volumes: bool,
+    /// The named volumes in which the task must find its data. Docker would create them empty.
+    pub volume_instances: BTreeMap<VolumeName, VolumeInstance>,
     /// The name of the container whose network a sidecar uses.
     pub network_container: Option<String>,
     /// The names of containers outside the cluster that a user has allowed to write to its data.

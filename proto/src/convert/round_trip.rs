@@ -26,8 +26,8 @@ use common::service::{
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
-use common::volume::VolumePolicy;
 use common::volume::standby::{FailoverMode, StandbyPolicy};
+use common::volume::{VolumeInstance, VolumeName, VolumePolicy};
 use common::{NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTime};
 use container::full_container;
 use std::collections::BTreeMap;
@@ -503,6 +503,7 @@ fn assignments() {
         was_running: true,
         is_job: true,
         keeps_anonymous_volumes: true,
+        volume_instances: [(VolumeName::new("data"), VolumeInstance(7))].into(),
         accepted_writers: ["backup".to_owned()].into(),
         data_lease: Some(Duration::from_secs(118)),
         created_at: Timestamp(7),

@@ -38,6 +38,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,
         created_at: Default::default(),

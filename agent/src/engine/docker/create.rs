@@ -1,12 +1,12 @@
 //! Creates a container, and before that the missing folders that it mounts.
 
-use super::bridge_networks;
-use super::convert;
 use super::error::{Context, operation_failure};
 use super::health_checks::{StartIntervals, health_config};
+use super::{bridge_networks, convert, engine_unreachable, look_into};
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::{NetworkAttachments, OperationResult, Owner};
 use agent_core::container::{ContainerId, OperationFailure};
+use bollard::models::HostConfig;
 use bollard::query_parameters::CreateContainerOptionsBuilder;
 use common::container::{ContainerSpec, MountSource};
 use common::task::assignment::Assignment;
@@ -30,6 +30,7 @@ pub(super) async fn create(
     }
 
     Box::pin(check_bound_folders(docker, spec)).await?;
+    let filled_volumes = Box::pin(check_volumes(docker, assignment)).await?;
 
     for folder in convert::folders_to_create(spec) {
         let create_folder = || std::fs::create_dir_all(&folder);
@@ -48,6 +49,7 @@ pub(super) async fn create(
     let mut body = convert::container(owner, assignment);
     body.image = Some(image.to_owned());
     bridge_networks::attach(&mut body, attachments);
+    keep_image_out_of(&filled_volumes, body.host_config.get_or_insert_default());
     if docker.needs_log_limit.load(Ordering::Relaxed) {
         super::log_limit::apply(body.host_config.get_or_insert_default());
     }
@@ -63,7 +65,48 @@ pub(super) async fn create(
 
     let created = client.create_container(Some(options.build()), body).await;
     let created = created.map_err(|error| operation_failure(Context::Create, &error))?;
+
+    // A prune may have come in between. From now on, the container keeps its volumes.
+    Box::pin(check_volumes(docker, assignment)).await?;
     Ok(ContainerId(created.id))
+}
+
+/// Fails if a volume with the task's data is gone, or an empty one has taken its place. Returns
+/// those that have files.
+async fn check_volumes<'a>(
+    docker: &super::Docker,
+    assignment: &'a Assignment,
+) -> OperationResult<Vec<&'a str>> {
+    let mut filled = Vec::new();
+
+    for (name, instance) in &assignment.volume_instances {
+        let folder = docker.volume_path(name.as_str()).await;
+        let folder = folder.map_err(|error| engine_unreachable(&error))?;
+        let found = folder.map(|it| run_blocking(|| prefer_host_namespace(|| look_into(&it))));
+
+        let Some(found) = found.filter(|it| !it.is_empty_replacement(Some(*instance))) else {
+            let detail = format!("volume {name} is missing on this node");
+            return Err(OperationFailure::Refused { detail });
+        };
+        if !found.is_empty {
+            filled.push(name.as_str());
+        }
+    }
+    Ok(filled)
+}
+
+/// Docker copies the files of the image into an empty volume. If it has to create one of these
+/// again, they would pass for the data.
+fn keep_image_out_of(volumes: &[&str], host: &mut HostConfig) {
+    for mount in host.mounts.iter_mut().flatten() {
+        if mount
+            .source
+            .as_deref()
+            .is_some_and(|it| volumes.contains(&it))
+        {
+            mount.volume_options.get_or_insert_default().no_copy = Some(true);
+        }
+    }
 }
 
 /// Fails if a volume should bind a folder, but exists with another one. The engine would ignore the

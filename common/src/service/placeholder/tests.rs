@@ -23,6 +23,7 @@ fn assignment() -> Assignment {
         was_running: false,
         is_job: false,
         keeps_anonymous_volumes: false,
+        volume_instances: Default::default(),
         accepted_writers: Default::default(),
         data_lease: None,
         created_at: Default::default(),

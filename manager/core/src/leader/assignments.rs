@@ -2,10 +2,13 @@
 
 use crate::planner::anonymous_volumes;
 use crate::state::State;
+use crate::state::homes::{self, Tie};
 use common::network::Protocol;
 use common::task::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::task::{DesiredState, Task};
+use common::volume::{VolumeInstance, VolumeName};
 use common::{NodeId, ServiceId, TaskId};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub fn assigned_to(state: &State, node: NodeId) -> AssignedTasks {
@@ -120,10 +123,28 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         was_running: task.ran.is_some(),
         is_job: service.spec.mode.is_job(),
         keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
+        volume_instances: volume_instances(state, task),
         network_container: state.network_container(task),
         accepted_writers: state.accepted_writers(&service.spec),
         data_lease: state.ordered_lease(task),
     })
+}
+
+/// The planner has seen these volumes, but a user can remove them before the container exists.
+fn volume_instances(state: &State, task: &Task) -> BTreeMap<VolumeName, VolumeInstance> {
+    let instance_at_home = |name: VolumeName| {
+        let home = state
+            .home(&name)
+            .filter(|it| task.placement.node() == Some(*it))?;
+        let instance = state.instance_on(&name, home)?;
+        Some((name, instance))
+    };
+
+    homes::volumes_of_task(state, task)
+        .into_iter()
+        .filter(|it| it.tie == Tie::Home)
+        .filter_map(|it| instance_at_home(it.name))
+        .collect()
 }
 
 /// Returns the desired state that the agent gets. An ended task must not run again, even if the

@@ -263,6 +263,14 @@ impl Engine {
         if !self.images.contains(assignment.spec.container.image.full()) {
             return Err(OperationFailure::ImageMissing);
         }
+        for (name, instance) in &assignment.volume_instances {
+            let found = self.volumes.get(name.as_str());
+            if found.is_none_or(|it| it.is_empty_replacement(Some(*instance))) {
+                let detail = format!("volume {name} is missing on this node");
+                return Err(OperationFailure::Refused { detail });
+            }
+        }
+
         self.ids += 1;
         let id = ContainerId(format!("{}-{}", assignment.task, self.ids));
         let sources = bootstrap::sources(&assignment.spec, assignment.slot);
