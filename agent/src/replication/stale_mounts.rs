@@ -1,12 +1,14 @@
-//! Reports the running tasks whose disk was mounted, unmounted or unplugged after their start.
+//! Reports the running tasks whose disk was mounted, unmounted or unplugged after their start,
+//! and a disk of theirs that is almost full.
 //!
 //! The engine is asked only after a task has started or ended, and the checks use the kernel's
 //! caches. Without a task that has data at a path of this node, nothing here runs.
 
 use super::{disks, on_host_thread};
-use crate::engine::docker::{Docker, RunningMount};
+use crate::engine::docker::{Docker, FreeSpace, RunningMount};
 use crate::usage::sampler::Targets;
 use common::TaskId;
+use common::node::load::is_disk_almost_full;
 use common::volume::home_report::{DiskFailure, HomeReport};
 use common::volume::writers::data_paths;
 use std::collections::BTreeMap;
@@ -30,7 +32,7 @@ pub(crate) async fn report(
         }
 
         if paths.is_empty() {
-            publish(&home, BTreeMap::new());
+            publish(&home, BTreeMap::new(), None);
             if targets.changed().await.is_err() {
                 return;
             }
@@ -44,7 +46,8 @@ pub(crate) async fn report(
         };
 
         loop {
-            publish(&home, find_stale(&mounts, &tasks_by_container).await);
+            let stale = find_stale(&mounts, &tasks_by_container).await;
+            publish(&home, stale, find_full(&mounts, &tasks_by_container).await);
 
             tokio::time::sleep(CHECK_EVERY).await;
             if targets.has_changed().unwrap_or(false) {
@@ -69,6 +72,24 @@ async fn find_stale(
     stale
 }
 
+async fn find_full(
+    mounts: &[RunningMount],
+    tasks_by_container: &BTreeMap<String, TaskId>,
+) -> Option<String> {
+    let paths: Vec<PathBuf> = mounts
+        .iter()
+        .filter(|it| it.is_writable && tasks_by_container.contains_key(&it.container))
+        .map(|it| it.source.clone())
+        .collect();
+
+    let first_full = move || {
+        let mut disks = paths.into_iter().filter_map(|it| FreeSpace::of(it).ok());
+        disks.find(|it| is_disk_almost_full(it.bytes, it.total_bytes))
+    };
+    let full = on_host_thread(first_full).await.ok()??;
+    Some(full.folder.display().to_string())
+}
+
 async fn is_stale(mount: RunningMount) -> bool {
     match disks::check(mount.source.clone()).await {
         Some(DiskFailure::Missing | DiskFailure::Unreadable) => true,
@@ -78,10 +99,15 @@ async fn is_stale(mount: RunningMount) -> bool {
     }
 }
 
-fn publish(home: &watch::Sender<HomeReport>, stale: BTreeMap<TaskId, String>) {
+fn publish(
+    home: &watch::Sender<HomeReport>,
+    stale: BTreeMap<TaskId, String>,
+    full: Option<String>,
+) {
     home.send_if_modified(|report| {
-        let is_news = report.stale_mounts != stale;
+        let is_news = report.stale_mounts != stale || report.path_on_full_disk != full;
         report.stale_mounts = stale;
+        report.path_on_full_disk = full;
         is_news
     });
 }

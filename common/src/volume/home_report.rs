@@ -17,6 +17,8 @@ pub struct HomeReport {
     /// The running tasks that have another folder than the one that is at this path now, or one
     /// whose disk is gone.
     pub stale_mounts: BTreeMap<TaskId, String>,
+    /// A path to which a running task may write, and whose disk is almost full.
+    pub path_on_full_disk: Option<String>,
 }
 
 string_enum! {

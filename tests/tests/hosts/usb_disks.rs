@@ -266,3 +266,21 @@ volumes: {rows: {x-standby: {every: 2s}}}
         .shell("docker run --rm -v app_rows:/data box:1 cat /data/row")
         .ok();
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_full_disk_under_a_task_is_reported_until_it_has_room_again() {
+    let lab = boot("usb-full", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+
+    host.shell("mkdir -p /srv/usb; mount -t tmpfs -o size=20m usb /srv/usb")
+        .ok();
+    deploy(&lab, "/srv/usb");
+    wait_running(&lab, host, "app_db", 1);
+
+    host.shell("head -c 19M /dev/zero >/srv/usb/film").ok();
+    wait_for_text(&lab, "status", "a task writes to /srv/usb");
+    host.shell("rm /srv/usb/film").ok();
+    wait_for_text(&lab, "status", "Nothing needs attention");
+}

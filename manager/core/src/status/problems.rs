@@ -9,6 +9,7 @@ use crate::planner::scheduler::filter;
 use crate::state::{State, homes, volume_groups};
 use common::cluster::event::ObjectKind;
 use common::doctor::Check;
+use common::formats::text::one_line;
 use common::formats::units::{display_age, display_bytes};
 use common::node::load::{NodeLoad, is_clock_wrong, is_disk_almost_full};
 use common::node::{Availability, DownReason, Node, NodeState};
@@ -258,6 +259,11 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         problems.extend(super::writers::problems(view, node));
         problems.extend(super::stale_mounts::problems(view, node));
 
+        // The path may be on the disk of Docker, which has a remedy.
+        if problems.iter().all(|it| it.kind != ProblemKind::DiskFull) {
+            problems.extend(of_full_data_disk(view, node));
+        }
+
         if let Some(failure) = view.reported.system_disk_failure(node.id) {
             let text = format!("the disk of skep or Docker on node {name} is {failure}");
             let command = format!("ssh -t {name} sudo dmesg --level crit,err");
@@ -265,6 +271,20 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         }
     }
     problems
+}
+
+fn of_full_data_disk(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
+    let path = one_line(view.reported.path_on_full_disk(node.id)?);
+    let name = &node.name;
+
+    let text = format!("a disk with data on node {name} is almost full");
+    let problem = node_problem(
+        ProblemKind::DiskFull,
+        name,
+        text,
+        format!("ssh {name} df -h"),
+    );
+    Some(problem.because(format!("a task writes to {path}")))
 }
 
 fn of_split(view: ClusterView<'_>, node: &Node) -> Option<Problem> {

@@ -61,6 +61,10 @@ impl ReportedState {
         self.homes.get(&node)?.report.system_disk
     }
 
+    pub(crate) fn path_on_full_disk(&self, node: NodeId) -> Option<&String> {
+        self.homes.get(&node)?.report.path_on_full_disk.as_ref()
+    }
+
     pub(crate) fn stale_mount(&self, node: NodeId, task: TaskId) -> Option<&String> {
         self.homes.get(&node)?.report.stale_mounts.get(&task)
     }

@@ -223,6 +223,7 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "standby data manual; plan; b too-busy",
     ),
     ("the disk of Docker is read-only", "a read-only"),
+    ("a USB disk is full", "a fills /srv/usb/db"),
     ("one manager cannot fail over", "node c; AUTOMATIC"),
     (
         "a container is in the way of the failover",

@@ -9,6 +9,7 @@
 //! b synced                 the node reports on its copies; also: cut-off, or refused (emptied)
 //! b installed              the node has done its current step, and has set nothing aside
 //! a confirms               the node enforces the data leases that were ordered last
+//! a fills /srv/usb         the disk with this path of a task is almost full
 //! a read-only data         the disk of the volume has failed; without a volume, that of Docker
 //! a shuts-down             the node announces the shutdown of its machine
 //! reboot-all               starts the reboots; `reboot-step` commits and prints their next step
@@ -81,6 +82,13 @@ impl World {
                 let report = HomeReport {
                     failed_volumes: failed.collect(),
                     system_disk: volumes.is_empty().then_some(DiskFailure::ReadOnly),
+                    ..HomeReport::default()
+                };
+                self.report_home(node, report);
+            }
+            [node, "fills", path] => {
+                let report = HomeReport {
+                    path_on_full_disk: Some((*path).to_owned()),
                     ..HomeReport::default()
                 };
                 self.report_home(node, report);
