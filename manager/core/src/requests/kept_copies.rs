@@ -68,6 +68,14 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
         ));
     }
 
+    let present = removal::present_volumes(draft, &copy);
+    for missing in copy.volumes.difference(&present) {
+        risks.push(format!(
+            "{node} no longer has {}: the tasks that need it wait until you put its files there",
+            missing.describe()
+        ));
+    }
+
     let groups = volume_groups::groups(state);
     for group in groups
         .iter()

@@ -21,7 +21,7 @@ use common::time::calendar::rfc3339;
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Initiator, Replication, ReplicationStep};
 use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
-use common::volume::{Home, HomeReason, VolumeName};
+use common::volume::{Home, HomeReason, PathState, VolumeName};
 use common::{IdGen, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -507,8 +507,17 @@ fn failover_risks(
         names.join(", ")
     )];
 
+    let is_missing =
+        |it: &VolumeName| draft.volume_state(group.home, it) == Some(PathState::Missing);
+    let is_partly_missing = volumes.iter().any(is_missing) && !volumes.iter().all(is_missing);
+
     if !state.is_up(group.home) {
         risks.extend(unleased_writer_risks(draft, group, volumes));
+    } else if is_partly_missing {
+        risks.push(format!(
+            "{home} lacks one of these volumes, so the standby gets no more changes of the others \
+             either: they stay on {home} as a kept copy"
+        ));
     } else if let Some(disk) = failed_disks::of_group(draft, group)
         && chosen.replication.kept.is_none()
     {
