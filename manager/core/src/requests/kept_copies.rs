@@ -160,7 +160,8 @@ pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     }
     for path in copy.paths_in_place() {
         risks.push(format!(
-            "the files in {} stay: skep only forgets them",
+            "the files in {} stay: skep only forgets them. Then delete them or move them away, \
+             because the node gets no standby and no move while they are there",
             path.source()
         ));
     }
