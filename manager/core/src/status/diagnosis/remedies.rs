@@ -58,13 +58,17 @@ pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName
 
 /// Returns the ways to the copies of the volume that may be the best one.
 ///
-/// A standby is the newest. Between a kept copy and a backup, the user has to choose.
+/// A standby is the newest. Between a kept copy and a backup, the user has to choose. If the node
+/// of the standby is down, it may never return.
 fn use_copies(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
-    if let Some(remedy) = use_standby(view, volume) {
-        return vec![remedy];
-    }
-
     let backup = use_snapshot(view, volume).or_else(|| use_former_repository(view, volume));
+
+    if let Some(remedy) = use_standby(view, volume) {
+        let is_down = matches!(remedy.action, Some(RemedyAction::ShowNode { .. }));
+        return std::iter::once(remedy)
+            .chain(backup.filter(|_| is_down))
+            .collect();
+    }
     backup
         .into_iter()
         .chain(use_kept_copy(view, volume))

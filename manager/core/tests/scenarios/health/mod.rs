@@ -32,6 +32,12 @@ fn why_gives_only_advice_that_can_help() {
             "inspect --pretty b",
             "skep volume",
         ),
+        (
+            "STANDBY; backup setup; BACK_UP; down b; LOST",
+            "remedies",
+            "volume restore",
+            "--forget",
+        ),
         ("LOST", "refusals", "is its disk mounted?", "skep why"),
         (
             "LOST; backup setup; BACK_UP",
