@@ -129,7 +129,6 @@ pub(crate) fn start(
     let view = LocalView {
         own: owner.node,
         map,
-        engine_subnets: host::engine_subnets(),
         ..LocalView::default()
     };
     let controller = NetworkController {
@@ -180,7 +179,7 @@ enum Event {
     PeersChanged,
     OwnTasksChanged,
     TasksWithdrawn,
-    ProxyPortsChanged,
+    ProxyChanged,
     ProcessExited(TaskId),
     Engine(BridgeOutcome),
     Request(Request),
@@ -245,7 +244,7 @@ impl NetworkController {
             Ok(()) = self.restarted.changed() => Event::OwnTasksChanged,
             Ok(()) = self.is_offline.changed() => Event::PeersChanged,
             () = self.withdrawals.next() => Event::TasksWithdrawn,
-            Ok(()) = self.proxy.foreign_ports.changed() => Event::ProxyPortsChanged,
+            () = self.proxy.changed() => Event::ProxyChanged,
             task = self.process_watches.next() => Event::ProcessExited(task),
             outcome = self.bridges.next_outcome() => Event::Engine(outcome),
             Some(request) = self.requests.recv() => Event::Request(request),
@@ -272,7 +271,7 @@ impl NetworkController {
                 self.schedule_after(Timer::SaveMap, SAVE_AFTER);
             }
             Event::PeersChanged => self.apply_observations(),
-            Event::ProxyPortsChanged => self.reserve_ports(),
+            Event::ProxyChanged => self.reserve_ports(),
             Event::OwnTasksChanged => self.announce_own_tasks(),
             Event::Engine(outcome) => self.bridges.finished(outcome, host::boot_time()),
             Event::Request(Request::Attachments { addresses, reply }) => {
@@ -359,9 +358,7 @@ impl NetworkController {
     async fn reconcile(&mut self) {
         self.update_availability();
         self.view.engine_name_servers = dns::engine_name_servers();
-        if self.view.map.has_domains() {
-            self.view.engine_subnets = host::engine_subnets();
-        }
+        self.view.has_working_proxy = self.proxy.is_working();
 
         if !self.kernel.is_open() && !self.view.map.needs_overlay() {
             // Without a network or a domain there is nothing to program.

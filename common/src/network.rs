@@ -12,7 +12,7 @@ mod subnet;
 pub mod watch;
 
 pub use interfaces::{
-    BRIDGE_PREFIX, FLOATING_PREFIX, is_engine_bridge, is_own_interface, is_virtual_interface,
+    BRIDGE_PREFIX, FLOATING_PREFIX, is_container_interface, is_own_interface, is_virtual_interface,
 };
 pub use spec::{AddressPool, BadOption, Network, NetworkDriver, NetworkSpec};
 pub use subnet::{BadSubnet, Subnet};

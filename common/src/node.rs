@@ -161,6 +161,7 @@ impl NodeKind {
 #[serde(default)]
 pub struct NodeDescription {
     pub hostname: String,
+    /// All addresses from which the node may connect to other machines, also those of IPv6.
     pub addresses: Vec<IpAddr>,
     /// The subnets in the node's routing table, without default routes. The cluster's networks must
     /// not overlap with them.

@@ -18,11 +18,11 @@ impl FrontDoor {
         let address = lab.host(1).address_beside(HOST_NUMBER);
 
         skep(lab, &format!("address add {address}")).ok();
-        let flags = "--name site --replicas 2 --network back --domain site.local";
+        let flags = "--name site --replicas 2 --network back --domain site.local,allow=cluster";
         skep(lab, &format!("service create -q {flags} box:1 http 80")).ok();
 
-        let flags = "--name lazy --network back --domain lazy.local --scale-min 0 --scale-max 1 \
-                     --scale-down-delay 5s";
+        let flags = "--name lazy --network back --domain lazy.local,allow=cluster \
+                     --scale-min 0 --scale-max 1 --scale-down-delay 5s";
         skep(lab, &format!("service create -q {flags} box:1 http 80")).ok();
         FrontDoor { address }
     }

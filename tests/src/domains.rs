@@ -22,10 +22,17 @@ pub fn form_with_visitor(lab: &Lab) -> &Host {
 
 /// Asks the node for the site, and trusts only the CA in `/root/ca.pem`.
 pub fn curl(client: &Host, node: &Host, url: &str, options: &str) -> Output {
+    client.shell(&curl_command(node, url, options))
+}
+
+/// Like [`curl`], but from a machine of the local network, which has the files of the first host.
+pub fn visit(lab: &Lab, node: &Host, url: &str, options: &str) -> Output {
+    lab.shell_outside(lab.host(1), &curl_command(node, url, options))
+}
+
+fn curl_command(node: &Host, url: &str, options: &str) -> String {
     let address = node.address();
-    client.shell(&format!(
-        "curl -sSf -m 30 --cacert ca.pem --connect-to ::{address}: {options} {url}"
-    ))
+    format!("curl -sSf -m 30 --cacert ca.pem --connect-to ::{address}: {options} {url}")
 }
 
 pub fn domain_status(host: &Host, name: &str) -> String {

@@ -38,7 +38,7 @@ const NAMES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "netlink::",
-        &["agent/overlay/"],
+        &["agent/overlay/", "agent/proxy/src/host_routes.rs"],
         "other modules do not configure the kernel",
     ),
     (

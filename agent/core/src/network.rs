@@ -16,7 +16,7 @@ pub use common::network::BRIDGE_PREFIX;
 
 use crate::peers::PeerObservations;
 use common::network::map::{MappedService, MappedTask, NetworkMap};
-use common::network::{Protocol, Subnet, ports};
+use common::network::{Protocol, ports};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -47,8 +47,8 @@ pub struct LocalView {
     /// Upstream name servers of the engine's DNS resolver. Containers started by `docker run` use
     /// them, and have to resolve the cluster's names too.
     pub engine_name_servers: BTreeSet<Ipv4Addr>,
-    /// The subnets of the engine's own bridges, such as `docker0`.
-    pub engine_subnets: BTreeSet<Subnet>,
+    /// Whether this node's proxy has its ports, and answers.
+    pub has_working_proxy: bool,
     /// Services that have had no serving task for so long that connections are rejected, no longer
     /// dropped.
     pub unavailable: BTreeSet<ServiceId>,

@@ -2,6 +2,7 @@
 
 mod clients;
 pub mod cluster_clients;
+pub mod host_routes;
 mod paths;
 mod routing;
 

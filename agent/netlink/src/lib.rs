@@ -1,7 +1,7 @@
-//! Netlink: configures the Linux kernel's network. It has only what `overlay` needs. Numbers of
+//! Netlink: configures the Linux kernel's network. It has only what skep needs. Numbers of
 //! messages and attributes are from the kernel's headers, such as `linux/rtnetlink.h`.
 
-mod address_changes;
+mod changes;
 pub mod conntrack;
 pub mod generic;
 pub mod message;
@@ -10,5 +10,5 @@ pub mod route;
 mod socket;
 pub mod wireguard;
 
-pub use address_changes::AddressChanges;
+pub use changes::{AddressChanges, RouteChanges};
 pub use socket::{Error, Result};

@@ -10,13 +10,15 @@ use nix::libc::{
     IFA_ADDRESS, IFA_CACHEINFO, IFA_LABEL, IFA_LOCAL, IFLA_ADDRESS, IFLA_IFNAME, IFLA_INFO_DATA,
     IFLA_INFO_KIND, IFLA_INFO_SLAVE_DATA, IFLA_LINK, IFLA_LINKINFO, IFLA_MASTER, IFLA_MTU,
     IFLA_PROTINFO, NDA_DST, NDA_LLADDR, NTF_SELF, NUD_PERMANENT, RT_SCOPE_HOST, RT_SCOPE_LINK,
-    RT_SCOPE_UNIVERSE, RTA_DST, RTA_GATEWAY, RTA_OIF, RTA_PRIORITY, RTA_TABLE, RTM_NEWADDR,
-    RTM_NEWLINK, RTM_NEWNEIGH, RTM_NEWROUTE, RTM_NEWRULE, RTM_SETLINK, RTN_LOCAL, RTN_UNICAST,
+    RT_SCOPE_UNIVERSE, RTA_DST, RTA_GATEWAY, RTA_OIF, RTA_PRIORITY, RTA_TABLE, RTM_GETROUTE,
+    RTM_NEWADDR, RTM_NEWLINK, RTM_NEWNEIGH, RTM_NEWROUTE, RTM_NEWRULE, RTM_SETLINK, RTN_LOCAL,
+    RTN_UNICAST,
 };
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 const AF_INET: u8 = 2;
 const AF_BRIDGE: u8 = 7;
+const AF_INET6: u8 = 10;
 /// The entry or its device does not exist.
 const MISSING: [Errno; 3] = [Errno::ENOENT, Errno::ESRCH, Errno::ENODEV];
 
@@ -52,6 +54,15 @@ impl RouteSocket {
         Ok(entries
             .filter_map(|(header, attributes)| T::read(header, attributes))
             .collect())
+    }
+
+    /// Lists the routes of IPv4 and IPv6 in all tables.
+    pub async fn list_destinations(&self) -> Result<Vec<Destination>> {
+        let all_families = Attributes(vec![0; Route::HEADER_BYTES]);
+        let replies = self.0.dump(RTM_GETROUTE, all_families).await?;
+
+        let destinations = replies.iter().filter_map(|it| Destination::read(it));
+        Ok(destinations.collect())
     }
 
     /// Adds or replaces the entry.
@@ -310,6 +321,38 @@ impl Entry for Route {
             metric: number(attributes, RTA_PRIORITY),
             table: number(attributes, RTA_TABLE)?,
             protocol: header[5],
+        })
+    }
+}
+
+/// Where a route of IPv4 or IPv6 leads. Unlike a [`Route`], it can only be read.
+#[derive(Debug, Clone, Copy)]
+pub struct Destination {
+    pub to: IpAddr,
+    pub prefix_bits: u8,
+    /// The type of the route, such as `RTN_UNICAST`.
+    pub kind: u8,
+    pub device: u32,
+    pub table: u32,
+}
+
+impl Destination {
+    fn read(reply: &[u8]) -> Option<Destination> {
+        let (header, attributes) = reply.split_at_checked(Route::HEADER_BYTES)?;
+
+        // A default route has no address.
+        let to = match header[0] {
+            AF_INET => IpAddr::from(array::<4>(attributes, RTA_DST).unwrap_or_default()),
+            AF_INET6 => IpAddr::from(array::<16>(attributes, RTA_DST).unwrap_or_default()),
+            _ => return None,
+        };
+
+        Some(Destination {
+            to,
+            prefix_bits: header[1],
+            kind: header[7],
+            device: number(attributes, RTA_OIF)?,
+            table: number(attributes, RTA_TABLE)?,
         })
     }
 }

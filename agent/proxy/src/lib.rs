@@ -11,6 +11,7 @@ mod body;
 pub mod control;
 mod forward;
 mod headers;
+mod host_routes;
 mod http2;
 mod memory;
 mod pages;

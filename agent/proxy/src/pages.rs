@@ -58,8 +58,9 @@ impl ErrorPage {
             ),
             ErrorPage::Refused(Refusal::FromCluster) => (
                 StatusCode::FORBIDDEN,
-                "This site is only for the local network, and the request came from a container or \
-                 a user of a node. If the site is yours, `allow: [local, cluster]` admits them.",
+                "This site is only for the local network, and the request came from a node or one \
+                 of its containers. Try it from another machine. If the site is yours, \
+                 `allow: [local, cluster]` admits the nodes too.",
             ),
             ErrorPage::Refused(Refusal::NoCertificate) => (
                 StatusCode::SERVICE_UNAVAILABLE,

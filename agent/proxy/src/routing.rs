@@ -1,6 +1,7 @@
 //! The current table, with its keys loaded and a [`Backend`] for each of its targets.
 
 use crate::backend::{Backend, BackendKey};
+use agent_core::proxy::host_routes::HostRoutes;
 use agent_core::proxy::{ProxyTable, SiteRoute};
 use common::domains::route::IDLE_TIMEOUT_DEFAULT;
 use common::domains::{self, DomainName};
@@ -22,11 +23,23 @@ pub(crate) struct Routing {
     /// A client's connection can have requests for any route, so it gets the longest limit.
     pub(crate) client_silence_max: Duration,
     backends: BTreeMap<BackendKey, Arc<Backend>>,
+    host_routes: Arc<HostRoutes>,
 }
 
 impl Routing {
-    /// Returns the routing for a new table. Backends keep their connections, and get their states.
-    pub(crate) fn update(&self, table: Arc<ProxyTable>) -> Routing {
+    pub(crate) fn with_table(&self, table: Arc<ProxyTable>) -> Routing {
+        self.update(table, Arc::clone(&self.host_routes))
+    }
+
+    pub(crate) fn with_host_routes(&self, host_routes: HostRoutes) -> Routing {
+        self.update(Arc::clone(&self.table), Arc::new(host_routes))
+    }
+
+    /// Returns the next routing. Backends keep their connections, and get their states.
+    fn update(&self, mut table: Arc<ProxyTable>, host_routes: Arc<HostRoutes>) -> Routing {
+        let cluster_clients = &mut Arc::make_mut(&mut table).cluster_clients;
+        cluster_clients.set_host_routes(&host_routes);
+
         let mut backends = BTreeMap::new();
         let mut silence_max = IDLE_TIMEOUT_DEFAULT;
 
@@ -63,6 +76,7 @@ impl Routing {
             challenges,
             client_silence_max: silence_max + CLIENT_SILENCE_MARGIN,
             backends,
+            host_routes,
         }
     }
 

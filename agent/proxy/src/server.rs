@@ -1,6 +1,7 @@
 //! Accepts the connections of clients, and serves HTTP/1.1 or HTTP/2 on them.
 
 use crate::control::Report;
+use crate::host_routes::HostRouteReader;
 use crate::memory::{self, SocketBuffers};
 use crate::routing::Routing;
 use crate::silence::LimitSilence;
@@ -26,7 +27,7 @@ use socket2::SockRef;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -46,7 +47,6 @@ const UNSENT_BYTES_MAX: u32 = 128 << 10;
 #[derive(Debug)]
 pub struct Server {
     shared: Arc<Shared>,
-    accepting: Scope,
     /// Each connection has a receiver, so the channel closes with the last one.
     is_stopping: watch::Sender<bool>,
 }
@@ -64,6 +64,16 @@ pub(crate) struct Shared {
     /// The number of uploads with HTTP/2 that share the large windows.
     pub(crate) large_uploads: AtomicUsize,
     dashboard: Relay,
+}
+
+/// The task that accepts the connections on both ports.
+struct Acceptor {
+    shared: Arc<Shared>,
+    http: TcpListener,
+    https: TcpListener,
+    tls: TlsAcceptor,
+    host_routes: HostRouteReader,
+    is_stopping: watch::Receiver<bool>,
 }
 
 /// A request counts as open until this is dropped, with the end of its answer.
@@ -120,14 +130,12 @@ impl Server {
 
         Server {
             shared: Arc::new(shared),
-            accepting: scope.child("listeners"),
             is_stopping: watch::Sender::new(false),
         }
     }
 
     pub fn set_table(&self, table: Arc<ProxyTable>) {
-        let next = self.shared.routing().update(table);
-        self.shared.routing.send_replace(Arc::new(next));
+        self.shared.update_routing(|it| it.with_table(table));
     }
 
     /// The call can be cancelled without losing a report.
@@ -149,17 +157,20 @@ impl Server {
         http: std::net::TcpListener,
         https: std::net::TcpListener,
     ) -> io::Result<()> {
-        let tls = tls::acceptor(self.shared.routing.subscribe());
+        http.set_nonblocking(true)?;
+        https.set_nonblocking(true)?;
 
-        for (listener, tls) in [(http, None), (https, Some(tls))] {
-            listener.set_nonblocking(true)?;
-            let listener = TcpListener::from_std(listener)?;
-
-            let shared = Arc::clone(&self.shared);
-            let accepting = accept(shared, listener, tls, self.is_stopping.subscribe());
-            self.accepting
-                .spawn_until_cancelled("listener", OnFailure::Log, accepting);
-        }
+        let acceptor = Acceptor {
+            shared: Arc::clone(&self.shared),
+            http: TcpListener::from_std(http)?,
+            https: TcpListener::from_std(https)?,
+            tls: tls::acceptor(self.shared.routing.subscribe()),
+            host_routes: HostRouteReader::open().map_err(io::Error::other)?,
+            is_stopping: self.is_stopping.subscribe(),
+        };
+        self.shared
+            .scope
+            .spawn_until_cancelled("listeners", OnFailure::Log, acceptor.run());
         Ok(())
     }
 
@@ -172,7 +183,6 @@ impl Server {
 
     /// Accepts no more connections, and waits until the others have ended.
     pub async fn drain(&self) {
-        self.accepting.token().cancel();
         self.is_stopping.send_replace(true);
         self.is_stopping.closed().await;
     }
@@ -181,6 +191,10 @@ impl Server {
 impl Shared {
     pub(crate) fn routing(&self) -> Arc<Routing> {
         Arc::clone(&self.routing.borrow())
+    }
+
+    fn update_routing(&self, next: impl FnOnce(&Routing) -> Routing) {
+        self.routing.send_modify(|it| *it = Arc::new(next(it)));
     }
 
     /// The visitors of a trusted proxy must not use up the reserve of the local network.
@@ -304,49 +318,57 @@ impl Drop for OpenRequest {
     }
 }
 
-async fn accept(
-    shared: Arc<Shared>,
-    listener: TcpListener,
-    tls: Option<TlsAcceptor>,
-    is_stopping: watch::Receiver<bool>,
-) {
-    loop {
-        let Ok((stream, peer)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_RETRY).await;
-            continue;
-        };
+impl Acceptor {
+    /// Returns when the proxy stops, but never while it has a connection that it must still serve.
+    async fn run(mut self) {
+        loop {
+            let (accepted, tls) = tokio::select! {
+                accepted = self.http.accept() => (accepted, None),
+                accepted = self.https.accept() => (accepted, Some(self.tls.clone())),
+                _ = self.is_stopping.wait_for(|it| *it) => return,
+            };
+            let Ok((stream, peer)) = accepted else {
+                tokio::time::sleep(ACCEPT_RETRY).await;
+                continue;
+            };
+
+            match self.host_routes.read_if_changed().await {
+                Ok(None) => {}
+                Ok(Some(routes)) => self.shared.update_routing(|it| it.with_host_routes(routes)),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read the machine's routes; refusing a client");
+                    continue;
+                }
+            }
+            self.spawn_client(stream, peer, tls);
+        }
+    }
+
+    fn spawn_client(&self, stream: TcpStream, peer: SocketAddr, tls: Option<TlsAcceptor>) {
+        let shared = &self.shared;
         let Ok(own) = stream.local_addr() else {
-            continue;
+            return;
         };
         let own = own.ip().to_canonical();
-        let of_this_machine = if is_own_ipv6_address(peer) {
-            peer.ip()
-        } else {
-            own
-        };
-        let peer = shared
-            .routing()
-            .table
-            .cluster_clients
-            .identify(peer, of_this_machine);
+        let peer = shared.routing().table.cluster_clients.identify(peer);
 
         let owner = shared.owner(peer, own, Destination::Server);
         let account = shared.budget.open(owner);
         account.grow(memory::CONNECTION_BYTES);
 
         let client = Client {
-            shared: Arc::clone(&shared),
+            shared: Arc::clone(shared),
             peer,
             own,
             has_tls: tls.is_some(),
             accepted_at: Instant::now(),
-            is_stopping: is_stopping.clone(),
+            is_stopping: self.is_stopping.clone(),
             account: Arc::clone(&account),
             open_requests: AtomicUsize::new(0),
             was_used: AtomicBool::new(false),
         };
-        let connection = Box::pin(connect(stream, client, tls.clone()));
-        let of_task = Arc::clone(&shared);
+        let connection = Box::pin(connect(stream, client, tls));
+        let of_task = Arc::clone(shared);
         shared.scope.spawn("client", OnFailure::Log, async move {
             // Clients end their connections in all sorts of ways, and none is worth a log line.
             if account.run(connection).await.is_none() {
@@ -441,17 +463,4 @@ async fn serve_http1(stream: Box<dyn Stream>, client: Arc<Client>) -> io::Result
         .max_buf_size(memory::HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     connection.with_upgrades().await.map_err(io::Error::other)
-}
-
-/// A machine has several IPv6 addresses, and any of its users can connect from one to another.
-///
-/// The kernel chooses an address as the source for itself only if it is its own. No packet is sent.
-/// A `bind` would not show that: with `ip_nonlocal_bind`, it succeeds for any address.
-fn is_own_ipv6_address(peer: SocketAddr) -> bool {
-    let source_for_peer = || -> io::Result<IpAddr> {
-        let socket = std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?;
-        socket.connect(peer)?;
-        Ok(socket.local_addr()?.ip())
-    };
-    peer.ip().to_canonical().is_ipv6() && source_for_peer().is_ok_and(|it| it == peer.ip())
 }

@@ -4,7 +4,7 @@ use agent_core::doctor::facts::Route;
 use agent_core::{lease::BootTime, worker::AgentStart};
 use common::image::platform::Platform;
 use common::network::Subnet;
-use common::network::{is_engine_bridge, is_own_interface, is_virtual_interface};
+use common::network::{is_container_interface, is_own_interface, is_virtual_interface};
 use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription};
 use std::io::{self, ErrorKind};
@@ -30,7 +30,7 @@ pub(crate) fn is_booting() -> bool {
 pub(crate) fn description() -> NodeDescription {
     NodeDescription {
         hostname: hostname(),
-        addresses: addresses().into_iter().flatten().collect(),
+        addresses: source_addresses(),
         subnets: subnets(),
         foreign_ports: BTreeSet::new(),
         floating_addresses: BTreeSet::new(),
@@ -92,6 +92,22 @@ pub(crate) fn addresses() -> nix::Result<BTreeSet<IpAddr>> {
         .collect())
 }
 
+/// Returns all addresses from which this machine may connect to others, with IPv4 and IPv6. The
+/// proxies of the other nodes would take a missing one for a device of the local network.
+pub(crate) fn source_addresses() -> Vec<IpAddr> {
+    let mut found = BTreeSet::new();
+
+    for interface in nix::ifaddrs::getifaddrs().into_iter().flatten() {
+        if let Some(address) = interface.address
+            && !is_container_interface(&interface.interface_name)
+        {
+            found.extend(address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip())));
+            found.extend(address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())));
+        }
+    }
+    found.into_iter().filter(|it| !it.is_loopback()).collect()
+}
+
 /// The interface name of routes that reject packets.
 const NO_INTERFACE: &str = "*";
 
@@ -100,14 +116,6 @@ const NO_INTERFACE: &str = "*";
 pub(crate) fn subnets() -> Vec<Subnet> {
     let distinct: BTreeSet<Subnet> = routes().iter().map(|it| it.subnet).collect();
     distinct.into_iter().collect()
-}
-
-/// Returns the subnets of the containers that are on no network of the cluster.
-pub(crate) fn engine_subnets() -> BTreeSet<Subnet> {
-    let of_engine = routes()
-        .into_iter()
-        .filter(|it| is_engine_bridge(&it.device));
-    of_engine.map(|it| it.subnet).collect()
 }
 
 pub(crate) fn routes() -> Vec<Route> {

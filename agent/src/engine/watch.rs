@@ -546,7 +546,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
 
         self.update_report(|report| {
             let description = &mut report.description;
-            description.addresses = host::addresses().into_iter().flatten().collect();
+            description.addresses = host::source_addresses();
             description.subnets = host::subnets();
             description.foreign_ports = foreign_ports;
             description.floating_addresses = floating_addresses;

@@ -60,6 +60,7 @@ pub(super) struct ProxyProcess {
     wanted: watch::Sender<Wanted>,
     /// The proxy's ports that other programs use.
     pub(super) foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+    health: watch::Receiver<ProxyHealth>,
 }
 
 struct Supervisor {
@@ -132,6 +133,20 @@ impl ProxyProcess {
         ProxyProcess {
             wanted,
             foreign_ports,
+            health: networks.proxy_health.subscribe(),
+        }
+    }
+
+    pub(super) fn is_working(&self) -> bool {
+        *self.health.borrow() == ProxyHealth::Fine && self.foreign_ports.borrow().is_empty()
+    }
+
+    /// Waits until the proxy's health or its foreign ports change.
+    pub(super) async fn changed(&mut self) {
+        tokio::select! {
+            Ok(()) = self.foreign_ports.changed() => {}
+            Ok(()) = self.health.changed() => {}
+            else => std::future::pending().await,
         }
     }
 

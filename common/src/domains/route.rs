@@ -80,7 +80,7 @@ pub enum AllowedClients {
     All,
     /// Clients with private addresses, and those in the node's own IPv6 network, except `Cluster`.
     Local,
-    /// The containers and the ordinary users of the nodes.
+    /// The nodes and their containers.
     Cluster,
     Subnet(Subnet),
 }

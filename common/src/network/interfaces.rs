@@ -21,10 +21,14 @@ pub fn is_own_interface(interface: &str) -> bool {
     is_bridge || starts_with_any(interface, OWN_PREFIXES)
 }
 
-/// Whether Docker Engine has named the interface. Users have bridges such as `br-lan`.
-pub fn is_engine_bridge(interface: &str) -> bool {
+/// Whether Docker Engine or skep has certainly created the interface. Unlike
+/// [`is_virtual_interface`], this is false for a user's bridge such as `br-lan`.
+pub fn is_container_interface(interface: &str) -> bool {
     let is_network_id = |it: &str| it.len() == 12 && it.bytes().all(|it| it.is_ascii_hexdigit());
-    interface.starts_with("docker") || interface.strip_prefix("br-").is_some_and(is_network_id)
+
+    is_own_interface(interface)
+        || starts_with_any(interface, &["docker", "veth"])
+        || interface.strip_prefix("br-").is_some_and(is_network_id)
 }
 
 fn starts_with_any(interface: &str, prefixes: &[&str]) -> bool {

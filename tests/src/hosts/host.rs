@@ -146,6 +146,14 @@ impl Host {
         run_with_input(&words, input)
     }
 
+    /// Returns the words that run a command with this host's files, but not in its network.
+    pub(super) fn enter_without_network(&self) -> Vec<String> {
+        let first_process = self.with_machine(|machine| machine.first_process());
+        let mut words = power::nsenter(first_process);
+        words.retain(|it| it != "--net");
+        words
+    }
+
     /// Whether the host at an address responds.
     pub fn reaches(&self, address: &str) -> bool {
         self.run(&reach_command(address).each_ref().map(String::as_str))

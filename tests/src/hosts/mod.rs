@@ -204,6 +204,17 @@ impl Lab {
         self.switch.run(command)
     }
 
+    /// Runs a script on the switch, as another machine of the local network. It works in the home
+    /// directory of the given host.
+    pub fn shell_outside(&self, files_of: &Host, script: &str) -> Output {
+        let enter = files_of.enter_without_network();
+        let script = format!("cd /root; {script}");
+
+        let mut command = Vec::from_iter(enter.iter().map(String::as_str));
+        command.extend(["sh", "-ec", &script]);
+        self.run_outside(&command)
+    }
+
     /// Loads an image, in the format of `docker save`, into every engine.
     pub fn load_image(&self, archive: &[u8]) {
         self.in_parallel(self.hosts.iter(), |_, host| host.load_image(archive));

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use tests::browser::Browser;
 use tests::cluster::{WAIT_LIMIT, boot, form, rows, running, skep, text, wait_running};
-use tests::domains::curl;
+use tests::domains::visit;
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 use tests::images::Image;
 
@@ -455,22 +455,22 @@ fn a_worker_leads_to_the_dashboard_and_a_login_survives_a_restart() {
     // This client trusts only the cluster's authority for local names.
     lab.wait_for("the certificate is trusted", WAIT_LIMIT, || {
         manager.shell("skep domain ca >ca.pem").is_ok()
-            && curl(manager, worker, "https://skep.local/icon.svg", "").is_ok()
+            && visit(&lab, worker, "https://skep.local/icon.svg", "").is_ok()
     });
     let follow = "-L -c cookies -o /dev/null -w '%{url_effective}'";
-    let overview = curl(manager, worker, &login, follow).ok();
+    let overview = visit(&lab, worker, &login, follow).ok();
 
     manager.kill_daemon(Signal::SIGKILL);
     manager.start_daemon(Daemon::Full);
     lab.wait_for("the login still works", WAIT_LIMIT, || {
-        let page = curl(manager, worker, &overview, "-b cookies");
+        let page = visit(&lab, worker, &overview, "-b cookies");
         page.stdout.contains("rasp2")
     });
 
     // The login of a lost phone ends, and the other one stays.
     let on_phone = "-L -c phone -A 'Mozilla/5.0 (Linux; Android 14) Chrome/130.0 Safari/537.36'";
-    curl(manager, worker, &login_url(manager, &[]), on_phone).ok();
-    let page_with = |cookies| curl(manager, worker, &overview, cookies).stdout;
+    visit(&lab, worker, &login_url(manager, &[]), on_phone).ok();
+    let page_with = |cookies| visit(&lab, worker, &overview, cookies).stdout;
     assert!(page_with("-b phone").contains("rasp2"));
 
     let logins = rows(manager, &["dashboard", "--logins"]);

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use tests::cluster::{WAIT_LIMIT, boot, form, leader, ready, running, skep, text};
-use tests::domains::{Pebble, curl, domain_status};
+use tests::domains::{Pebble, curl, domain_status, visit};
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 
 const WIKI: &str = r#"
@@ -27,7 +27,7 @@ fn without_failed_request(lab: &Lab, options: &str, work: impl FnOnce() + Send) 
     let is_done = AtomicBool::new(false);
     let send = || {
         while !is_done.load(Ordering::Relaxed) {
-            curl(node, node, "https://wiki.local", options).ok();
+            visit(lab, node, "https://wiki.local", options).ok();
         }
     };
 
@@ -70,7 +70,7 @@ fn a_local_name_is_served_by_all_nodes_without_a_failed_request() {
     });
 
     for node in lab.hosts() {
-        curl(manager, node, "http://wiki.local", "--location").ok();
+        visit(&lab, node, "http://wiki.local", "--location").ok();
     }
     let refusal = skep(&lab, "service create -d --name other -p 443:80 box:1").refused();
     assert!(
@@ -92,7 +92,7 @@ fn a_local_name_is_served_by_all_nodes_without_a_failed_request() {
     )
     .ok();
     lab.wait_for("the new name works", WAIT_LIMIT, || {
-        curl(manager, manager, "https://docs.local", "").is_ok()
+        visit(&lab, manager, "https://docs.local", "").is_ok()
     });
     assert_eq!(ids(), before);
 
@@ -281,7 +281,7 @@ fn secrets_give_a_site_its_certificate_and_its_logins() {
     let wait_for_answer = |url: &str, options: &str, status: &str| {
         let options = format!("{options} -o /dev/null -w %{{http_code}}");
         lab.wait_for(&format!("{url} answers {status}"), WAIT_LIMIT, || {
-            curl(manager, lab.host(2), url, &options).stdout == status
+            visit(&lab, lab.host(2), url, &options).stdout == status
         });
     };
     let wait_for_problem = |part: &str| {
@@ -320,7 +320,7 @@ fn a_proxy_that_hangs_is_replaced() {
     let lab = boot("hung-proxy", 1);
     form(&lab, 1);
     let host = lab.host(1);
-    let answers = || curl(host, host, "https://web.local", "-m 2").is_ok();
+    let answers = || visit(&lab, host, "https://web.local", "-m 2").is_ok();
 
     skep(
         &lab,

@@ -2,9 +2,10 @@
 //! are stand-ins for those in `docs/remote-access.md`.
 
 use common::network::proxies;
+use std::net::Ipv4Addr;
 use tests::cluster::{WAIT_LIMIT, boot, containers, skep};
 use tests::domains::{domain_status, form_with_visitor};
-use tests::hosts::{Host, Lab, Output};
+use tests::hosts::{Host, Lab, Output, Signal};
 use tests::images::Image;
 
 const AS_USER: &str = "setpriv --reuid 1234 --regid 1234 --clear-groups";
@@ -63,9 +64,34 @@ networks:
     ipam: {config: [{subnet: 10.77.0.0/20, gateway: 10.77.0.1}]}
 "#;
 
+/// Passes packets between two TUN devices, as the two ends of a VPN do.
+const VPN_PROGRAM: &str = r#"import fcntl, os, select, struct
+TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
+ends = [os.open("/dev/net/tun", os.O_RDWR) for _ in range(2)]
+for end, name in zip(ends, [b"tailscale0", b"vpn"]):
+    fcntl.ioctl(end, TUNSETIFF, struct.pack("16sH22x", name, TUN_WITHOUT_HEADER))
+while ready := select.select(ends, [], [], 300)[0]:
+    try:
+        os.write(ends[1 - ends.index(ready[0])], os.read(ready[0], 65536))
+    except OSError:
+        pass  # The other device is not up yet.
+"#;
+
+/// Creates a container as systemd-nspawn does: with a veth, but without a bridge.
+const NSPAWN: &str = "ip netns add guest
+    ip link add ve-guest up type veth peer name host0 netns guest
+    ip addr add 192.168.77.1/28 dev ve-guest
+    ip addr add fe80::1/64 dev ve-guest nodad
+    nsenter --net=/run/netns/guest sh -ec 'ip link set host0 up
+        ip addr add fe80::2/64 dev host0 nodad
+        ip addr add 192.168.77.2/28 dev host0; ip route add default via 192.168.77.1'
+    iptables -I FORWARD -i ve-guest -j ACCEPT; iptables -I FORWARD -o ve-guest -j ACCEPT
+    iptables -t nat -A POSTROUTING -s 192.168.77.0/28 -o eth0 -j MASQUERADE";
+
 /// Connects a phone to the node, which forwards and masquerades like a subnet router of Tailscale.
 const VPN: &str = "ip netns add phone
-    ip link add tailscale0 up type veth peer name vpn netns phone
+    ip link set vpn netns phone
+    ip link set tailscale0 up
     ip addr add 100.64.0.1/10 dev tailscale0
     nsenter --net=/run/netns/phone sh -ec 'ip link set vpn up
         ip addr add 100.64.0.7/10 dev vpn; ip route add default via 100.64.0.1'
@@ -226,32 +252,93 @@ fn a_client_is_local_or_trusted_only_if_the_owner_says_so() {
         get(house.visitor, "", worker.address(), "lan.internal", "").is_ok()
     });
 
-    containers_and_users_are_not_local(&house);
+    nothing_on_a_node_is_local(&house);
+    no_other_address_of_a_node_is_local(&house);
     a_user_is_not_the_proxy(&lab);
     a_vpn_needs_its_range(&house);
     a_tunnel_names_its_visitors(&lab);
+    the_rules_need_neither_the_agent_nor_its_firewall(&house);
 }
 
-fn containers_and_users_are_not_local(house: &House<'_>) {
+/// Returns a `client` in a container on a new network of Docker, whose bridge has this name.
+fn on_new_bridge(host: &Host, name: &str) -> String {
+    let option = format!("com.docker.network.bridge.name={name}");
+    host.docker(&["network", "create", "-o", &option, name])
+        .ok();
+
+    let container = host.docker(&["run", "-d", "--network", name, "box:1"]);
+    in_container(host, &container.ok())
+}
+
+#[track_caller]
+fn assert_of_cluster(host: &Host, client: &str, address: &str) {
+    assert_forbidden(get(host, client, address, "lan.internal", ""));
+    get(host, client, address, "shared.internal", "").ok();
+}
+
+/// Tries each kind of client at each kind of address.
+fn nothing_on_a_node_is_local(house: &House<'_>) {
     let manager = house.lab.host(1);
     let worker = house.lab.host(2);
-    let task = in_container(worker, &containers(worker, "house_web")[0]);
-    let plain = in_container(worker, &worker.docker(&["run", "-d", "box:1"]).ok());
+    worker.shell(NSPAWN).ok();
 
+    let guest = "nsenter --net=/run/netns/guest";
+    let on_host_network = worker.docker(&["run", "-d", "--network", "host", "box:1"]);
+    let clients = [
+        AS_USER,
+        guest,
+        &in_container(worker, &containers(worker, "house_web")[0]),
+        &in_container(worker, &worker.docker(&["run", "-d", "box:1"]).ok()),
+        &in_container(worker, &on_host_network.ok()),
+        &on_new_bridge(worker, "br-mailcow"),
+    ];
     for address in [worker.address(), manager.address(), &house.floating] {
-        get(worker, "", address, "lan.internal", "").ok();
+        get(house.visitor, "", address, "lan.internal", "").ok();
 
-        for client in [AS_USER, &task, &plain] {
-            assert_forbidden(get(worker, client, address, "lan.internal", ""));
-            get(worker, client, address, "shared.internal", "").ok();
+        for client in clients {
+            assert_of_cluster(worker, client, address);
         }
     }
 
-    for address in ["127.0.0.1", &house.floating] {
-        get(manager, "", address, "lan.internal", "").ok();
+    for address in ["127.0.0.1", "[::1]", &house.floating] {
+        assert_of_cluster(manager, AS_USER, address);
+    }
 
-        let like_root = "--local-port 40000-40100";
-        assert_forbidden(get(manager, AS_USER, address, "lan.internal", like_root));
+    let link_local = "curl -sSf -m 5 -H 'Host: lan.internal' 'http://[fe80::1%25host0]'";
+    assert_forbidden(worker.shell(&format!("{guest} {link_local}")));
+}
+
+fn no_other_address_of_a_node_is_local(house: &House<'_>) {
+    let worker = house.lab.host(2);
+    for (number, host) in (1..).zip(house.lab.hosts()) {
+        let script = format!(
+            "ip addr add fd00::{number}/64 dev eth0 nodad
+             ip addr add 192.168.88.{number}/24 dev eth0 label eth0:lan"
+        );
+        host.shell(&script).ok();
+    }
+
+    for own in ["[fd00::2]", "192.168.88.2"] {
+        assert_of_cluster(worker, AS_USER, own);
+    }
+    for of_manager in ["[fd00::1]", "192.168.88.1"] {
+        house.lab.wait_for("the address is known", WAIT_LIMIT, || {
+            !get(worker, AS_USER, of_manager, "lan.internal", "").is_ok()
+        });
+        assert_of_cluster(worker, AS_USER, of_manager);
+        get(house.visitor, "", of_manager, "lan.internal", "").ok();
+    }
+}
+
+fn the_rules_need_neither_the_agent_nor_its_firewall(house: &House<'_>) {
+    let worker = house.lab.host(2);
+    worker.kill_daemon(Signal::SIGKILL);
+    worker.shell("nft delete table ip skep-8").ok();
+
+    for client in [AS_USER, &on_new_bridge(worker, "skep-apps")] {
+        for node in [house.lab.host(1), worker] {
+            assert_forbidden(get(worker, client, node.address(), "lan.internal", ""));
+        }
     }
 }
 
@@ -268,7 +355,7 @@ fn a_user_is_not_the_proxy(lab: &Lab) {
         let published = get(node, AS_USER, node.address(), "web:8080", "").ok();
         assert!(!is_from_proxy(&published), "{published}");
 
-        let page = get(node, "", node.address(), "lan.internal", "").ok();
+        let page = get(node, "", node.address(), "shared.internal", "").ok();
         let (proxy, _) = page.split_once(' ').expect("the page has two parts");
         get(node, "", &task, "web", &format!("--interface {proxy}")).refused();
     }
@@ -277,14 +364,20 @@ fn a_user_is_not_the_proxy(lab: &Lab) {
 fn a_vpn_needs_its_range(house: &House<'_>) {
     let router = house.lab.host(2);
     let phone = "nsenter --net=/run/netns/phone";
+    router.write_file("/root/vpn.py", VPN_PROGRAM.as_bytes());
+    router.start_script("vpn", "python3 /root/vpn.py");
+    house.lab.wait_for("the VPN runs", WAIT_LIMIT, || {
+        router.shell("ip link show vpn").is_ok()
+    });
     router.shell(VPN).ok();
 
-    assert_forbidden(get(router, phone, "100.64.0.1", "lan.internal", ""));
-    let page = get(router, phone, "100.64.0.1", "vpn.internal", "").ok();
-    assert!(page.ends_with(" 100.64.0.7"), "{page}");
+    // The other node holds the floating address.
+    for address in ["100.64.0.1", &house.floating] {
+        assert_forbidden(get(router, phone, address, "lan.internal", ""));
 
-    let routed = get(router, phone, &house.floating, "vpn.internal", "").ok();
-    assert!(routed.ends_with(router.address()), "{routed}");
+        let page = get(router, phone, address, "vpn.internal", "").ok();
+        assert!(page.ends_with(" 100.64.0.7"), "{page}");
+    }
 }
 
 fn a_tunnel_names_its_visitors(lab: &Lab) {
@@ -306,4 +399,23 @@ fn a_tunnel_names_its_visitors(lab: &Lab) {
     let other_task = in_container(worker, &containers(worker, "house_web")[0]);
     assert!(!is_named(&other_task));
     assert!(!is_named(AS_USER));
+
+    // The node has the virtual IPs of the trusted network, so its users can connect from them.
+    let local_routes = "ip route show table local root 10.77.0.0/20 type local";
+    let listed = worker.shell(&format!("{local_routes} | grep -o '10.77.[0-9.]*/'"));
+    let first: Ipv4Addr = listed
+        .ok()
+        .trim_end_matches('/')
+        .parse()
+        .expect("an address");
+    let virtual_ip = Ipv4Addr::from(first.to_bits() + 9);
+
+    let forged = format!("--interface {virtual_ip} -H 'X-Forwarded-For: 192.168.1.9'");
+    assert_forbidden(get(
+        worker,
+        AS_USER,
+        worker.address(),
+        "lan.internal",
+        &forged,
+    ));
 }

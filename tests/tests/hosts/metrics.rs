@@ -95,7 +95,7 @@ fn prometheus_scrapes_all_nodes() {
         skep service create -q --name db --mount source=rows,target=/rows box:1 graceful
         skep volume update --standby 1 --standby-every 2s rows
         skep service create -q --name web --replicas 3 -p 81:80 box:1 http 80
-        skep service create -q --name site --domain site.local box:1 http 80";
+        skep service create -q --name site --domain site.localhost box:1 http 80";
     host.shell(script).ok();
     tests::calls::call_host(&lab, 1, 81, 20, 100);
     for (text, min, max) in QUERIES {
@@ -111,7 +111,7 @@ fn prometheus_scrapes_all_nodes() {
         .filter_map(|it| it["targets"][0]["expr"].as_str());
     for expression in expressions.filter(|it| ABSENT.iter().all(|name| !it.contains(name))) {
         lab.wait_for(expression, WAIT_LIMIT, || {
-            host.shell("curl -sk --connect-to ::127.0.0.1: https://site.local");
+            host.shell("curl -sk --connect-to ::127.0.0.1: https://site.localhost");
             query(host, &expression.replace("$__rate_interval", "10s")).is_some()
         });
     }

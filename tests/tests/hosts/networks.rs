@@ -297,7 +297,7 @@ fn check_doctor(lab: &Lab) {
             && output.stdout.contains(&format!("On {},", second.name()))
     });
 
-    let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-7");
+    let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-8");
     second.shell(&undo).ok();
     let testbox = binary("testbox").display().to_string();
     let port = format!("{}:8080", second.address());

@@ -114,7 +114,7 @@ fn a_site_survives_a_crash_and_a_blackout_without_its_only_manager() {
          done"
     );
     lab.wait_for("the site answers", WAIT_LIMIT, || {
-        other.shell(&requests).is_ok()
+        lab.shell_outside(other, &requests).is_ok()
     });
 
     let before = [home, other].map(start_times);

@@ -2,7 +2,7 @@
 
 use crate::backups::{in_volume, start_sftp_server};
 use tests::cluster::{WAIT_LIMIT, boot, form, skep, status, token};
-use tests::domains::curl;
+use tests::domains::visit;
 use tests::hosts::{Host, Lab, Output};
 
 const WIKI: &str = r#"
@@ -45,7 +45,7 @@ fn wait_for_site(lab: &Lab, node: &Host) {
     let owner = lab.host(1);
     lab.wait_for("the site answers", WAIT_LIMIT, || {
         owner.shell("skep domain ca >ca.pem").is_ok()
-            && curl(owner, node, "https://wiki.local", "").is_ok()
+            && visit(lab, node, "https://wiki.local", "").is_ok()
     });
 }
 
@@ -155,7 +155,7 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
     }
 
     lab.heal_all();
-    let refusal = curl(owner, thief, "https://wiki.local", "").refused();
+    let refusal = visit(&lab, thief, "https://wiki.local", "").refused();
     assert!(
         refusal.contains("(60)") || refusal.contains("(35)"),
         "{refusal}"

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use tests::cluster::{WAIT_LIMIT, boot, containers, form_started, rows, skep, text};
-use tests::domains::{curl, domain_status};
+use tests::domains::{domain_status, visit};
 use tests::hosts::{Daemon, Lab};
 
 const SITES: &str = r#"
@@ -34,7 +34,7 @@ fn requests_are_shown_wake_a_service_and_judge_an_update() {
     manager.shell("skep stack deploy -d sites").ok();
     lab.wait_for("the site answers", WAIT_LIMIT, || {
         manager.shell("skep domain ca >ca.pem").is_ok()
-            && curl(manager, lab.host(2), "https://web.local", "").is_ok()
+            && visit(&lab, lab.host(2), "https://web.local", "").is_ok()
     });
 
     requests_are_shown(&lab);
@@ -44,8 +44,8 @@ fn requests_are_shown_wake_a_service_and_judge_an_update() {
 
 fn requests_are_shown(lab: &Lab) {
     let manager = lab.host(1);
-    curl(
-        manager,
+    visit(
+        lab,
         lab.host(2),
         "'https://web.local/page?token=[1-30]'",
         "",
@@ -85,8 +85,8 @@ fn a_request_wakes_a_service(lab: &Lab) {
     assert_eq!(domain_status(manager, "lazy.local"), "ready");
 
     // The request outlasts the delay, and the proxy cannot repeat it.
-    curl(
-        manager,
+    visit(
+        lab,
         lab.host(2),
         "https://lazy.local",
         "-X POST -H 'sleep: 13000'",
@@ -101,7 +101,7 @@ fn errors_roll_an_update_back(lab: &Lab) {
     let output = std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {
-                curl(manager, lab.host(2), "'https://web.local/[1-5]'", "");
+                visit(lab, lab.host(2), "'https://web.local/[1-5]'", "");
             }
         });
 
@@ -113,6 +113,6 @@ fn errors_roll_an_update_back(lab: &Lab) {
     let refusal = output.refused();
     assert!(refusal.contains("requests with 5xx"), "{refusal}");
     lab.wait_for("the old version answers", WAIT_LIMIT, || {
-        curl(manager, manager, "https://web.local", "").is_ok()
+        visit(lab, manager, "https://web.local", "").is_ok()
     });
 }

@@ -105,11 +105,9 @@ pub enum Element {
     },
     /// A TCP port of a task on any node to which a domain leads.
     RouteTarget(Ipv4Addr, u16),
-    /// A port on which the proxies listen.
+    /// A port on which this node's proxy answers.
     ProxyPort(Protocol, u16),
     FloatingAddress(Ipv4Addr),
-    /// The subnet of a bridge of the engine that is no network of the cluster.
-    EngineSubnet(Subnet),
     /// A published port that only its allowed sources may use.
     LimitedPort(Protocol, u16),
     AllowedSource(Protocol, u16, Subnet),

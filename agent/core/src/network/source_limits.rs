@@ -84,7 +84,7 @@ fn sources_by<'a>(
 }
 
 /// The kernel refuses ranges that overlap. In a sorted set, a subnet is followed by those in it.
-pub(super) fn without_nested(subnets: BTreeSet<Subnet>) -> Vec<Subnet> {
+fn without_nested(subnets: BTreeSet<Subnet>) -> Vec<Subnet> {
     let mut subnets: Vec<Subnet> = subnets.into_iter().collect();
     subnets.dedup_by(|next, kept| kept.covers(*next));
     subnets

@@ -1,102 +1,127 @@
-//! Recognizes the containers and the ordinary users of the nodes, which are not the local network.
-//! Otherwise, a public application that fetches URLs would open all local sites.
+//! Recognizes the clients that are part of the cluster: the nodes, and the containers on them.
 //!
-//! A container of this node has its own address. The others have that of their node, whose firewall
-//! gives them certain source ports. The proxy replaces such an address by the node's tunnel address
-//! when it accepts the connection, so rules, logs and applications all see the same client.
+//! They have private addresses, but are not the local network. Otherwise, a public application that
+//! fetches URLs would open all local sites.
+//!
+//! The address alone decides. A container has its own address on its own node, and that of its node
+//! everywhere else. Root on a node gets no exception, because a container on the host's network
+//! looks the same.
 
+use super::host_routes::HostRoutes;
 use crate::network::LocalView;
 use common::network::Subnet;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::ops::RangeInclusive;
-
-/// The source ports of a node's containers and ordinary users.
-pub const CLUSTER_PORTS: RangeInclusive<u16> = 1_024..=32_767;
-/// The source ports of root, which counts as its machine. These are the usual ones of clients.
-pub const ROOT_PORTS: RangeInclusive<u16> = 32_768..=u16::MAX;
-/// The address of ordinary users who connect to `localhost`.
-const LOOPBACK_USER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterClients {
-    /// The networks of containers.
-    subnets: Vec<Subnet>,
-    /// The tunnel address of each node, by each address from which its users can connect.
-    of_nodes: BTreeMap<IpAddr, IpAddr>,
-    of_this_node: Option<IpAddr>,
-    /// All addresses that [`ClusterClients::identify`] gives to clients.
-    assigned: BTreeSet<IpAddr>,
+    /// The address that this node advertises. Without it, the proxy is part of no cluster.
+    own_address: Option<IpAddr>,
+    /// All addresses from which the programs of any node can connect.
+    node_addresses: BTreeSet<IpAddr>,
+    /// The subnets of the cluster's networks.
+    networks: Vec<Subnet>,
+    /// The proxy reads these itself, so they are also current while the agent is away.
+    #[serde(skip)]
+    on_this_machine: MachineClients,
+}
+
+/// The clients that only this machine's kernel knows about.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct MachineClients {
+    own_addresses: Vec<Subnet>,
+    container_subnets: Vec<Subnet>,
+    container_devices: BTreeSet<u32>,
 }
 
 impl ClusterClients {
     pub(super) fn new(view: &LocalView) -> ClusterClients {
-        let mut of_nodes = BTreeMap::new();
-        for peer in view.map.peers.values() {
-            let addresses = peer.other_addresses.iter().chain([&peer.address]);
-            of_nodes.extend(addresses.map(|it| (*it, peer.inner)));
-        }
+        let map = &view.map;
+        let mut node_addresses = BTreeSet::new();
 
-        // A user can also connect from these. They do not show on which node that is.
-        let of_this_node = view.map.peers.get(&view.own).map(|it| it.inner);
-        if let Some(inner) = of_this_node {
-            let floating = view
-                .map
-                .floating
-                .all
-                .iter()
-                .map(|it| it.floating.address.into());
-            let gateways = view.map.segments.values().map(|it| it.gateway);
-            of_nodes.extend(floating.chain(gateways).map(|it| (it, inner)));
+        for peer in map.peers.values() {
+            node_addresses.extend([peer.address, peer.inner]);
+            node_addresses.extend(&peer.other_addresses);
         }
+        for mapped in &map.floating.all {
+            node_addresses.insert(mapped.floating.address.into());
+        }
+        node_addresses.extend(map.segments.values().map(|it| it.gateway));
 
-        let of_networks = view.map.segments.values().map(|it| it.subnet);
         ClusterClients {
-            subnets: of_networks.chain(view.engine_subnets.clone()).collect(),
-            assigned: of_nodes.values().copied().chain([LOOPBACK_USER]).collect(),
-            of_nodes,
-            of_this_node,
+            own_address: map.peers.get(&view.own).map(|it| it.address),
+            node_addresses,
+            networks: map.segments.values().map(|it| it.subnet).collect(),
+            on_this_machine: MachineClients::default(),
         }
     }
 
-    /// Returns the address that stands for the peer of a connection. `own` is an address of this
-    /// machine: that of the peer if it is one, or else the one to which the peer has connected.
-    pub fn identify(&self, peer: SocketAddr, own: IpAddr) -> IpAddr {
+    /// Adds the addresses of this machine, and its containers that are not tasks.
+    pub fn set_host_routes(&mut self, host: &HostRoutes) {
+        let Some(own_address) = self.own_address else {
+            return;
+        };
+
+        let container_devices = host.container_devices(own_address);
+        self.on_this_machine = MachineClients {
+            own_addresses: host.own_addresses.iter().map(|it| it.subnet).collect(),
+            container_subnets: host.subnets_behind(&container_devices),
+            container_devices,
+        };
+    }
+
+    /// Returns the address that stands for the peer of a connection in rules, logs and headers. It
+    /// is the peer's own, with two exceptions for IPv6.
+    pub fn identify(&self, peer: SocketAddr) -> IpAddr {
         let address = peer.ip().to_canonical();
-        let Some(of_this_node) = self.of_this_node else {
+        let (SocketAddr::V6(peer), Some(own_address)) = (peer, self.own_address) else {
             return address;
         };
 
-        // The firewall has no rules for IPv6, so root cannot be recognized there.
-        if address.is_ipv4() && ROOT_PORTS.contains(&peer.port()) {
-            address
-        } else if address.is_loopback() {
-            LOOPBACK_USER
-        } else if address == own.to_canonical() {
-            of_this_node
-        } else {
-            self.of_nodes.get(&address).copied().unwrap_or(address)
+        // Link-local addresses are in the same subnet on all devices. Their scope is the device.
+        let container_devices = &self.on_this_machine.container_devices;
+        if container_devices.contains(&peer.scope_id()) {
+            return own_address;
         }
+
+        // A rule for `localhost` must not depend on the family that a client has chosen.
+        if peer.ip().is_loopback() {
+            return Ipv4Addr::LOCALHOST.into();
+        }
+        address
     }
 
     pub(super) fn contains(&self, client: IpAddr) -> bool {
-        self.network_of(client).is_some()
+        self.widest_rule_for(client).is_some()
     }
 
-    /// Whether a subnet in a user's rule means this client. One that is wider than a network of
-    /// the cluster, such as 10.0.0.0/8, includes its containers only by accident.
+    /// Whether a subnet in a user's rule means this client. For example, 192.168.1.0/24 means the
+    /// devices of a home, and includes the nodes and their containers only by accident.
     pub(super) fn is_meant(&self, subnet: Subnet, client: IpAddr) -> bool {
-        subnet.contains(client) && self.network_of(client).is_none_or(|it| it.covers(subnet))
+        if !subnet.contains(client) {
+            return false;
+        }
+
+        let widest = self.widest_rule_for(client);
+        widest.is_none_or(|it| it.covers(subnet))
     }
 
-    fn network_of(&self, client: IpAddr) -> Option<Subnet> {
-        if !self.assigned.contains(&client) {
-            self.subnets.iter().copied().find(|it| it.contains(client))
-        } else if client.is_loopback() {
-            Some(Subnet::LOOPBACK)
-        } else {
-            Some(Subnet::single(client))
+    /// Returns the widest subnet that names a client of the cluster on purpose: the address of a
+    /// node, or the network of a container. Returns `None` for all other clients.
+    fn widest_rule_for(&self, client: IpAddr) -> Option<Subnet> {
+        let machine = &self.on_this_machine;
+        let is_this_node = machine.own_addresses.iter().any(|it| it.contains(client));
+
+        if is_this_node && Subnet::LOOPBACK.contains(client) {
+            return Some(Subnet::LOOPBACK);
         }
+        // A node also has addresses in the networks of its containers, so this comes first.
+        if is_this_node || self.node_addresses.contains(&client) {
+            return Some(Subnet::single(client));
+        }
+
+        let mut of_containers = self.networks.iter().chain(&machine.container_subnets);
+        of_containers.find(|it| it.contains(client)).copied()
     }
 }

@@ -41,7 +41,7 @@ pub enum Refusal {
     AmbiguousPath,
     NotAllowed,
     UntrustedProxy,
-    /// A container or an ordinary user of a node has asked for a site of the local network.
+    /// A node or one of its containers has asked for a site of the local network.
     FromCluster,
     NoCertificate,
     /// The request is for the dashboard, whose TLS only the managers end.

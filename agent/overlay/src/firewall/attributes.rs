@@ -58,11 +58,6 @@ pub(super) const NFTA_NAT_REG_ADDR_MIN: u16 = 3;
 pub(super) const NFTA_NAT_REG_ADDR_MAX: u16 = 4;
 pub(super) const NFTA_NAT_REG_PROTO_MIN: u16 = 5;
 pub(super) const NFTA_NAT_REG_PROTO_MAX: u16 = 6;
-pub(super) const NFTA_NAT_FLAGS: u16 = 7;
-
-pub(super) const NFTA_MASQ_FLAGS: u16 = 1;
-pub(super) const NFTA_MASQ_REG_PROTO_MIN: u16 = 2;
-pub(super) const NFTA_MASQ_REG_PROTO_MAX: u16 = 3;
 
 pub(super) const NFTA_REDIR_REG_PROTO_MIN: u16 = 1;
 

@@ -9,19 +9,16 @@ use netlink::nftables;
 use nix::libc::{
     NF_ACCEPT, NF_DROP, NFPROTO_IPV4, NFT_CMP_EQ, NFT_CMP_NEQ, NFT_CT_MARK, NFT_DYNSET_OP_ADD,
     NFT_JUMP, NFT_LOOKUP_F_INV, NFT_META_IIFNAME, NFT_META_MARK, NFT_META_OIFNAME,
-    NFT_META_PKTTYPE, NFT_NAT_DNAT, NFT_NAT_SNAT, NFT_NG_RANDOM, NFT_PAYLOAD_LL_HEADER,
+    NFT_META_PKTTYPE, NFT_NAT_DNAT, NFT_NG_RANDOM, NFT_PAYLOAD_LL_HEADER,
     NFT_PAYLOAD_NETWORK_HEADER, NFT_REG_VERDICT, NFT_REG32_00, NFT_REJECT_ICMP_UNREACH,
     NFT_REJECT_TCP_RST,
 };
 use std::net::Ipv4Addr;
-use std::ops::RangeInclusive;
 
 /// The register of values that are compared or looked up.
 const FIRST: i32 = NFT_REG32_00;
 /// The direction of a connection's first packet: `IP_CT_DIR_ORIGINAL`.
 const DIRECTION_ORIGINAL: u8 = 0;
-/// NAT must use the given ports: `NF_NAT_RANGE_PROTO_SPECIFIED`.
-const WITH_PORTS: i32 = 2;
 const SLOTS: i32 = agent_core::network::balancing::SLOTS as i32;
 
 #[derive(Debug, Clone, Default)]
@@ -351,36 +348,14 @@ impl RuleBuilder {
             .with("redir", &[(NFTA_REDIR_REG_PROTO_MIN, FIRST)])
     }
 
+    /// Replaces the destination by this node's address on the device where the packet has arrived.
+    pub(super) fn redirect_to_same_port(self) -> RuleBuilder {
+        self.with("redir", &[])
+    }
+
     /// Replaces the source address by this node's.
     pub(super) fn masquerade(self) -> RuleBuilder {
         self.with("masq", &[])
-    }
-
-    /// Replaces the source address by this node's, and the source port by one of these.
-    pub(super) fn masquerade_to_ports(self, ports: RangeInclusive<u16>) -> RuleBuilder {
-        let attributes = [
-            (NFTA_MASQ_FLAGS, WITH_PORTS),
-            (NFTA_MASQ_REG_PROTO_MIN, FIRST),
-            (NFTA_MASQ_REG_PROTO_MAX, FIRST + 1),
-        ];
-        self.load_ports(ports).with("masq", &attributes)
-    }
-
-    /// Keeps the source address, and replaces the source port unless it is one of these.
-    pub(super) fn snat_to_ports(self, ports: RangeInclusive<u16>) -> RuleBuilder {
-        let attributes = [
-            (NFTA_NAT_TYPE, NFT_NAT_SNAT),
-            (NFTA_NAT_FAMILY, NFPROTO_IPV4),
-            (NFTA_NAT_REG_PROTO_MIN, FIRST),
-            (NFTA_NAT_REG_PROTO_MAX, FIRST + 1),
-            (NFTA_NAT_FLAGS, WITH_PORTS),
-        ];
-        self.load_ports(ports).with("nat", &attributes)
-    }
-
-    fn load_ports(self, ports: RangeInclusive<u16>) -> RuleBuilder {
-        self.set_register(FIRST, &ports.start().to_be_bytes())
-            .set_register(FIRST + 1, &ports.end().to_be_bytes())
     }
 
     /// Sends an unchanged copy of the packet to a machine in the same network.

@@ -9,16 +9,15 @@ use super::fields::device;
 use super::rule_builder::{Field, RuleBuilder, SlotSelection};
 use super::set_names::{
     ALLOWED_SOURCES, BRIDGE_PEERS, BRIDGE_SUBNETS, CLUSTER_SUBNETS, DOCKER_DNS_SERVERS,
-    ENCRYPTED_SUBNETS, ENGINE_SUBNETS, EXTERNAL_CONTAINERS, FLOATING_IPS, GATEWAY_MACS,
-    HAIRPIN_PAIRS, INGRESS_NODE_MARKS, INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS,
-    LOOPBACK_PORTS, NO_ENDPOINT_DROP_IPS, NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS,
-    NODE_IPS, OPEN_TO_CONTAINERS, PROXY_PORTS, PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS,
-    REFUSED_CLIENTS, ROUTE_TARGETS, SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS,
-    VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+    ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, FLOATING_IPS, GATEWAY_MACS, HAIRPIN_PAIRS,
+    INGRESS_NODE_MARKS, INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS,
+    NO_ENDPOINT_DROP_IPS, NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS,
+    OPEN_TO_CONTAINERS, PROXY_PORTS, PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS,
+    ROUTE_TARGETS, SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES,
+    VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
 };
 use agent_core::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
 use agent_core::network::{BRIDGE_PREFIX, DNS_PORT};
-use agent_core::proxy::cluster_clients::{CLUSTER_PORTS, ROOT_PORTS};
 use common::network::{ports, proxies};
 use netlink::conntrack::{DST_NAT, DYING};
 use netlink::nftables::{Family, Hook};
@@ -239,7 +238,6 @@ fn chains(has_zones: bool) -> Vec<Chain> {
         Chain::hooked("filter_output", output, filter_output()),
         // These replace the source address.
         Chain::regular("snat_after_dnat", snat_after_dnat()),
-        Chain::regular("snat_to_proxy", snat_to_proxy()),
         Chain::hooked("nat_postrouting", snat, nat_postrouting()),
     ]
 }
@@ -453,7 +451,22 @@ fn nat_prerouting() -> Vec<RuleBuilder> {
     rules.push(from_internal_network.accept());
     rules.push(to_limited_port.jump("check_allowed_sources"));
     rules.extend(to_published_ports());
+    rules.push(to_own_proxy());
     rules
+}
+
+/// A node that routes a client to a floating address, as for a VPN, serves it with its own proxy.
+/// The holder would see the client with this node's address, and take it for a container.
+///
+/// Tasks are left out, because the holder is right about them.
+fn to_own_proxy() -> RuleBuilder {
+    rule()
+        .in_set(&PORT, PROXY_PORTS)
+        .in_set(&[DESTINATION], FLOATING_IPS)
+        .not(DESTINATION_TYPE, &LOCAL)
+        .not(INPUT, BRIDGES)
+        .masked(TCP_FLAGS, SYN, SYN | ACK)
+        .redirect_to_same_port()
 }
 
 /// Only queries to a gateway address are redirected, because the host's own address may belong to a
@@ -699,8 +712,6 @@ fn from_other_users() -> Vec<RuleBuilder> {
 }
 
 fn nat_postrouting() -> Vec<RuleBuilder> {
-    let to_proxy = || rule().in_set(&PORT, PROXY_PORTS);
-    let to_proxy_at = |set| to_proxy().in_set(&[DESTINATION], set);
     let to_outside = rule()
         .in_set(&[SOURCE], CLUSTER_SUBNETS)
         .not_in_set(&[DESTINATION], CLUSTER_SUBNETS);
@@ -708,23 +719,7 @@ fn nat_postrouting() -> Vec<RuleBuilder> {
     vec![
         has_dnat().is(OUTPUT, BRIDGES).jump("snat_after_dnat"),
         has_dnat().is(OUTPUT, TUNNELS).jump("snat_after_dnat"),
-        to_proxy().goes_to_this_node().jump("snat_to_proxy"),
-        to_proxy_at(NODE_IPS).jump("snat_to_proxy"),
-        to_proxy_at(SECONDARY_NODE_IPS).jump("snat_to_proxy"),
-        to_proxy_at(FLOATING_IPS).jump("snat_to_proxy"),
         to_outside.masquerade(),
-    ]
-}
-
-/// All these clients have the node's address, so their source port shows the proxy who they are.
-fn snat_to_proxy() -> Vec<RuleBuilder> {
-    let containers_in = |set| rule().in_set(&[SOURCE], set);
-
-    vec![
-        rule().is(USER, &ROOT).snat_to_ports(ROOT_PORTS),
-        rule().not(USER, &ROOT).snat_to_ports(CLUSTER_PORTS),
-        containers_in(CLUSTER_SUBNETS).masquerade_to_ports(CLUSTER_PORTS),
-        containers_in(ENGINE_SUBNETS).masquerade_to_ports(CLUSTER_PORTS),
     ]
 }
 

@@ -33,12 +33,10 @@ pub(super) const PUBLISHED_TARGETS: &str = "published_targets";
 pub(super) const LIMITED_TARGETS: &str = "limited_targets";
 /// The TCP ports of the tasks on all nodes to which a domain leads.
 pub(super) const ROUTE_TARGETS: &str = "route_targets";
-/// The ports on which the proxies listen.
+/// The ports on which this node's proxy answers.
 pub(super) const PROXY_PORTS: &str = "proxy_ports";
 /// The floating addresses, no matter which nodes hold them.
 pub(super) const FLOATING_IPS: &str = "floating_ips";
-/// The subnets of the engine's own bridges.
-pub(super) const ENGINE_SUBNETS: &str = "engine_subnets";
 /// The published ports that only some sources may use.
 pub(super) const LIMITED_PORTS: &str = "limited_ports";
 /// The limited ports, each with its allowed sources.

@@ -4,12 +4,12 @@ use super::fields::{self, FieldReader};
 use super::rules::INGRESS_NODE_MARK;
 use super::set_names::{
     ALLOWED_SOURCES, BRIDGE_PEERS, BRIDGE_SUBNETS, CLUSTER_SUBNETS, DOCKER_DNS_SERVERS,
-    ENCRYPTED_SUBNETS, ENGINE_SUBNETS, EXTERNAL_CONTAINERS, FLOATING_IPS, GATEWAY_MACS,
-    HAIRPIN_PAIRS, INGRESS_NODE_MARKS, INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS,
-    LOOPBACK_PORTS, NO_ENDPOINT_DROP_IPS, NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS,
-    NODE_IPS, OPEN_TO_CONTAINERS, PROXY_PORTS, PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS,
-    REFUSED_CLIENTS, ROUTE_TARGETS, SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS,
-    VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+    ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, FLOATING_IPS, GATEWAY_MACS, HAIRPIN_PAIRS,
+    INGRESS_NODE_MARKS, INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS,
+    NO_ENDPOINT_DROP_IPS, NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS,
+    OPEN_TO_CONTAINERS, PROXY_PORTS, PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS,
+    ROUTE_TARGETS, SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES,
+    VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
 };
 use agent_core::network::balancing::Target;
 use agent_core::network::kernel_state::{Element, Frontend};
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// The name has the version of the rules: a new version is loaded beside the old one and then
 /// replaces it.
-pub(crate) const TABLE: &str = "skep-7";
+pub(crate) const TABLE: &str = "skep-8";
 
 /// How long a client's first refused attempt is remembered. TCP retries after 1 and 3 seconds.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);
@@ -150,7 +150,6 @@ pub(super) fn all() -> Vec<KernelSet> {
         route_targets(),
         ports(PROXY_PORTS, Element::ProxyPort),
         addresses(FLOATING_IPS, Element::FloatingAddress),
-        subnets(ENGINE_SUBNETS, Element::EngineSubnet),
         ports(LIMITED_PORTS, Element::LimitedPort),
         allowed_sources(),
         ports(OPEN_TO_CONTAINERS, Element::OpenToContainers),
@@ -365,7 +364,6 @@ pub(super) fn encode(element: &Element) -> EncodedElement {
             .field(fields::port(port)),
         Element::ProxyPort(protocol, port) => in_set(PROXY_PORTS).port(protocol, port),
         Element::FloatingAddress(address) => in_set(FLOATING_IPS).address(address),
-        Element::EngineSubnet(subnet) => in_set(ENGINE_SUBNETS).subnet(subnet),
         Element::LimitedPort(protocol, port) => in_set(LIMITED_PORTS).port(protocol, port),
         Element::AllowedSource(protocol, port, source) => {
             in_set(ALLOWED_SOURCES).port(protocol, port).subnet(source)

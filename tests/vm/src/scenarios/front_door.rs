@@ -5,8 +5,9 @@ use crate::cluster::{manager, wait_working, worker};
 use crate::lab::{Lab, wait_for};
 
 const ADDRESS: &str = "192.168.1.50";
-const CREATE: &str = "skep service create -q --name site --mode global --domain site.local \
-    --stop-signal SIGKILL box:1 sh -c 'echo site >/index.html; exec httpd -f -p 80 -h /'";
+const CREATE: &str = "skep service create -q --name site --mode global \
+    --domain site.local,allow=cluster --stop-signal SIGKILL \
+    box:1 sh -c 'echo site >/index.html; exec httpd -f -p 80 -h /'";
 
 pub(super) fn upgrade_and_drain(lab: &Lab<'_>) {
     let manager = manager(lab);

@@ -160,6 +160,11 @@ fn add_domain(lab: &Lab<'_>, guide: &mut Guide) {
     });
     guide.run(first, "skep domain ca");
 
+    // A node stands in for the reader's computer.
+    first
+        .shell("skep service update -q --domain-add demo.local,allow=cluster demo_web")
+        .ok();
+
     // The machines have no client for multicast DNS.
     let authority = first.shell("cat ~pi/skep.crt").ok();
     for machine in &lab.machines {

@@ -2,7 +2,6 @@
 
 use super::{Plan, ipv4};
 use crate::network::kernel_state::{Element, RouteEntry};
-use crate::network::source_limits::without_nested;
 use crate::network::tunnel::Tunnel;
 use common::network::map::{MappedRoute, MappedTask};
 use common::network::proxies::ProxyAddresses;
@@ -18,7 +17,7 @@ impl Plan<'_> {
 
         self.add_own_proxy();
         self.add_other_proxies();
-        self.add_cluster_clients();
+        self.add_routed_clients();
 
         for service in map.services.values() {
             for route in &service.routes {
@@ -62,16 +61,17 @@ impl Plan<'_> {
         self.add_element(Element::ClusterSubnet(subnet));
     }
 
-    /// Adds what the firewall needs to recognize connections from this node to any proxy.
-    fn add_cluster_clients(&mut self) {
+    /// Adds what the firewall needs to lead the clients of a VPN on this node to its own proxy.
+    fn add_routed_clients(&mut self) {
+        if !self.view.has_working_proxy {
+            return;
+        }
+
         for port in self.view.map.proxy.settings.ports() {
             self.add_element(Element::ProxyPort(Protocol::Tcp, port));
         }
         for mapped in &self.view.map.floating.all {
             self.add_element(Element::FloatingAddress(mapped.floating.address));
-        }
-        for subnet in without_nested(self.view.engine_subnets.clone()) {
-            self.add_element(Element::EngineSubnet(subnet));
         }
     }
 
