@@ -22,9 +22,10 @@ use std::time::Duration;
 /// restic reads the credentials for S3 from these environment variables.
 pub const S3_VARIABLES: [&str; 3] = [
     "AWS_ACCESS_KEY_ID",
-    "AWS_SECRET_ACCESS_KEY",
+    S3_SECRET_VARIABLE,
     "AWS_DEFAULT_REGION",
 ];
+const S3_SECRET_VARIABLE: &str = "AWS_SECRET_ACCESS_KEY";
 /// The name of the only file in a snapshot of the cluster state.
 pub const STATE_FILE: &str = "cluster.backup";
 /// The tag of those snapshots. No volume can have this name.
@@ -39,6 +40,14 @@ pub struct BackupRepository {
     pub environment: BTreeMap<String, Secret>,
     /// Without it, SFTP uses the SSH configuration of the user that runs restic.
     pub ssh: Option<SshAccess>,
+}
+
+impl BackupRepository {
+    /// Returns the SSH or S3 key with which the nodes log in to the server.
+    pub fn access_key(&self) -> Option<&Secret> {
+        let of_ssh = self.ssh.as_ref().map(|it| &it.private_key);
+        of_ssh.or_else(|| self.environment.get(S3_SECRET_VARIABLE))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,7 +23,8 @@ use std::collections::BTreeSet;
 const NOT_SET_UP: &str = "there is no target for backups: run `skep backup setup TARGET`";
 pub(crate) const HELD: &str = "backups are on hold, because a thief can read the repository";
 pub(crate) const HELD_REMEDY: &str = "first restore the volumes that you need from it. Then run \
-    `skep backup setup TARGET` with an empty folder or bucket, and a new passphrase";
+    `skep backup setup TARGET` with an empty folder or bucket, a new passphrase, and a new key \
+    for its server";
 
 #[derive(Debug, Clone, Default)]
 pub struct VolumeRestore {
@@ -84,6 +85,15 @@ fn with_repository(
         thefts::check_keys_replaced(state)?;
         if stolen.passphrases.contains(&passphrase) {
             return conflict("a thief may have this passphrase: choose a new one");
+        }
+        if given
+            .access_key()
+            .is_some_and(|it| stolen.access_keys.contains(it))
+        {
+            return conflict(
+                "a thief may have this SSH or S3 key, and could delete the new backups: revoke it \
+                 on the server, and use a new one",
+            );
         }
     } else if !stolen.passphrases.contains(&passphrase) {
         return conflict(

@@ -74,6 +74,9 @@ pub struct FormerRepository {
 pub struct StolenBackups {
     pub locations: Vec<Location>,
     pub passphrases: Vec<Secret>,
+    /// The SSH and S3 keys. With one of them, a thief could delete a new repository.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub access_keys: Vec<Secret>,
 }
 
 /// The parts of a run, in their order. The state lists the snapshots of the volumes, so it follows
@@ -473,8 +476,11 @@ impl State {
         backups.failures.clear();
         backups.damage = None;
 
-        let passphrase = backups.settings.as_ref().map(|it| it.passphrase.clone());
-        backups.stolen.passphrases.extend(passphrase);
+        if let Some(settings) = &backups.settings {
+            let access_key = settings.repository.access_key();
+            backups.stolen.access_keys.extend(access_key.cloned());
+            backups.stolen.passphrases.push(settings.passphrase.clone());
+        }
         backups.stolen.locations = backups.locations().cloned().collect();
     }
 

@@ -2,7 +2,7 @@
 
 use crate::ca_rotation::authority;
 use crate::image_requests::{commit, node, web};
-use common::backup::{BackupRepository, BackupSettingsUpdate, Snapshot};
+use common::backup::{BackupRepository, BackupSettingsUpdate, Snapshot, SshAccess};
 use common::cluster::KeyDigest;
 use common::cluster::alert::{Receiver, ReceiverKind};
 use common::config::{ConfigContent, ConfigKind, ConfigRef, Digest, NewConfig};
@@ -172,12 +172,25 @@ impl World {
     }
 
     fn set_up_backups(&mut self, location: &str, passphrase: &str) -> Result<(), RequestError> {
+        self.set_up_backups_with(location, passphrase, None)
+    }
+
+    fn set_up_backups_with(
+        &mut self,
+        location: &str,
+        passphrase: &str,
+        ssh_key: Option<&str>,
+    ) -> Result<(), RequestError> {
+        let ssh = ssh_key.map(|it| SshAccess {
+            private_key: secret(it),
+            known_hosts: String::new(),
+        });
         let update = BackupSettingsUpdate {
             repository: Some(BackupRepository {
                 location: location.parse().expect("a folder"),
                 password: secret(passphrase),
                 environment: BTreeMap::new(),
-                ssh: None,
+                ssh,
             }),
             ..BackupSettingsUpdate::default()
         };
@@ -429,4 +442,18 @@ fn backups_need_a_new_repository_and_passphrase_and_the_old_ones_stay() {
         .expect("a restore needs it");
     assert!(world.refuses(Change::Backup(BackupChange::Start)));
     assert_eq!(world.state.backups().snapshots.len(), 1);
+}
+
+#[test]
+fn a_new_repository_needs_a_new_key_for_its_server() {
+    let mut world = World::new();
+    let first = world.set_up_backups_with("sftp:nas:/old", "old", Some("stolen"));
+    first.expect("nothing is stolen yet");
+    world.steal(4);
+    world.commit(new_keys(None));
+
+    let mut set_up = |key| world.set_up_backups_with("sftp:nas:/new", "new", Some(key));
+    let refusal = set_up("stolen").expect_err("the thief can log in");
+    assert!(refusal.to_string().contains("SSH or S3 key"), "{refusal}");
+    set_up("another").expect("all is new");
 }
