@@ -53,6 +53,9 @@ pub(crate) enum Exposed {
     PublicCertificates,
     /// Passwords in variables, configs, files and volumes.
     OtherPasswords,
+    /// The secret with the users of a site. It also changes when a user is added, so only the owner
+    /// can say that all passwords are new.
+    BasicAuth(Name),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +124,7 @@ impl State {
             }
             Exposed::Cluster
             | Exposed::BackupTarget(_)
+            | Exposed::BasicAuth(_)
             | Exposed::Login(_)
             | Exposed::LocalCa
             | Exposed::PublicCertificates
@@ -157,7 +161,11 @@ impl State {
         for secret in self.configs(ConfigKind::Secret) {
             let mut of_tasks = nodes.iter().filter_map(|it| delivered.get(it));
             let mut of_proxies = self.routes().flat_map(|(_, route)| route.secrets());
-            if role == Role::Manager
+            let mut of_logins = self.routes().filter_map(|(_, route)| route.logins_secret());
+
+            if of_logins.any(|it| *it == secret.name) {
+                exposed.push(Exposed::BasicAuth(secret.name.clone()));
+            } else if role == Role::Manager
                 || of_tasks.any(|it| it.contains(&secret.id))
                 || of_proxies.any(|it| *it == secret.name)
             {

@@ -120,6 +120,10 @@ fn of_exposed(exposed: &Exposed) -> TheftStep {
             format!("the secret {name}"),
             "change its password or token where that is checked, and deploy the new one",
         ),
+        Exposed::BasicAuth(name) => step(
+            format!("the passwords in the secret {name}"),
+            "give each user of the site a new one, and deploy the secret",
+        ),
         Exposed::Login(registry) => step(
             format!("the login to {registry}"),
             format!("revoke it there, and run `skep login {registry}` with a new one"),

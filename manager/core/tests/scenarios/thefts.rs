@@ -5,7 +5,8 @@ use crate::image_requests::{commit, node, web};
 use common::backup::{BackupRepository, BackupSettingsUpdate, Snapshot, SshAccess};
 use common::cluster::KeyDigest;
 use common::cluster::alert::{Receiver, ReceiverKind};
-use common::config::{ConfigContent, ConfigKind, ConfigRef, Digest, NewConfig};
+use common::config::{ConfigContent, ConfigKind, ConfigObject, ConfigRef, Digest, NewConfig};
+use common::domains::{Auth, Route};
 use common::image::registry::RegistryLogin;
 use common::node::{DownReason, NodeState, Role};
 use common::secret::Secret;
@@ -16,7 +17,7 @@ use manager_core::requests::{self, NodeUpdate, RequestError, backups, configs, r
 use manager_core::state::State;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::backups::{BackupChange, BackupPart, PartResult};
-use manager_core::state::change::Change;
+use manager_core::state::change::{Change, ConfigChange};
 use manager_core::state::domains::{AcmeAccount, DomainChange};
 use manager_core::state::operators::Operator;
 use manager_core::state::thefts::TheftChange;
@@ -127,7 +128,7 @@ impl World {
         let new = NewConfig {
             name: name(given),
             labels: BTreeMap::new(),
-            stack: None,
+            stack: Some(name("home")),
             digest: Digest([content; 32]),
             content: ConfigContent::Secret(vec![content; 100].into()),
         };
@@ -456,4 +457,24 @@ fn a_new_repository_needs_a_new_key_for_its_server() {
     let refusal = set_up("stolen").expect_err("the thief can log in");
     assert!(refusal.to_string().contains("SSH or S3 key"), "{refusal}");
     set_up("another").expect("all is new");
+}
+
+#[test]
+fn a_new_user_of_a_site_does_not_end_the_step_for_its_passwords() {
+    let mut world = World::new();
+    let users = world.create_secret("users", 1);
+    let mut spec = web("web:1");
+    spec.domains.push(Route {
+        auth: Some(Auth::Basic(name("users"))),
+        .."wiki.local".parse().expect("a route")
+    });
+    let created = requests::create_service(&world.state, spec, &mut world.ids);
+    commit(&mut world.state, created.expect("it is new").changes);
+    world.steal(4);
+
+    let mut edited = ConfigObject::clone(world.state.config(users).expect("it exists"));
+    edited.id = world.ids.config();
+    edited.digest = Digest([2; 32]);
+    world.commit(Change::Config(ConfigChange::Create(Box::new(edited))));
+    assert!(world.steps().contains("secret users"));
 }
