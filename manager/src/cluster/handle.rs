@@ -111,9 +111,7 @@ impl ClusterHandle {
         if changes.is_empty() {
             return Ok(());
         }
-        if !self.raft_node.has_quorum() {
-            return Err(ClusterError::NoQuorum);
-        }
+        self.check_quorum()?;
         self.check_versions(&changes)?;
 
         let mut batch = Batch::new(self.now(), Atomicity::AllOrNothing, changes);
@@ -129,6 +127,13 @@ impl ClusterHandle {
             Some((_, conflict)) => Err(ClusterError::Refused(conflict)),
             None => Ok(()),
         }
+    }
+
+    pub(crate) fn check_quorum(&self) -> Result<(), ClusterError> {
+        if !self.raft_node.has_quorum() {
+            return Err(ClusterError::NoQuorum);
+        }
+        Ok(())
     }
 
     /// Refuses changes that the version of skep on some node does not support.

@@ -40,6 +40,9 @@ pub(crate) async fn report(
     force: bool,
     confirmation: Confirmation,
 ) -> OperationResult {
+    // Without a quorum, the state still shows a stolen manager as running.
+    cluster.check_quorum()?;
+
     let attempt = || async {
         let Proposal { changes, risks } = requests::report(&cluster.state(), nodes, force)?;
         if confirmation != Confirmation::Given {

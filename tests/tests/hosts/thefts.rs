@@ -139,8 +139,13 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
     skep(&lab, "backup setup --passphrase-file /root/old /srv/old").ok();
     let stolen_keys = [443, 7380].map(|it| served_key(&lab, thief, it));
 
-    // Both go on alone.
     lab.cut_between(1, 2);
+    lab.wait_for("the refusal names the next step", WAIT_LIMIT, || {
+        let refusal = skep(&lab, "node rm --stolen rasp2").refused();
+        refusal.contains("skep takeover")
+    });
+
+    // Both go on alone.
     for host in [owner, thief] {
         lab.wait_for("it takes over", WAIT_LIMIT, || {
             host.skep(&["init", "--force-new-cluster", "--yes"]).is_ok()
