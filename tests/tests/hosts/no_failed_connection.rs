@@ -49,6 +49,42 @@ fn expect_failed(most: usize, calls: &[Calls]) {
     }
 }
 
+/// A killed task takes the connections with it that its kernel has accepted. Their number depends on
+/// how fast the machine ends the process, so the task's own firewall counts them.
+fn only_a_killed_task_loses_its_requests(lab: &Lab) {
+    const IPTABLES: &str = "nsenter --net=/run/netns/victim iptables";
+
+    let host = lab.host(2);
+    let victim = containers(host, "web").pop().expect("tasks are spread");
+    let inspect = |format| host.docker(&["inspect", "-f", format, &victim]).ok();
+    let process = inspect("{{.State.Pid}}");
+    let name_in_answers = inspect("{{.Config.Hostname}}/");
+
+    // With a name, the network namespace and its counter outlive the container.
+    host.shell(&format!("ip netns attach victim {process}"))
+        .ok();
+    let rule = "OUTPUT -p tcp --tcp-flags SYN,ACK SYN,ACK";
+    host.shell(&format!("{IPTABLES} -A {rule}")).ok();
+    let accepted = || -> usize {
+        let packets = host.shell(&format!("{IPTABLES} -nvxL OUTPUT 1 | awk '{{print $1}}'"));
+        packets.ok().parse().expect("it is a number")
+    };
+
+    let calls = while_called(lab, "a task is killed", || {
+        lab.wait_for("it gets requests", WAIT_LIMIT, || accepted() > 20);
+        host.docker(&["kill", &victim]).ok();
+    });
+
+    let calls = Calls::sum(calls.into_iter());
+    let is_of_victim = |(_, name): &&(usize, String)| name.starts_with(&name_in_answers);
+    let (answered, _) = calls
+        .answers
+        .iter()
+        .find(is_of_victim)
+        .expect("it has answered");
+    expect_failed(accepted() - answered, &[calls]);
+}
+
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_connection_fails_during_updates_and_restarts() {
@@ -93,14 +129,7 @@ fn no_connection_fails_during_updates_and_restarts() {
     lab.wait_for("all replicas run", WAIT_LIMIT, || {
         running(first, "web").len() == 3
     });
-    let calls = while_called(&lab, "a task is killed", || {
-        let victim = containers(lab.host(2), "web")
-            .pop()
-            .expect("tasks are spread");
-        lab.host(2).docker(&["kill", &victim]).ok();
-    });
-    // The request that the killed process was answering is lost.
-    expect_failed(1, &calls);
+    only_a_killed_task_loses_its_requests(&lab);
 
     lab.wait_for("all replicas run", WAIT_LIMIT, || {
         running(first, "web").len() == 3
