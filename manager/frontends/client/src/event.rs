@@ -13,6 +13,8 @@ pub enum Event {
     Warning(String),
     /// A warning about a Compose file.
     ComposeWarning(compose::Problem),
+    /// The user has named no file, and these are merged. An override file may be a surprise.
+    ComposeFilesFound(Vec<String>),
     /// No node has an image with a `build:` section, and the nodes pull it instead of building it.
     ImageIsPulled(ImageRef),
     /// A deployment has created a secret with a random password.

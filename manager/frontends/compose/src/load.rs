@@ -1,7 +1,9 @@
 //! Runs all passes: from a [`Request`] to a [`Loaded`] project.
 
+mod default_files;
 mod stored;
 
+pub use default_files::add_default_files;
 pub use stored::load_stored;
 
 use crate::environment::Environment;
@@ -248,7 +250,11 @@ fn file_context(loader: &mut Loader<'_>, request: &Request) -> Result<FileContex
     if request.files.is_empty() {
         return Err(Fault::named_at(None, "no compose file given").hint("pass one with -c FILE"));
     }
+    context_of_project(loader, request)
+}
 
+/// Reads the env files of the project.
+fn context_of_project(loader: &mut Loader<'_>, request: &Request) -> Result<FileContext, Fault> {
     let directory = project_directory(request);
     let shell = Rc::new(Environment::new(request.environment.clone()));
     let env_files = request

@@ -8,6 +8,7 @@ pub(crate) fn print(event: Event) {
         Event::Stale { reason } | Event::DockerLoginUnreadable { reason } => out::warning(&reason),
         Event::Warning(text) => out::warning(&text),
         Event::ComposeWarning(problem) => out::warning(&problem.to_string()),
+        Event::ComposeFilesFound(files) => out::note(&format!("Reading {}", files.join(", "))),
         Event::ImageIsPulled(image) => out::note(&format!(
             "Image {image} is on no node, so the nodes pull it; `--build` builds it instead"
         )),

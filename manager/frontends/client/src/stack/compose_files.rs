@@ -10,24 +10,20 @@ use compose::model::{Content, Project};
 use compose::{
     FileError, FileReader, Loaded, Merged, Problem, Problems, Request, STANDARD_INPUT, Strictness,
 };
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// `compose.override.yml` is not among them, because it usually has settings for development.
-const DEFAULT_FILES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yml",
-    "docker-compose.yaml",
-];
+/// A pipe is read to its end at once. The loader refuses files long before this size.
+const PIPE_BYTES_MAX: usize = 16 << 20;
 
 /// The Compose files of a stack, and how to read them.
 #[derive(Debug, Clone, Default)]
 pub struct ComposeFiles {
-    /// Paths or URLs, of which later ones override earlier ones. Without any, `compose.yml` in the
-    /// project directory is used.
+    /// Paths or URLs, of which later ones override earlier ones. Without any, those that
+    /// `docker compose` would read are used.
     pub files: Vec<PathBuf>,
     /// Where relative paths start. The default is the directory of the first file.
     pub project_directory: Option<PathBuf>,
@@ -50,6 +46,10 @@ impl Client {
     /// Reads, merges and checks Compose files. It does not call the cluster.
     pub fn load_compose_files(&self, files: &ComposeFiles) -> Result<Loaded, Error> {
         let (request, reader) = open(files)?;
+        if files.files.is_empty() && request.files.len() > 1 {
+            self.report(Event::ComposeFilesFound(shown_files(&request)));
+        }
+
         let loaded = compose::load(&request, &reader).map_err(|it| self.compose_error(it))?;
         self.report_compose_warnings(&loaded.warnings);
 
@@ -88,6 +88,14 @@ pub fn is_url(text: &str) -> bool {
     text.starts_with("https://") || text.starts_with("http://")
 }
 
+fn shown_files(request: &Request) -> Vec<String> {
+    let show = |path: &PathBuf| {
+        let relative = path.strip_prefix(&request.current_directory);
+        relative.unwrap_or(path).display().to_string()
+    };
+    request.files.iter().map(show).collect()
+}
+
 fn uses_local_files(project: &Project) -> bool {
     let mut configs = project.configs.values().chain(project.secrets.values());
     let reads_files = configs.any(|it| matches!(it.content, Some(Content::File(_))));
@@ -101,24 +109,13 @@ fn open(given: &ComposeFiles) -> Result<(Request, LocalFiles), Error> {
     let current_directory = std::env::current_dir()
         .map_err(|it| Error::unreadable(Path::new("the current directory"), it))?;
 
-    let mut files = given.files.clone();
-    if files.is_empty() {
-        let directory = given.project_directory.clone().unwrap_or_default();
-        let mut candidates = DEFAULT_FILES.iter().map(|it| directory.join(it));
-        files.push(
-            candidates
-                .find(|it| it.exists())
-                .ok_or(Error::NoComposeFile)?,
-        );
-    }
-
     let strictness = if given.is_strict {
         Strictness::Strict
     } else {
         Strictness::Lenient
     };
     let mut request = Request {
-        files,
+        files: given.files.clone(),
         current_directory,
         project_directory: given.project_directory.clone(),
         environment: given.environment.clone(),
@@ -140,7 +137,15 @@ fn open(given: &ComposeFiles) -> Result<(Request, LocalFiles), Error> {
         downloaded,
         named: named.filter_map(|it| it.canonicalize().ok()).collect(),
         standard_input: given.standard_input,
+        pipes: RefCell::default(),
     };
+
+    if request.files.is_empty() {
+        compose::add_default_files(&mut request, &reader);
+    }
+    if request.files.is_empty() {
+        return Err(Error::NoComposeFile);
+    }
     Ok((request, reader))
 }
 
@@ -228,6 +233,8 @@ struct LocalFiles {
     /// The files that the user has named. A downloaded file cannot read others.
     named: Vec<PathBuf>,
     standard_input: Option<fn() -> Box<dyn Read>>,
+    /// The contents of pipes, as in `--env-file <(command)`. They would be empty the second time.
+    pipes: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
 }
 
 impl FileReader for LocalFiles {
@@ -243,18 +250,29 @@ impl FileReader for LocalFiles {
         if let Some(content) = self.downloaded.get(path) {
             return read(&content[..], bytes_max);
         }
+        if let Some(content) = self.pipes.borrow().get(path) {
+            return read(&content[..], bytes_max);
+        }
 
         let file = std::fs::File::open(path).map_err(|it| file_error(&it))?;
         let is_named = || path.canonicalize().is_ok_and(|it| self.named.contains(&it));
         if !self.is_project_trusted() && !is_named() {
             return Err(FileError::Unreadable(NO_LOCAL_FILES.to_owned()));
         }
+
         // Reading a directory fails too, but with a less helpful error.
-        if file.metadata().is_ok_and(|it| it.is_dir()) {
+        let metadata = file.metadata().map_err(|it| file_error(&it))?;
+        if metadata.is_dir() {
             return Err(FileError::Unreadable("it is a directory".to_owned()));
         }
+        if metadata.is_file() {
+            return read(file, bytes_max);
+        }
 
-        read(file, bytes_max)
+        let content = read(file, PIPE_BYTES_MAX)?;
+        let wanted = read(&content[..], bytes_max);
+        self.pipes.borrow_mut().insert(path.to_owned(), content);
+        wanted
     }
 }
 
@@ -272,5 +290,32 @@ fn file_error(error: &io::Error) -> FileError {
         FileError::Missing
     } else {
         FileError::Unreadable(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
+
+    #[test]
+    fn the_search_for_files_does_not_use_up_a_pipe_with_variables() {
+        let folder = tempfile::tempdir().unwrap();
+        let text = "{name: shop, services: {web: {image: 'web:${TAG:?}'}}}";
+        std::fs::write(folder.path().join("compose.yml"), text).unwrap();
+
+        let (pipe, mut writer) = io::pipe().unwrap();
+        writer.write_all(b"TAG=7").unwrap();
+        drop(writer);
+
+        let given = ComposeFiles {
+            project_directory: Some(folder.path().to_owned()),
+            env_files: vec![format!("/dev/fd/{}", pipe.as_raw_fd()).into()],
+            ..ComposeFiles::default()
+        };
+        let (request, reader) = open(&given).unwrap();
+        let loaded = compose::load(&request, &reader).unwrap();
+        assert!(loaded.render().contains("web:7"));
     }
 }

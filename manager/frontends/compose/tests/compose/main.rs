@@ -2,6 +2,7 @@
 
 mod as_docker_compose;
 mod builds;
+mod default_files;
 mod files;
 mod fuzz;
 mod hostile;

@@ -12,7 +12,7 @@ use std::str::FromStr;
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct ProjectFlags {
     /// Compose file, its URL, or - for standard input; if there are several, later ones override
-    /// earlier ones [default: compose.yml]
+    /// earlier ones [default: compose.yml and compose.override.yml]
     #[arg(long, short = 'c', value_name = "FILE")]
     compose_file: Vec<PathBuf>,
     /// File with variables for the Compose files [default: .env in the project directory]
