@@ -272,15 +272,16 @@ fn name(
     request: &Request,
     context: FileContext,
 ) -> Result<(FileContext, String), Fault> {
-    let given = match &request.stack {
-        Some(stack) => Some((stack.clone(), None)),
+    let variable = context.environment.get("COMPOSE_PROJECT_NAME");
+    let variable = variable.filter(|it| !it.is_empty());
+    let given = match request.stack.as_deref().or(variable) {
+        Some(stack) => Some((stack.to_owned(), None)),
         None => text_in_files(loader, request, &context, "name")?,
     };
     let (name, at) = given.unzip();
     let at = at.flatten();
 
-    let variable = context.environment.get("COMPOSE_PROJECT_NAME");
-    let name = name.or_else(|| variable.map(str::to_owned));
+    let name = name.or_else(|| request.default_stack.clone());
     let Some(name) = name.or_else(|| name_of_directory(&context.directory)) else {
         let hint = "pass it on the command line, or set a top-level `name:` in the compose file";
         return Err(Fault::named_at(None, "the stack has no name").hint(hint));

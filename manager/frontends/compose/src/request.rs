@@ -45,6 +45,8 @@ pub struct Request {
     pub services: Vec<String>,
     /// The name of the stack. It overrides the top-level `name` of the files.
     pub stack: Option<String>,
+    /// The name of a stack that nothing else names. `None` means that of the project directory.
+    pub default_stack: Option<String>,
     pub strictness: Strictness,
 }
 

@@ -123,6 +123,7 @@ fn open(given: &ComposeFiles) -> Result<(Request, LocalFiles), Error> {
         profiles: given.profiles.clone(),
         services: given.services.clone(),
         stack: given.stack.as_ref().map(ToString::to_string),
+        default_stack: None,
         strictness,
     };
 
@@ -170,8 +171,7 @@ fn download(request: &mut Request) -> Result<BTreeMap<PathBuf, Vec<u8>>, Error> 
             && let Some(folder) = parts.find(|it| !is_branch_or_version(it))
             && let Ok(stack) = folder.parse::<Name>()
         {
-            let variable = "COMPOSE_PROJECT_NAME".to_owned();
-            request.environment.insert(variable, stack.to_string());
+            request.default_stack = Some(stack.to_string());
         }
 
         let name = format!("{file_name} (download {})", position + 1);

@@ -60,3 +60,15 @@ fn a_file_in_another_directory_gets_the_variables_of_both() {
     assert_eq!(loaded.project.name, "shop");
     assert!(loaded.render().contains("outer-inner"));
 }
+
+/// With another name, the stack would get new, empty volumes.
+#[test]
+fn the_variable_overrides_the_name_in_the_file() {
+    for (value, expected) in [("staging", "staging"), ("", "shop")] {
+        let loaded = load(&[
+            (".env", &format!("COMPOSE_PROJECT_NAME={value}")),
+            ("compose.yml", "{name: shop, services: {web: {image: x}}}"),
+        ]);
+        assert_eq!(loaded.expect("there is a file").project.name, expected);
+    }
+}

@@ -117,9 +117,7 @@ pub(crate) fn load_everything(text: &str) -> Result<compose::Loaded, compose::Pr
     let mut request = request(&["compose.yml"]);
     request.profiles = vec!["some".to_owned()];
     request.stack = None;
-    request
-        .environment
-        .insert("COMPOSE_PROJECT_NAME".to_owned(), "other".to_owned());
+    request.default_stack = Some("other".to_owned());
     compose::load(&request, &MemoryFiles::of(&files))
 }
 
