@@ -104,8 +104,25 @@ impl NameIndex {
     }
 
     fn forward_lookup(&self, client: Client<'_>, name: &str, question: &Question<'_>) -> Answer {
+        let answer = self.look_up_name(client, name, question);
+
+        // `NAME.NETWORK` is what a container that has only this network would get for the name.
+        if answer == Answer::Forward
+            && let Some((name, network)) = self.split_network(name)
+            && self.is_on(client, network)
+        {
+            return self.look_up_name(Client::Container(network), name, question);
+        }
+        answer
+    }
+
+    fn look_up_name(&self, client: Client<'_>, name: &str, question: &Question<'_>) -> Answer {
         if let Some(found) = self.services(client, name) {
             return self.service_addresses(client, &found, question);
+        }
+
+        if let Some(translated) = self.of_compose_name(client, name) {
+            return self.look_up_name(client, &translated, question);
         }
 
         if let Some(service) = name.strip_prefix(TASKS_PREFIX) {

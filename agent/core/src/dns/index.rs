@@ -276,6 +276,41 @@ impl NameIndex {
         best.addresses.get(&network).copied()
     }
 
+    /// Translates the name that Docker Compose gives to a container: `shop-web-2` and the older
+    /// `shop_web_2` are `shop_web.2`.
+    ///
+    /// The only replica becomes `shop_web`. Programs such as nginx look a name up once, and only
+    /// the service's address outlasts a restart.
+    pub(super) fn of_compose_name(&self, client: Client<'_>, name: &str) -> Option<String> {
+        let (prefix, slot) = name.rsplit_once(['-', '_'])?;
+        let slot: u32 = slot.parse().ok()?;
+
+        // Stacks and services may have hyphens too, so any of them can be the one between both.
+        let with_underscore = |(at, _)| format!("{}_{}", &prefix[..at], &prefix[at + 1..]);
+        let mut candidates = prefix.match_indices(['-', '_']).map(with_underscore);
+        let found = candidates.find_map(|it| {
+            self.services(client, &it)?;
+            self.full_names.get(&it)
+        })?;
+
+        let IndexedService { service, name, .. } = &self.services[*found];
+        if slot == 1 && service.tasks.iter().all(|it| it.slot == Slot::Replica(1)) {
+            Some(name.clone())
+        } else {
+            Some(format!("{name}.{slot}"))
+        }
+    }
+
+    /// Splits `db.shop_default` into `db` and the network.
+    pub(super) fn split_network<'a>(&self, name: &'a str) -> Option<(&'a str, NetworkId)> {
+        self.networks.iter().find_map(|(id, segment)| {
+            let network = segment.name.as_str();
+            let (rest, end) = name.split_at_checked(name.len().checked_sub(network.len())?)?;
+            let rest = rest.strip_suffix('.')?;
+            end.eq_ignore_ascii_case(network).then_some((rest, *id))
+        })
+    }
+
     pub(super) fn virtual_ip(&self, service: usize, network: NetworkId) -> Option<&IpAddr> {
         let service = &self.services[service].service;
         let endpoint = service.endpoints.get(&network)?;

@@ -184,6 +184,18 @@ fn answers_by_client() {
     let other_slot = format!("shop_web.1.{}", task(12));
     use QueryType::{A, Aaaa, Other, Ptr};
     let cases = [
+        // The names of Docker Compose, but only on the client's networks.
+        (shop_web, A, "shop-db-2", "10.1.0.22 for 1s"),
+        (shop_web, A, "shop_db_1", "10.1.0.21 for 1s"),
+        (shop_web, A, "blog-web-1", "10.2.0.243 for 5s"),
+        (shop_web, A, "blog-web-2", "forward"),
+        (shop_web, A, "db-1", "forward"),
+        (blog_web, A, "shop-db-1", "forward"),
+        (shop_web, A, "web.network1", "10.1.0.241 for 5s"),
+        (shop_web, A, "shop_web.network2", "10.2.0.241 for 5s"),
+        (shop_web, A, "shop-db-1.network1", "10.1.0.21 for 1s"),
+        (shop_web, A, "db.network2", "forward"),
+        (blog_web, A, "db.network1", "forward"),
         // Full names and aliases, case-insensitive.
         (shop_db, A, "shop_web", "10.1.0.241 for 5s"),
         (shop_db, A, "Web.", "10.1.0.241 for 5s"),
