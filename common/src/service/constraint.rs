@@ -173,10 +173,16 @@ fn parse_key(key: &str) -> Option<Key> {
         }
     }
 
-    match key.split_once(".labels.")? {
-        (_, "") => None,
-        ("node", label) => Some(Key::NodeLabel(label.to_owned())),
-        ("engine", label) => Some(Key::EngineLabel(label.to_owned())),
+    // As in Swarm, only the name of the label is case-sensitive.
+    let (owner, rest) = key.split_once('.')?;
+    let (labels, label) = rest.split_once('.')?;
+    if !labels.eq_ignore_ascii_case("labels") || label.is_empty() {
+        return None;
+    }
+
+    match owner.to_ascii_lowercase().as_str() {
+        "node" => Some(Key::NodeLabel(label.to_owned())),
+        "engine" => Some(Key::EngineLabel(label.to_owned())),
         _ => None,
     }
 }
@@ -234,6 +240,8 @@ mod tests {
         for text in [
             "node.labels.zone==west",
             "node.labels.zone == west",
+            "Node.Labels.zone==west",
+            "node.labels.Zone!=west",
             "node.labels.zone!=east",
             "node.labels.none!=x",
             "node.hostname==rasp11",

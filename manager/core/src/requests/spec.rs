@@ -18,7 +18,7 @@ use common::node::resources::display_cpus;
 use common::service::image_updates::Follow;
 use common::service::placeholder::PlaceholderError;
 use common::service::schedule::RUNS_KEPT_MAX;
-use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
+use common::service::update::{Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::volume::standby::BadStandbyPolicy;
 use std::collections::BTreeSet;
@@ -37,8 +37,6 @@ enum SpecError {
     TooManyReplicas(u32),
     #[error("{} is not a failure ratio: use a number from 0 to 1", .0.share())]
     FailureRatio(Ratio),
-    #[error("a failed rollback cannot be rolled back: use pause or continue")]
-    RollbackOfRollback,
     #[error(
         "a service of at most one task per slot cannot be {action} start-first: choose the order \
          stop-first"
@@ -209,11 +207,7 @@ fn check_updates(update: &UpdatePolicy, rollback: &UpdatePolicy) -> Checked {
             return Err(SpecError::FailureRatio(policy.failure_ratio_max));
         }
     }
-
-    match rollback.on_failure {
-        FailureAction::Pause | FailureAction::Continue => Ok(()),
-        FailureAction::Rollback => Err(SpecError::RollbackOfRollback),
-    }
+    Ok(())
 }
 
 /// With start-first, two tasks of a slot run at the same time.

@@ -190,10 +190,7 @@ fn services() {
             |it| it.update.failure_ratio_max = Ratio(1_500_000),
             "1.5 is not a failure ratio",
         ),
-        (
-            |it| it.rollback.on_failure = FailureAction::Rollback,
-            "cannot be rolled back",
-        ),
+        (|it| it.rollback.on_failure = FailureAction::Rollback, ""),
         (|it| it.update.on_failure = FailureAction::Rollback, ""),
     ];
     check_all(&cases, |it| it);

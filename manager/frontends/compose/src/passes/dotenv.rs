@@ -85,8 +85,14 @@ impl Reader<'_> {
             return Ok(end);
         }
 
+        // Docker Compose also reads `NAME: value`.
+        let separators: &[char] = match self.format {
+            Format::Compose => &['=', ':'],
+            Format::Raw => &['='],
+        };
+
         let line = line.strip_prefix("export ").unwrap_or(line);
-        let (name, is_set) = match line.split_once('=') {
+        let (name, is_set) = match line.split_once(separators) {
             Some((name, _)) => (name.trim(), true),
             None => (line, false),
         };
@@ -103,7 +109,7 @@ impl Reader<'_> {
             return Ok(end);
         }
 
-        let begin = text.find('=').map_or(end, |equals| equals + 1);
+        let begin = text.find(separators).map_or(end, |it| it + 1);
         let (value, length) = match self.format {
             Format::Raw => (
                 text[begin..end].trim_end_matches(['\n', '\r']).to_owned(),
@@ -278,6 +284,7 @@ mod tests {
             ("A=1\nB=${A}$OUT${C:-c}\n", "A=1;B=1outc;"),
             ("A=\"\\$OUT $$OUT\"", "A=$OUT $OUT;"),
             ("A=b=c", "A=b=c;"),
+            ("A: b=c\nD:e\nF=g:h", "A=b=c;D=e;F=g:h;"),
         ];
         for (text, expected) in cases {
             assert_eq!(shown(text, Format::Compose), expected, "{text}");

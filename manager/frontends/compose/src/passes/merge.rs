@@ -212,7 +212,10 @@ fn text_at(node: &YamlNode, key: &str) -> Option<String> {
 
 fn port_key(node: &YamlNode) -> Option<String> {
     let part = |key| text_at(node, key).unwrap_or_default();
-    let protocol = text_at(node, "protocol").unwrap_or_else(|| "tcp".to_owned());
+    let protocol = node
+        .text_at("protocol")
+        .unwrap_or("tcp")
+        .to_ascii_lowercase();
     let target = text_at(node, "target")?;
     Some(format!(
         "{} {target} {} {protocol}",

@@ -11,7 +11,7 @@ pub(super) fn network(fields: &Fields<'_>) -> ServiceNetwork {
     let links = fields.parsed_list("links", parse_link);
     let at = fields.at("network_mode");
     let standalone = match fields.non_empty_text("network_mode").as_deref() {
-        None => None,
+        None | Some("default") => None,
         Some("host") => Some(ServiceNetwork::Host),
         Some("none") => Some(ServiceNetwork::None),
         Some("bridge") => {
@@ -97,7 +97,7 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
         target: number("target")?,
         published: published.and_then(|_| number("published")),
         protocol: fields
-            .choice("protocol", Protocol::VALUES)
+            .value("protocol", "one of tcp, udp, sctp", parse_protocol)
             .unwrap_or(Protocol::Tcp),
         mode: fields
             .choice("mode", PortMode::VALUES)
@@ -142,15 +142,19 @@ fn allowed_sources(fields: &Fields<'_>) -> Vec<Subnet> {
 pub(super) fn parse_exposed_port(text: &str) -> Result<ExposedPort, InvalidValue> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
-    let protocol = Protocol::VALUES.iter().find(|(name, _)| *name == protocol);
+    let protocol = parse_protocol(protocol);
     match (first.parse::<u16>(), last.parse::<u16>(), protocol) {
-        (Ok(first), Ok(last), Some((_, protocol))) if 0 < first && first <= last => {
-            Ok(ExposedPort {
-                first,
-                last,
-                protocol: *protocol,
-            })
-        }
+        (Ok(first), Ok(last), Some(protocol)) if 0 < first && first <= last => Ok(ExposedPort {
+            first,
+            last,
+            protocol,
+        }),
         (_, _, _) => Err(InvalidValue::ExposedPort(text.to_owned())),
     }
+}
+
+fn parse_protocol(text: &str) -> Option<Protocol> {
+    let mut known = Protocol::VALUES.iter();
+    let (_, protocol) = known.find(|(name, _)| name.eq_ignore_ascii_case(text))?;
+    Some(*protocol)
 }

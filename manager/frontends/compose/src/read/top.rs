@@ -9,10 +9,19 @@ use common::volume::VolumePolicy;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+/// What becomes of keys such as `driver` beside `external: true`.
+#[derive(Debug, Clone, Copy)]
+enum ExternalSettings {
+    /// Many files for Swarm repeat the driver of their network.
+    Ignored,
+    /// It would be unclear which data or content is meant.
+    Refused,
+}
+
 pub(super) fn network(stack: &str, key: &str, fields: &Fields<'_>) -> Network {
     let ipam = fields.section("ipam");
     Network {
-        owner: owner(stack, key, fields),
+        owner: owner(stack, key, fields, ExternalSettings::Ignored),
         driver: fields.non_empty_text("driver"),
         driver_options: fields.pairs("driver_opts"),
         labels: fields.pairs("labels"),
@@ -47,7 +56,7 @@ fn pool(fields: &Fields<'_>) -> AddressPool {
 
 pub(super) fn volume(stack: &str, key: &str, fields: &Fields<'_>) -> Volume {
     Volume {
-        owner: owner(stack, key, fields),
+        owner: owner(stack, key, fields, ExternalSettings::Refused),
         driver: fields.non_empty_text("driver"),
         driver_options: fields.pairs("driver_opts"),
         labels: fields.pairs("labels"),
@@ -58,7 +67,7 @@ pub(super) fn volume(stack: &str, key: &str, fields: &Fields<'_>) -> Volume {
 }
 
 pub(super) fn config(stack: &str, key: &str, fields: &Fields<'_>) -> Option<ConfigDefinition> {
-    let owner = owner(stack, key, fields);
+    let owner = owner(stack, key, fields, ExternalSettings::Refused);
     let content = match &owner {
         Owner::External { .. } => None,
         Owner::Stack { .. } => Some(content(key, fields)?),
@@ -109,7 +118,7 @@ fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
 }
 
 /// Reads `external: true` with an optional `name: x`, or `external: {name: x}` in older files.
-fn owner(stack: &str, key: &str, fields: &Fields<'_>) -> Owner {
+fn owner(stack: &str, key: &str, fields: &Fields<'_>, settings: ExternalSettings) -> Owner {
     let name = fields.non_empty_text("name");
     let (is_external, other_name) = match fields.node("external").map(|it| &it.value) {
         None => (Some(false), None),
@@ -127,7 +136,7 @@ fn owner(stack: &str, key: &str, fields: &Fields<'_>) -> Owner {
     }
 
     if is_external == Some(true) {
-        check_external_keys(fields);
+        check_external_keys(fields, settings);
         Owner::External {
             name: other_name.or(name).unwrap_or_else(|| key.to_owned()),
         }
@@ -140,12 +149,23 @@ fn owner(stack: &str, key: &str, fields: &Fields<'_>) -> Owner {
 
 /// Reports the keys that configure an external resource. It already exists, so the stack cannot
 /// configure it.
-fn check_external_keys(fields: &Fields<'_>) {
+fn check_external_keys(fields: &Fields<'_>, settings: ExternalSettings) {
     for (key, at) in fields.keys() {
-        if !matches!(key, "external" | "name") && !key.starts_with("x-") {
-            let text = format!("{} cannot be used with `external`", quote(key));
-            let hint = "only `name` is allowed with `external`";
-            fields.report.error(Fault::new(at, text).hint(hint));
+        if matches!(key, "external" | "name") || key.starts_with("x-") {
+            continue;
+        }
+
+        match settings {
+            ExternalSettings::Ignored => {
+                let text = format!("{} is ignored with `external`", quote(key));
+                let hint = "set it where the network is created";
+                fields.report.warn(Fault::new(at, text).hint(hint));
+            }
+            ExternalSettings::Refused => {
+                let text = format!("{} cannot be used with `external`", quote(key));
+                let hint = "only `name` is allowed with `external`";
+                fields.report.error(Fault::new(at, text).hint(hint));
+            }
         }
     }
 }

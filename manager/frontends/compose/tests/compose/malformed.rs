@@ -253,8 +253,8 @@ const CASES: &[(&str, &str, &str)] = &[
     ),
     (
         "external with settings",
-        "services: {a: {image: a, networks: [n]}}\nnetworks: {n: {external: true, driver: x}}",
-        "compose.yml:2:32: `driver` cannot be used with `external`; only `name` is allowed with `external`",
+        "services: {a: {image: a, volumes: ['v:/v']}}\nvolumes: {v: {external: true, driver: x}}",
+        "compose.yml:2:31: `driver` cannot be used with `external`; only `name` is allowed with `external`",
     ),
     (
         "a bad duration",
@@ -393,8 +393,8 @@ const CASES: &[(&str, &str, &str)] = &[
     ),
     (
         "an invalid env file",
-        "services: {a: {image: a, env_file: compose.yml}}",
-        "compose.yml:1:1: `services: {a: {image: a, env_file: compose.yml}}` is not a valid variable name; write NAME=value, or start a comment with #",
+        "{services: {a: {image: a, env_file: compose.yml}}}",
+        "compose.yml:1:1: `{services` is not a valid variable name; write NAME=value, or start a comment with #",
     ),
     (
         "a bad health check",

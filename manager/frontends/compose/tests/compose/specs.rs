@@ -486,3 +486,26 @@ fn declared_configs_and_secrets() {
         DeclaredConfig { kind: Secret, name: Name("own"), labels: {"com.docker.stack.namespace": "demo"}, content: File("/srv/my stack: one/t") }
     "#]].assert_eq(&lines.concat());
 }
+
+#[test]
+fn other_spellings_that_docker_accepts_have_the_same_meaning() {
+    let converted = |service: &str| {
+        let text = format!("services: {{a: {{image: a, {service}}}}}");
+        shown(specs(&loaded(&text, |_| {})))
+    };
+
+    for (unusual, usual) in [
+        ("network_mode: default", "networks: [default]"),
+        ("ports: [{target: 1, protocol: UDP}]", "ports: [1/udp]"),
+        ("expose: [1/UDP]", "expose: [1/udp]"),
+    ] {
+        assert_eq!(converted(unusual), converted(usual));
+    }
+}
+
+#[test]
+fn the_settings_of_an_external_network_are_only_a_warning() {
+    let text = "services: {a: {image: a}}\nnetworks: {default: {external: true, driver: overlay}}";
+    let warnings = loaded(text, |_| {}).warnings;
+    assert_eq!(warnings[0].text, "`driver` is ignored with `external`");
+}
