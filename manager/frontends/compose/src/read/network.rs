@@ -11,14 +11,10 @@ pub(super) fn network(fields: &Fields<'_>) -> ServiceNetwork {
     let links = fields.parsed_list("links", parse_link);
     let at = fields.at("network_mode");
     let standalone = match fields.non_empty_text("network_mode").as_deref() {
-        None | Some("default") => None,
+        // The stack's default network does all that the engine's bridge would do.
+        None | Some("default" | "bridge") => None,
         Some("host") => Some(ServiceNetwork::Host),
         Some("none") => Some(ServiceNetwork::None),
-        Some("bridge") => {
-            let text = "`network_mode: bridge` is ignored: the service joins the stack's networks";
-            fields.report.warn(Fault::new(at, text));
-            None
-        }
         Some(mode) if mode.starts_with("service:") => {
             let owner = mode.trim_start_matches("service:");
             Some(ServiceNetwork::Service(owner.to_owned()))
@@ -114,7 +110,11 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
             "the port on {address} is published with `mode: host`, only on nodes that run the \
              service"
         );
-        let hint = "remove the IP address to publish the port on every node";
+        let hint = if address.is_loopback() {
+            "`skep forward SERVICE PORT` reaches it from another machine, and keeps it private"
+        } else {
+            "choose the node that has this address with a constraint"
+        };
         fields
             .report
             .warn(Fault::new(fields.at("host_ip"), text).hint(hint));

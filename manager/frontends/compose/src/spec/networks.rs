@@ -87,10 +87,12 @@ impl NetworkConverter<'_> {
             return *driver;
         }
 
+        // An overlay is a bridge on each node. Options without an effect have their own warning.
         if given == "bridge" {
-            let text = "`driver: bridge` is ignored: stack networks use the `overlay` driver";
-            self.report.warn(self.fault(&["driver"], text));
-        } else if matches!(given, "macvlan" | "ipvlan") {
+            return NetworkDriver::default();
+        }
+
+        if matches!(given, "macvlan" | "ipvlan") {
             let text = format!("a {given} network names an interface of one machine");
             let hint = "create it with `docker network create` on each node that may run the \
                         service, and declare it with `external: true`";

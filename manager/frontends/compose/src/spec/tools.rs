@@ -8,7 +8,7 @@ mod proxies;
 use super::stack::fault;
 use crate::load::Loaded;
 use crate::problem::Report;
-use common::container::{Access, DockerApi, HostAddress};
+use common::container::{Access, DockerApi, HostAddress, Mount, MountSource};
 use common::service::ServiceSpec;
 
 /// What a tool does with the Docker socket.
@@ -40,7 +40,7 @@ const TOOLS: [(&str, Tool); 8] = [
     ("ofelia", Tool::ContainerScheduler),
     ("autoheal", Tool::Healer),
     (
-        "portainer portainer-ce portainer-ee swarmpit",
+        "portainer portainer-ce portainer-ee swarmpit swarm-cd",
         Tool::Console,
     ),
     ("visualizer", Tool::Viewer),
@@ -180,8 +180,14 @@ impl Subject<'_> {
             let hint = "add `x-docker-api: all-nodes`, so that it routes to the tasks of all nodes";
             self.warn(&["volumes"], TEXT, hint);
         } else if !self.spec.mode.is_per_node() && task.constraints.is_empty() {
-            let hint = "choose the node with a constraint, run it on each with `deploy.mode: global`, \
-                        or list the tasks of the others too with `x-docker-api: all-nodes`";
+            // A global service would have a separate database on each node.
+            let hint = if task.container.mounts.iter().any(is_writable_data) {
+                "choose the node with a constraint, or list the tasks of the others too with \
+                 `x-docker-api: all-nodes`"
+            } else {
+                "choose the node with a constraint, run it on each with `deploy.mode: global`, \
+                 or list the tasks of the others too with `x-docker-api: all-nodes`"
+            };
             self.warn(&["volumes"], TEXT, hint);
         }
     }
@@ -221,7 +227,9 @@ impl Subject<'_> {
         let is_sidecar =
             |it: &&ServiceSpec| it.task.container.network.owner() == Some(&self.spec.name);
         let added = &self.spec.task.container.kernel.capabilities_added;
-        let changes_routes = added.iter().any(|it| it.ends_with("NET_ADMIN"));
+        let changes_routes = added
+            .iter()
+            .any(|it| it.to_ascii_uppercase().ends_with("NET_ADMIN"));
 
         // gluetun has its own DNS server.
         if changes_routes && self.all.iter().any(is_sidecar) && program_of(self.spec) != "gluetun" {
@@ -252,6 +260,11 @@ impl Subject<'_> {
         let path = [&["services", self.key], path].concat();
         self.report.warn(fault(self.loaded, &path, text).hint(hint));
     }
+}
+
+fn is_writable_data(mount: &Mount) -> bool {
+    let is_in_memory = matches!(mount.source, MountSource::Tmpfs(_));
+    mount.access == Access::ReadWrite && !is_in_memory && !mount.is_docker_socket()
 }
 
 fn tool_of(spec: &ServiceSpec) -> Option<Tool> {

@@ -405,10 +405,10 @@ fn devices_and_generic_resources() {
 
 #[test]
 fn warnings_and_volume_policies() {
-    let text = "services: {a: {image: a, networks: [n]}}\nnetworks: {n: {driver: bridge}}\n";
+    let text = "services: {a: {image: a, networks: [n]}}\nnetworks: {n: {enable_ipv4: false}}\n";
     let strict = loaded(text, |it| it.strictness = Strictness::Strict);
     expect![[r#"
-        compose.yml:2:16: `driver: bridge` is ignored: stack networks use the `overlay` driver
+        compose.yml:2:16: `enable_ipv4: false` is ignored: every network has IPv4 addresses
     "#]]
     .assert_eq(&shown(specs(&strict)));
     let text = "services: {a: {image: a, volumes: ['v:/v']}}\nvolumes:\n  v:\n    \

@@ -54,6 +54,8 @@ fn labels_need_a_proxy_that_reads_them() {
         "image: a, labels: ROUTE",
         "image: a, labels: {traefik.enable: true, traefik.http.routers.a.middlewares: login}",
         "image: a, labels: {caddy: a.example, caddy.reverse_proxy: '{{upstreams 81}}'}",
+        "image: a, labels: {caddy: a.example, caddy.reverse_proxy: '{{upstreams https 81}}'}",
+        "image: a, labels: {traefik.enable: true, traefik.http.services.a.loadbalancer.server.scheme: https}",
         "image: a, labels: {traefik.enable: false}",
         "image: a, labels: ROUTE, x-domain: a.example",
         "image: a, deploy: {labels: ROUTE} | image: traefik, command: --providers.swarm",
@@ -72,6 +74,12 @@ fn labels_need_a_proxy_that_reads_them() {
         image: a, labels: {caddy: a.example, caddy.reverse_proxy: '{{upstreams 81}}'}
             no proxy in the cluster reads these labels
             deploy caddy-docker-proxy, or let skep route: `x-domain: a.example:81`
+        image: a, labels: {caddy: a.example, caddy.reverse_proxy: '{{upstreams https 81}}'}
+            no proxy in the cluster reads these labels
+            deploy caddy-docker-proxy, or let skep route: `x-domain: {name: a.example, port: 81, protocol: https}`
+        image: a, labels: {traefik.enable: true, traefik.http.services.a.loadbalancer.server.scheme: https}
+            no proxy in the cluster reads these labels
+            deploy Traefik, or let skep route: `x-domain: {name: NAME, port: PORT, protocol: https}`
         image: a, labels: {traefik.enable: false}
         image: a, labels: ROUTE, x-domain: a.example
         image: a, deploy: {labels: ROUTE} | image: traefik, command: --providers.swarm
@@ -98,6 +106,9 @@ fn tools_with_the_socket_get_advice() {
         "image: containrrr/watchtower, SOCKET",
         "image: crazymax/swarm-cronjob, SOCKET",
         "image: a, deploy: {labels: {swarm.cronjob.schedule: '0 5 3 * * *'}}",
+        "image: swarm-cd, SOCKET, ON_MANAGER",
+        "image: kuma, volumes: ['/run/docker.sock:/run/docker.sock', '/srv/kuma:/data']",
+        "image: vpn, cap_add: [net_admin] | image: a, network_mode: 'service:app_a'",
         "image: dozzle, SOCKET",
         "image: dozzle, SOCKET, deploy: {mode: global}",
         "image: dozzle, SOCKET, x-docker-api: engine",
@@ -123,6 +134,15 @@ fn tools_with_the_socket_get_advice() {
         image: a, deploy: {labels: {swarm.cronjob.schedule: '0 5 3 * * *'}}
             no swarm-cronjob reads these labels, so the job never runs
             write `x-schedule: "5 3 * * *"`, and remove `replicas: 0`
+        image: swarm-cd, SOCKET, ON_MANAGER
+            with `:ro`, the Docker socket really is read-only, so this tool can change nothing
+            remove `:ro` to give it full control
+        image: kuma, volumes: ['/run/docker.sock:/run/docker.sock', '/srv/kuma:/data']
+            through the Docker socket, this sees only the containers of its own node
+            choose the node with a constraint, or list the tasks of the others too with `x-docker-api: all-nodes`
+        image: vpn, cap_add: [net_admin] | image: a, network_mode: 'service:app_a'
+            the node looks up names for this service and its sidecars, outside of any VPN
+            let the image write the VPN's DNS server to /etc/resolv.conf
         image: dozzle, SOCKET
             through the Docker socket, this sees only the containers of its own node
             choose the node with a constraint, run it on each with `deploy.mode: global`, or list the tasks of the others too with `x-docker-api: all-nodes`

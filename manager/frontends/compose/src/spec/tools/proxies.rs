@@ -26,6 +26,8 @@ struct LabeledRoute<'a> {
     family: Family,
     host: Option<&'a str>,
     port: Option<&'a str>,
+    /// The proxy calls the container with HTTPS.
+    is_https: bool,
     /// The labels say more than a host and a port, such as a login or a path.
     has_more: bool,
 }
@@ -151,6 +153,7 @@ impl LabeledRoute<'_> {
                 family: Family::Caddy,
                 host: site.split([' ', ',']).next(),
                 port: words.and_then(|mut it| it.rfind(|word| !word.is_empty())),
+                is_https: upstream.is_some_and(|it| it.contains("https")),
                 has_more: labels.keys().filter(|it| it.starts_with("caddy")).count() > 2,
             });
         }
@@ -170,6 +173,7 @@ impl LabeledRoute<'_> {
             family: Family::Traefik,
             host: rule.and_then(|it| it.split_once("Host(`")?.1.split('`').next()),
             port: value_of(".port").map(|(_, it)| it.as_str()),
+            is_https: value_of(".server.scheme").is_some_and(|(_, it)| it == "https"),
             has_more: has_paths || value_of(".middlewares").is_some(),
         })
     }
@@ -182,7 +186,13 @@ impl LabeledRoute<'_> {
             Family::Caddy => "caddy-docker-proxy",
         };
 
-        let mut hint = format!("deploy {program}, or let skep route: `x-domain: {host}:{port}`");
+        let route = if self.is_https {
+            format!("{{name: {host}, port: {port}, protocol: https}}")
+        } else {
+            format!("{host}:{port}")
+        };
+
+        let mut hint = format!("deploy {program}, or let skep route: `x-domain: {route}`");
         if self.has_more {
             hint += ", with `path`, `auth` and `allow` for what else the labels say";
         }
