@@ -1,8 +1,10 @@
 //! `skep`: the command line and the daemon of a full node.
 
 use agent::node::doctor::examine_without_daemon;
+use cli::{ExportedStandby, LocalNode};
+use command_line::ExportOptions;
+use common::WallTime;
 use common::node::NodeKind;
-use std::io::Write as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -10,16 +12,19 @@ fn main() -> ExitCode {
         return code;
     }
 
-    let examine = async || examine_without_daemon(NodeKind::Full).await;
-    match runtime::threads::runtime() {
-        Ok(runtime) => runtime.block_on(cli::run(skep::daemon::run, skep::daemon::purge, examine)),
-        Err(error) => {
-            // If standard error is closed, there is nowhere to report the error.
-            drop(writeln!(
-                std::io::stderr(),
-                "error: cannot start the async runtime: {error}"
-            ));
-            ExitCode::FAILURE
-        }
-    }
+    cli::run(Some(LocalNode {
+        run_daemon: |options| Box::pin(skep::daemon::run(options)),
+        purge: |options| Box::pin(skep::daemon::purge(options)),
+        examine: || Box::pin(examine_without_daemon(NodeKind::Full)),
+        export_standby,
+    }))
+}
+
+fn export_standby(given: &ExportOptions) -> anyhow::Result<ExportedStandby> {
+    let exported = copier::export(&given.from, &given.volume, &given.directory)?;
+
+    Ok(ExportedStandby {
+        time: WallTime(exported.point.time_ms),
+        paths: exported.paths,
+    })
 }

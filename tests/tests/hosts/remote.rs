@@ -13,13 +13,22 @@ fn a_laptop_manages_a_cluster_over_ssh() {
     let manager = lab.host(1);
     let laptop = lab.host(2);
     let shell = |line: &str| laptop.run(&["sh", "-ec", &format!("export HOME=/root; {line}")]);
-    for host in lab.hosts() {
+    for (host, program) in [(manager, "skep"), (laptop, "skep-client")] {
         host.write_file(
             "/usr/local/bin/skep",
-            &std::fs::read(binary("skep")).expect("it is built"),
+            &std::fs::read(binary(program)).expect("it is built"),
         );
         host.run(&["chmod", "755", "/usr/local/bin/skep"]).ok();
     }
+    for (command, advice) in [
+        ("daemon", "on a node"),
+        ("status", "skep context create"),
+        ("doctor", "skep context create"),
+    ] {
+        let refusal = shell(&format!("skep {command}")).refused();
+        assert!(refusal.contains(advice), "{refusal}");
+    }
+
     let key = shell(
         "rm -rf ~/.ssh ~/.config/skep; mkdir ~/.ssh; echo StrictHostKeyChecking no >~/.ssh/config
         ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat ~/.ssh/id_ed25519.pub",
@@ -89,7 +98,7 @@ fn a_laptop_manages_a_cluster_over_ssh() {
     assert!(
         shell("skep -c default node ls")
             .refused()
-            .contains("not running on this machine")
+            .contains("nothing answers at")
     );
     assert_eq!(
         shell("SKEP_HOST=ssh://other skep context show").ok(),

@@ -17,28 +17,32 @@ mod error;
 mod render;
 mod terminal;
 
+pub use commands::local_node::{ExportedStandby, LocalNode};
 pub use render::status::as_text as status_text;
 
-use command_line::{DaemonOptions, parse_command};
-use common::doctor::MachineReport;
+use command_line::parse_command;
 use error::CliError;
 use std::process::ExitCode;
 use terminal::out;
 
-/// Runs the command that the process was started with. The caller passes the commands that start a
-/// node, `daemon` and `purge`, and the way to examine this machine without a daemon. So this crate
-/// does not depend on the node.
-pub async fn run(
-    daemon: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
-    purge: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
-    examine: impl AsyncFn() -> MachineReport,
-) -> ExitCode {
+/// Runs the command that the process was started with.
+pub fn run(node: Option<LocalNode>) -> ExitCode {
+    match runtime::threads::runtime() {
+        Ok(runtime) => runtime.block_on(run_command(node)),
+        Err(error) => {
+            out::error(&format!("cannot start the async runtime: {error}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run_command(node: Option<LocalNode>) -> ExitCode {
     let arguments = match parse_command(commands::command()) {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
 
-    let Err(error) = commands::run(arguments, daemon, purge, examine).await else {
+    let Err(error) = commands::run(arguments, node).await else {
         return ExitCode::SUCCESS;
     };
     if !matches!(

@@ -2,6 +2,7 @@
 //! nodes, the daemon for its machine, or else this process. `command_line::doctor` does the rest.
 
 use super::bug_report;
+use super::local_node::LocalNode;
 use crate::error::CliError;
 use crate::render::open_ports::open_ports;
 use clap::Args;
@@ -26,17 +27,14 @@ pub(super) struct Doctor {
 pub(super) async fn run(
     client: &Client,
     given: &Doctor,
-    without_daemon: impl AsyncFn() -> MachineReport,
+    node: Option<LocalNode>,
 ) -> Result<(), CliError> {
     if given.report {
-        let machines = async { Ok(Box::pin(examine(client, &without_daemon)).await?.reports) };
+        let machines = async { Ok(Box::pin(examine(client, node)).await?.reports) };
         return Box::pin(bug_report::write(client, machines)).await;
     }
 
-    command_line::doctor::run(&given.options, || {
-        Box::pin(examine(client, &without_daemon))
-    })
-    .await
+    command_line::doctor::run(&given.options, || Box::pin(examine(client, node))).await
 }
 
 /// Prints the faults of the daemon's machine, if it has any.
@@ -53,10 +51,7 @@ pub(super) async fn warn_about_cluster(client: &Client, offer: Offer) -> Vec<Mac
     Box::pin(command_line::doctor::warn(of_cluster(client), offer)).await
 }
 
-async fn examine(
-    client: &Client,
-    without_daemon: impl AsyncFn() -> MachineReport,
-) -> Result<Examination, CliError> {
+async fn examine(client: &Client, node: Option<LocalNode>) -> Result<Examination, CliError> {
     // Operators can only make the calls of managers.
     if let Address::Operator(_) = client.address() {
         return Ok(of_cluster(client).await?);
@@ -64,8 +59,8 @@ async fn examine(
 
     let status = match client.daemon_status().await {
         Ok(status) => status,
-        Err(client::Error::NoConnection(ConnectError::NoDaemon(_))) => {
-            return Ok(of_machine(client, without_daemon().await, None));
+        Err(client::Error::NoConnection(ConnectError::NoDaemon(_))) if let Some(node) = node => {
+            return Ok(of_machine(client, (node.examine)().await, None));
         }
         Err(error) => return Err(error.into()),
     };

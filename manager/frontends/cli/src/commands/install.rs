@@ -11,6 +11,7 @@ mod release;
 mod remote;
 mod upgrade;
 
+use super::local_node::LocalNode;
 use crate::error::CliError;
 use clap::Subcommand;
 use client::Client;
@@ -42,9 +43,13 @@ Examples:
     Upgrade(upgrade::Upgrade),
 }
 
-pub(super) async fn run(client: &Client, command: InstallCommand) -> Result<(), CliError> {
+pub(super) async fn run(
+    client: &Client,
+    command: InstallCommand,
+    node: Option<LocalNode>,
+) -> Result<(), CliError> {
     match command {
-        InstallCommand::Add(given) => add::run(client, given).await,
+        InstallCommand::Add(given) => add::run(client, given, node).await,
         InstallCommand::Upgrade(given) => upgrade::run(client, given).await,
     }
 }

@@ -23,6 +23,7 @@ mod forecast;
 mod help;
 mod image;
 mod install;
+pub(crate) mod local_node;
 mod login;
 mod membership;
 mod network;
@@ -55,8 +56,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 use client::{Address, Client};
 use command_line::{DaemonOptions, PurgeOptions};
 use common::config::ConfigKind;
-use common::doctor::MachineReport;
 use common::image::registry::Registry;
+use local_node::LocalNode;
 
 /// Run containers on a cluster of small machines
 #[derive(Debug, Parser)]
@@ -286,12 +287,7 @@ pub(crate) fn command() -> clap::Command {
     help::group_commands(Arguments::command())
 }
 
-pub(crate) async fn run(
-    arguments: Arguments,
-    daemon: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
-    purge: impl AsyncFnOnce(DaemonOptions) -> anyhow::Result<()>,
-    examine: impl AsyncFn() -> MachineReport,
-) -> Result<(), CliError> {
+pub(crate) async fn run(arguments: Arguments, node: Option<LocalNode>) -> Result<(), CliError> {
     let Arguments {
         host,
         context,
@@ -299,8 +295,14 @@ pub(crate) async fn run(
     } = arguments;
 
     match command {
-        Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
-        Command::Purge(given) => purge(given.daemon).await.map_err(CliError::Daemon),
+        Command::Daemon(given) => {
+            let LocalNode { run_daemon, .. } = local_node::require(node)?;
+            run_daemon(given).await.map_err(CliError::Daemon)
+        }
+        Command::Purge(given) => {
+            let LocalNode { purge, .. } = local_node::require(node)?;
+            purge(given.daemon).await.map_err(CliError::Daemon)
+        }
         Command::Context(given) => context::run(context, host, given),
         Command::Completion { shell } => help::completion(self::command(), shell),
         Command::Manual { directory } => help::manual(self::command(), &directory),
@@ -310,16 +312,16 @@ pub(crate) async fn run(
             let client = Client::new(address)
                 .on_event(print_event)
                 .on_password(password::ask);
-            call(&client, command, examine).await
+
+            match call(&client, command, node).await {
+                Err(error) if node.is_none() => Err(local_node::advise_context(error)),
+                result => result,
+            }
         }
     }
 }
 
-async fn call(
-    client: &Client,
-    command: Command,
-    examine: impl AsyncFn() -> MachineReport,
-) -> Result<(), CliError> {
+async fn call(client: &Client, command: Command, node: Option<LocalNode>) -> Result<(), CliError> {
     match command {
         Command::Cluster(given) => cluster::run(client, given).await,
         Command::Swarm(given) => swarm::run(client, given).await,
@@ -328,7 +330,7 @@ async fn call(
         Command::Recovery(given) => recovery::run(client, given).await,
         Command::Ca(given) => ca::run(client, given).await,
         Command::Operator(given) => operator::run(client, given).await,
-        Command::Install(given) => Box::pin(install::run(client, given)).await,
+        Command::Install(given) => Box::pin(install::run(client, given, node)).await,
         Command::Node(given) => node::run(client, given).await,
         Command::Service(given) => Box::pin(service::run(client, given.command)).await,
         Command::Ps(given) => tasks::ps(client, given).await,
@@ -353,11 +355,11 @@ async fn call(
         Command::Cron(given) => Box::pin(cron::run(client, given)).await,
         Command::Rebalance(given) => Box::pin(rebalance::run(client, given)).await,
         Command::Outdated { format } => service::outdated(client, &format).await,
-        Command::Doctor(given) => Box::pin(doctor::run(client, &given, examine)).await,
+        Command::Doctor(given) => Box::pin(doctor::run(client, &given, node)).await,
         Command::Config(given) => configs::run(client, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(client, ConfigKind::Secret, given).await,
         Command::Stack(given) => Box::pin(stack::run(client, given)).await,
-        Command::Volume(given) => volume::run(client, given).await,
+        Command::Volume(given) => volume::run(client, given, node).await,
         Command::Image(given) => image::run(client, given).await,
         Command::Images(given) => image::list(client, given).await,
         Command::Login(given) => login::login(client, given).await,

@@ -4,6 +4,7 @@ mod kept;
 pub(super) mod moves;
 
 use super::confirmation::ConfirmFlag;
+use super::local_node::{self, LocalNode};
 use super::short_names;
 use crate::args::filter::VolumeFilter;
 use crate::args::objects::{InspectJson, Ls};
@@ -17,7 +18,6 @@ use clap::{Args, Subcommand};
 use client::{Client, NewVolume, POLL_INTERVAL, Risks, VolumeRemoval};
 use command_line::ExportOptions;
 use common::Name;
-use common::WallTime;
 use common::status::volume::{HolderState, HolderView, VolumeView};
 use common::time::calendar::rfc3339;
 use common::volume::standby::FailoverMode;
@@ -159,7 +159,11 @@ pub(super) struct Update {
     name: Option<String>,
 }
 
-pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), CliError> {
+pub(super) async fn run(
+    client: &Client,
+    command: VolumeCommand,
+    node: Option<LocalNode>,
+) -> Result<(), CliError> {
     match command {
         VolumeCommand::Create(given) => create(client, given).await,
         VolumeCommand::Prune { all: false, .. } => {
@@ -173,7 +177,7 @@ pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), C
         VolumeCommand::Failover(given) => moves::fail_over(client, given).await,
         VolumeCommand::Restore(given) => moves::restore(client, given).await,
         VolumeCommand::Kept(given) => kept::run(client, given).await,
-        VolumeCommand::Export(given) => export(&given),
+        VolumeCommand::Export(given) => export(&given, local_node::require(node)?),
         VolumeCommand::Update(given) => update(client, given).await,
         VolumeCommand::Rm {
             nodes,
@@ -214,13 +218,12 @@ async fn create(client: &Client, given: Create) -> Result<(), CliError> {
     out::line(volume.name.as_str())
 }
 
-fn export(given: &ExportOptions) -> Result<(), CliError> {
+fn export(given: &ExportOptions, node: LocalNode) -> Result<(), CliError> {
     out::note("Copying the files...");
-    let exported = copier::export(&given.from, &given.volume, &given.directory);
-    let exported =
-        exported.map_err(|it| CliError::Failed(format!("{:#}", anyhow::Error::from(it))))?;
+    let exported = (node.export_standby)(given);
+    let exported = exported.map_err(|it| CliError::Failed(format!("{it:#}")))?;
 
-    let time = rfc3339(WallTime(exported.point.time_ms));
+    let time = rfc3339(exported.time);
     out::note(&format!("They have all that was written before {time}."));
     out::lines(exported.paths.iter().map(|it| it.display().to_string()))
 }

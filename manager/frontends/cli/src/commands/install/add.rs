@@ -11,6 +11,7 @@ use super::package::{
 use super::release::Release;
 use super::remote::{Echo, Remote};
 use crate::args::choices::{ROLES, choice};
+use crate::commands::local_node::LocalNode;
 use crate::commands::{doctor, forecast};
 use crate::error::CliError;
 use crate::terminal::out;
@@ -68,12 +69,16 @@ pub(super) struct Step {
     replaces: Option<NodeView>,
 }
 
-pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
+pub(super) async fn run(
+    client: &Client,
+    given: Add,
+    local: Option<LocalNode>,
+) -> Result<(), CliError> {
     let role = given.role.unwrap_or(Role::Worker);
     let invitation = client.join_token(role).await?;
     let nodes = client.nodes(&[]).await?.value;
 
-    let mut steps = plan(client, &given, &nodes).await?;
+    let mut steps = plan(client, &given, &nodes, local).await?;
     let boards = Boards {
         nodes: &nodes,
         steps: &steps,
@@ -171,7 +176,12 @@ async fn open_firewall(
 }
 
 /// Looks at all machines, and returns what would change on each.
-async fn plan(client: &Client, given: &Add, nodes: &[NodeView]) -> Result<Vec<Step>, CliError> {
+async fn plan(
+    client: &Client,
+    given: &Add,
+    nodes: &[NodeView],
+    local: Option<LocalNode>,
+) -> Result<Vec<Step>, CliError> {
     let mut steps = Vec::new();
     let mut obstacles = Vec::new();
 
@@ -190,7 +200,7 @@ async fn plan(client: &Client, given: &Add, nodes: &[NodeView]) -> Result<Vec<St
             continue;
         }
 
-        let source = match choose_source(given, &machine, &mut remote).await {
+        let source = match choose_source(given, &machine, &mut remote, local).await {
             Ok(source) => source,
             Err(obstacle) => {
                 obstacles.push(format!("{name}: {obstacle}"));
@@ -267,6 +277,7 @@ async fn choose_source(
     given: &Add,
     machine: &Machine,
     remote: &mut Remote,
+    local: Option<LocalNode>,
 ) -> Result<Source, NoPackage> {
     let programs: &[Program] = match given.role {
         Some(Role::Manager) => &[Program::Skep],
@@ -279,7 +290,7 @@ async fn choose_source(
 
     match Release::of_this_program() {
         Some(release) => release.find(programs[0], remote).await,
-        None => own_program(programs[0], machine),
+        None => own_program(programs[0], machine, local),
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::machine::{Machine, debian_architecture};
 use super::release::Release;
+use crate::commands::local_node::LocalNode;
 use crate::error::CliError;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -195,9 +196,14 @@ pub(super) fn choose_package(
 }
 
 /// Returns this program, if it is the wanted one and the machine can run it.
-pub(super) fn own_program(program: Program, machine: &Machine) -> Result<Source, NoPackage> {
+pub(super) fn own_program(
+    program: Program,
+    machine: &Machine,
+    local: Option<LocalNode>,
+) -> Result<Source, NoPackage> {
     let architecture = machine.architecture().to_owned();
-    if program != Program::Skep || debian_architecture(std::env::consts::ARCH) != architecture {
+    let is_wanted = program == Program::Skep && local.is_some();
+    if !is_wanted || debian_architecture(std::env::consts::ARCH) != architecture {
         return Err(NoPackage::NoRelease {
             program,
             architecture,
