@@ -43,6 +43,14 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install --yes qemu-user "libc6-$ARCHITECTURE-cross"
       - run: deploy/cross-build --test "$ARCHITECTURE"
 
+  macos-client:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - run: deploy/cross-build macos-arm64
+
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

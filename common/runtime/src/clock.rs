@@ -2,7 +2,6 @@
 
 use common::WallTime;
 use ring::rand::{SecureRandom, SystemRandom};
-use std::time::Duration;
 
 /// Reads the wall clock, which may be wrong and may jump.
 pub fn wall() -> WallTime {
@@ -16,7 +15,8 @@ pub fn wall() -> WallTime {
 }
 
 /// Returns the time since the machine booted, including time in suspend.
-pub fn since_boot() -> Duration {
+#[cfg(target_os = "linux")]
+pub fn since_boot() -> std::time::Duration {
     let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_BOOTTIME);
     now.expect("every kernel that runs containers has this clock")
         .into()

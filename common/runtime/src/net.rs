@@ -3,11 +3,14 @@
 pub mod budget;
 pub mod discovery;
 mod error;
+// Only nodes serve HTTP. The rest is also part of the client for macOS.
+#[cfg(target_os = "linux")]
 pub mod http;
 mod listen;
 pub mod observed;
 pub mod quota;
 pub mod reconfigure;
+#[cfg(target_os = "linux")]
 pub mod relay;
 mod users;
 
@@ -34,6 +37,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Server};
 
 /// A connection is closed if sent data is not acknowledged within this time.
+#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
 /// The interval of HTTP/2 keepalive pings on idle connections. A machine that has failed does not
 /// acknowledge the ping, so its connections end after `UNACKNOWLEDGED_LIMIT`.
@@ -256,10 +260,12 @@ fn set_socket_options(stream: &TcpStream) {
     let socket = socket2::SockRef::from(stream);
     let settings = [
         ("TCP_NODELAY", socket.set_tcp_nodelay(true)),
+        #[cfg(target_os = "linux")]
         (
             "TCP_USER_TIMEOUT",
             socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)),
         ),
+        #[cfg(target_os = "linux")]
         (
             "TCP_THIN_LINEAR_TIMEOUTS",
             socket.set_tcp_thin_linear_timeouts(true),

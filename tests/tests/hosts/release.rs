@@ -293,3 +293,20 @@ fn a_cluster_is_installed_and_upgraded_from_a_release_with_a_password_for_sudo()
     let offered = worker.shell(with_apt).ok();
     assert!(offered.contains(&format!("skep_{VERSION}-1_")), "{offered}");
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_client_for_macos_is_a_signed_archive_with_the_installer() {
+    const MACH_O_FOR_ARM64: [u8; 8] = [0xcf, 0xfa, 0xed, 0xfe, 0x0c, 0, 0, 1];
+
+    let lab = Lab::new("mac-client", 1);
+    lab.host(1)
+        .write_file("/root/programs/mac/skep-client", &MACH_O_FOR_ARM64);
+    let host = publish_headers(&lab);
+
+    let files = host.shell(
+        "cd /srv/release; archive=$(grep -o 'skep-client_.*_macos-arm64.*' SHA256SUMS)
+        tar -tf $archive | cut -d / -f 2 | xargs",
+    );
+    assert_eq!(files.ok(), "LICENSE install.sh skep");
+}

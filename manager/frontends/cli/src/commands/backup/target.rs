@@ -15,8 +15,6 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A key for SSH must not reach the disk.
-const FOLDER_IN_MEMORY: &str = "/dev/shm";
 const SSH_PORT: u16 = 22;
 
 #[derive(Debug, Args)]
@@ -109,6 +107,16 @@ fn known_hosts(server: SftpServer<'_>, file: Option<&Path>) -> Result<String, Cl
     Ok(String::from_utf8_lossy(&found.stdout).into_owned())
 }
 
+/// A copy of the key for SSH should not reach the disk. macOS has no folder in memory, but gives
+/// each user a private one.
+fn folder_for_key() -> PathBuf {
+    if cfg!(target_os = "macos") {
+        std::env::temp_dir()
+    } else {
+        PathBuf::from("/dev/shm")
+    }
+}
+
 /// Returns the cluster state of the snapshot, or the newest one.
 pub(in crate::commands) async fn read_state(
     repository: BackupRepository,
@@ -116,7 +124,7 @@ pub(in crate::commands) async fn read_state(
 ) -> Result<Vec<u8>, CliError> {
     let passphrase = repository.password.clone();
     let spawn = tokio::process::Command::spawn;
-    let restic = Restic::new(repository, Path::new(FOLDER_IN_MEMORY), spawn);
+    let restic = Restic::new(repository, &folder_for_key(), spawn);
     let restic = restic.map_err(CliError::failed)?;
 
     let download = async {
