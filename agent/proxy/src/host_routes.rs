@@ -7,7 +7,7 @@ use agent_core::proxy::host_routes::{HostDevice, HostRoute, HostRoutes};
 use common::network::Subnet;
 use netlink::RouteChanges;
 use netlink::route::{Device, RouteSocket};
-use nix::libc::{RT_TABLE_LOCAL, RT_TABLE_MAIN, RTN_LOCAL, RTN_UNICAST};
+use nix::libc::{RT_TABLE_LOCAL, RT_TABLE_MAIN, RTN_ANYCAST, RTN_LOCAL, RTN_UNICAST};
 
 #[derive(Debug)]
 pub(crate) struct HostRouteReader {
@@ -59,7 +59,9 @@ impl HostRouteReader {
 
             // Other tables apply only to some packets, such as those for a VPN in a container.
             match (found.kind, u8::try_from(found.table)) {
-                (RTN_LOCAL, Ok(RT_TABLE_LOCAL | RT_TABLE_MAIN)) => host.own_addresses.push(route),
+                (RTN_LOCAL | RTN_ANYCAST, Ok(RT_TABLE_LOCAL | RT_TABLE_MAIN)) => {
+                    host.own_addresses.push(route)
+                }
                 (RTN_UNICAST, Ok(RT_TABLE_MAIN)) => host.routes.push(route),
                 _ => {}
             }

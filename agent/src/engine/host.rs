@@ -7,6 +7,7 @@ use common::network::Subnet;
 use common::network::{is_container_interface, is_own_interface, is_virtual_interface};
 use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription};
+use nix::ifaddrs::InterfaceAddress;
 use std::io::{self, ErrorKind};
 use std::{collections::BTreeSet, net::IpAddr, path::Path, time::Duration};
 
@@ -103,9 +104,21 @@ pub(crate) fn source_addresses() -> Vec<IpAddr> {
         {
             found.extend(address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip())));
             found.extend(address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())));
+            found.extend(anycast_address(&interface));
         }
     }
     found.into_iter().filter(|it| !it.is_loopback()).collect()
+}
+
+/// A machine that forwards IPv6 also owns the first address of each subnet, such as `fd00::`, and
+/// its users can connect from there. No interface lists this address.
+fn anycast_address(interface: &InterfaceAddress) -> Option<IpAddr> {
+    let address = interface.address?.as_sockaddr_in6()?.ip();
+    let mask = interface.netmask?.as_sockaddr_in6()?.ip();
+
+    // In a subnet of two addresses, the first one belongs to an ordinary machine.
+    let host_bits = mask.to_bits().count_zeros();
+    (host_bits > 1).then_some(IpAddr::V6(address & mask))
 }
 
 /// The interface name of routes that reject packets.

@@ -250,6 +250,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
             tracing::warn!("{error}");
         }
         self.ensure_report();
+        // The proxies of other nodes need this node's addresses, also while its engine is down.
+        self.update_host_properties();
 
         let seed = runtime::clock::seed();
         let delay = backoff::delay(CONNECT_RETRY_FIRST, CONNECT_RETRY_MAX, attempt, seed);

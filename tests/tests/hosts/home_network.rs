@@ -328,6 +328,20 @@ fn no_other_address_of_a_node_is_local(house: &House<'_>) {
         assert_of_cluster(worker, AS_USER, of_manager);
         get(house.visitor, "", of_manager, "lan.internal", "").ok();
     }
+
+    // A router of IPv6 has an anycast address. Users can also bind it with `IP_FREEBIND`.
+    worker
+        .shell("sysctl net.ipv6.conf.all.forwarding=1 net.ipv6.ip_nonlocal_bind=1")
+        .ok();
+    for node in ["[fd00::1]", "[fd00::2]"] {
+        assert_forbidden(get(
+            worker,
+            AS_USER,
+            node,
+            "lan.internal",
+            "--interface fd00::",
+        ));
+    }
 }
 
 fn the_rules_need_neither_the_agent_nor_its_firewall(house: &House<'_>) {
