@@ -333,6 +333,8 @@ pub struct Destination {
     /// The type of the route, such as `RTN_UNICAST`.
     pub kind: u8,
     pub device: u32,
+    pub has_gateway: bool,
+    pub metric: u32,
     pub table: u32,
 }
 
@@ -352,6 +354,8 @@ impl Destination {
             prefix_bits: header[1],
             kind: header[7],
             device: number(attributes, RTA_OIF)?,
+            has_gateway: find(attributes, RTA_GATEWAY).is_some(),
+            metric: number(attributes, RTA_PRIORITY).unwrap_or(0),
             table: number(attributes, RTA_TABLE)?,
         })
     }

@@ -55,6 +55,8 @@ impl HostRouteReader {
             let route = HostRoute {
                 subnet,
                 device: found.device,
+                has_gateway: found.has_gateway,
+                metric: found.metric,
             };
 
             // Other tables apply only to some packets, such as those for a VPN in a container.

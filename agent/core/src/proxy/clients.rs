@@ -72,13 +72,18 @@ impl ProxyTable {
 
 /// `own` is the address of the node to which the client has connected.
 fn is_local(client: IpAddr, own: IpAddr) -> bool {
-    match (client, own) {
-        (IpAddr::V4(it), _) => it.is_private() || it.is_loopback() || it.is_link_local(),
-        (IpAddr::V6(it), _) if it.is_loopback() || it.is_unique_local() => true,
-        (IpAddr::V6(it), _) if it.is_unicast_link_local() => true,
-        (IpAddr::V6(it), IpAddr::V6(own)) => {
-            (it.to_bits() ^ own.to_bits()).leading_zeros() >= IPV6_NETWORK_BITS
-        }
-        (IpAddr::V6(_), IpAddr::V4(_)) => false,
+    if let (IpAddr::V6(client), IpAddr::V6(own)) = (client, own)
+        && (client.to_bits() ^ own.to_bits()).leading_zeros() >= IPV6_NETWORK_BITS
+    {
+        return true;
+    }
+    is_private(client)
+}
+
+/// Whether the internet has no route to the address.
+pub(super) fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(it) => it.is_private() || it.is_loopback() || it.is_link_local(),
+        IpAddr::V6(it) => it.is_unique_local() || it.is_loopback() || it.is_unicast_link_local(),
     }
 }

@@ -7,12 +7,14 @@
 //! everywhere else. Root on a node gets no exception, because a container on the host's network
 //! looks the same.
 
+use super::clients::is_private;
 use super::host_routes::HostRoutes;
 use crate::network::LocalView;
 use common::network::Subnet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterClients {
@@ -30,9 +32,10 @@ pub struct ClusterClients {
 /// The clients that only this machine's kernel knows about.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct MachineClients {
-    own_addresses: Vec<Subnet>,
-    container_subnets: Vec<Subnet>,
+    host: Arc<HostRoutes>,
     container_devices: BTreeSet<u32>,
+    /// The routes through these devices. Most clients are in none, and need no further search.
+    container_subnets: Vec<Subnet>,
 }
 
 impl ClusterClients {
@@ -58,15 +61,18 @@ impl ClusterClients {
     }
 
     /// Adds the addresses of this machine, and its containers that are not tasks.
-    pub fn set_host_routes(&mut self, host: &HostRoutes) {
+    pub fn set_host_routes(&mut self, host: &Arc<HostRoutes>) {
         let Some(own_address) = self.own_address else {
             return;
         };
 
         let container_devices = host.container_devices(own_address);
+        let routes = host.routes.iter();
+        let to_containers = routes.filter(|it| container_devices.contains(&it.device));
+
         self.on_this_machine = MachineClients {
-            own_addresses: host.own_addresses.iter().map(|it| it.subnet).collect(),
-            container_subnets: host.subnets_behind(&container_devices),
+            host: Arc::clone(host),
+            container_subnets: to_containers.map(|it| it.subnet).collect(),
             container_devices,
         };
     }
@@ -111,7 +117,7 @@ impl ClusterClients {
     /// node, or the network of a container. Returns `None` for all other clients.
     fn widest_rule_for(&self, client: IpAddr) -> Option<Subnet> {
         let machine = &self.on_this_machine;
-        let is_this_node = machine.own_addresses.iter().any(|it| it.contains(client));
+        let is_this_node = machine.is_own_address(client);
 
         if is_this_node && Subnet::LOOPBACK.contains(client) {
             return Some(Subnet::LOOPBACK);
@@ -121,7 +127,31 @@ impl ClusterClients {
             return Some(Subnet::single(client));
         }
 
-        let mut of_containers = self.networks.iter().chain(&machine.container_subnets);
-        of_containers.find(|it| it.contains(client)).copied()
+        let network = self.networks.iter().find(|it| it.contains(client));
+        network
+            .copied()
+            .or_else(|| machine.container_subnet(client))
+    }
+}
+
+impl MachineClients {
+    fn is_own_address(&self, client: IpAddr) -> bool {
+        let mut own = self.host.own_addresses.iter();
+        own.any(|it| it.subnet.contains(client))
+    }
+
+    fn container_subnet(&self, client: IpAddr) -> Option<Subnet> {
+        // Every device has a route for these, so `identify` has decided by their scope.
+        let is_link_local = matches!(client, IpAddr::V6(it) if it.is_unicast_link_local());
+        if is_link_local || !self.container_subnets.iter().any(|it| it.contains(client)) {
+            return None;
+        }
+
+        // A container with a VPN can be the gateway to the whole internet.
+        let route = self.host.route_to(client)?;
+        let is_stranger = route.has_gateway && !is_private(client);
+
+        let is_container = self.container_devices.contains(&route.device) && !is_stranger;
+        is_container.then_some(route.subnet)
     }
 }

@@ -4,6 +4,7 @@
 //! `br-lan` has the Ethernet port. So the same rule holds for Podman, LXC and systemd-nspawn.
 
 use common::network::Subnet;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -13,7 +14,7 @@ const VIRTUAL_CABLES: [&str; 2] = ["veth", "netkit"];
 /// machine. Without a bridge it is a VPN, whose clients are other machines.
 const OTHER_VIRTUAL_PORTS: [&str; 3] = ["tun", "dummy", "vxlan"];
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostRoutes {
     pub devices: Vec<HostDevice>,
     /// The routes that end at this machine. Any user can connect from their addresses.
@@ -22,7 +23,7 @@ pub struct HostRoutes {
     pub routes: Vec<HostRoute>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostDevice {
     pub index: u32,
     /// The type as `ip -details link` shows it, such as `bridge`. It is empty for hardware.
@@ -31,10 +32,12 @@ pub struct HostDevice {
     pub bridge: Option<u32>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HostRoute {
     pub subnet: Subnet,
     pub device: u32,
+    pub has_gateway: bool,
+    pub metric: u32,
 }
 
 impl HostRoutes {
@@ -47,17 +50,12 @@ impl HostRoutes {
             .collect()
     }
 
-    /// Leaves out the link-local subnet of IPv6, which every device has.
-    pub(super) fn subnets_behind(&self, devices: &BTreeSet<u32>) -> Vec<Subnet> {
-        let is_link_local =
-            |it: &Subnet| matches!(it.first(), IpAddr::V6(it) if it.is_unicast_link_local());
-
+    /// Returns the route by which the kernel answers a client.
+    pub(super) fn route_to(&self, client: IpAddr) -> Option<&HostRoute> {
         self.routes
             .iter()
-            .filter(|it| devices.contains(&it.device))
-            .map(|it| it.subnet)
-            .filter(|it| !is_link_local(it))
-            .collect()
+            .filter(|it| it.subnet.contains(client))
+            .min_by_key(|it| (Reverse(it.subnet.prefix_bits()), it.metric))
     }
 
     fn is_virtual(&self, device: &HostDevice) -> bool {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// The devices of a machine. Each line has the kind of a device and those of its ports, its own
 /// addresses, and its routes. The first device has the index 1.
-const DEVICES: [[&str; 3]; 9] = [
+const DEVICES: [[&str; 3]; 10] = [
     ["loopback", "127.0.0.0/8 ::1/128 10.6.0.0/24", ""],
     // The node is itself a container.
     [
@@ -35,6 +35,12 @@ const DEVICES: [[&str; 3]; 9] = [
     ["tun", "10.10.0.1/32", "10.10.0.0/24"],
     // A network of the cluster, with its virtual IPs.
     ["bridge veth", "10.1.0.0/24", "10.1.0.0/20"],
+    // A VPN in a container, with wide routes.
+    [
+        "bridge veth",
+        "",
+        "192.168.0.0/16,via 128.0.0.0/1,via ::/0,via",
+    ],
     // A second uplink.
     ["veth", "10.11.0.2/32", "10.11.0.0/24 0.0.0.0/0"],
 ];
@@ -51,8 +57,10 @@ fn host_routes() -> HostRoutes {
             });
         }
 
-        let route = |subnet: &str| HostRoute {
-            subnet: subnet.parse().expect("a subnet"),
+        let route = |text: &str| HostRoute {
+            subnet: text.trim_end_matches(",via").parse().expect("a subnet"),
+            has_gateway: text.ends_with(",via"),
+            metric: 0,
             device: index,
         };
         host.own_addresses
@@ -85,7 +93,9 @@ fn admits(name: &str, allow: Option<&str>, peer: &str) -> bool {
         can_sleep: false,
     });
     let mut table = ProxyTable::new(&view).expect("there is a domain");
-    table.cluster_clients.set_host_routes(&host_routes());
+    table
+        .cluster_clients
+        .set_host_routes(&Arc::new(host_routes()));
 
     let own = [192, 168, 0, 50].into();
     let peer = peer.parse().expect("an address with a port");
@@ -134,6 +144,9 @@ fn nodes_and_containers_are_admitted_only_by_rules_that_mean_them() {
         ("a plain container", "172.17.0.2:1", "cluster 172.17.0.0/16"),
         ("a container with IPv6", "[fd17::2]:1", "cluster"),
         ("a link-local container", "[fe80::77%3]:1", "cluster"),
+        ("behind a container", "192.168.9.9:1", "cluster"),
+        ("a stranger", "203.0.113.9:1", ""),
+        ("a stranger with IPv6", "[2001:db8::9]:1", ""),
         ("systemd-nspawn", "10.8.0.2:1", "cluster"),
         ("a virtual machine", "10.12.0.2:1", "cluster"),
     ] {
