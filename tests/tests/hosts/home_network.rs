@@ -56,6 +56,7 @@ services:
       - {name: shared.internal, tls: "off", allow: [local, cluster]}
       - {name: vpn.internal, tls: "off", allow: [local, 100.64.0.0/10]}
       - {name: blog.example.com, tls: "off"}
+  neighbor: *site
   tunnel:
     <<: *site
     networks: [tunnel]
@@ -184,6 +185,11 @@ fn in_container(host: &Host, container: &str) -> String {
     format!("nsenter -n -t {}", process.ok())
 }
 
+fn address_of(host: &Host, container: &str) -> String {
+    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
+    host.docker(&["inspect", "-f", format, container]).ok()
+}
+
 #[track_caller]
 fn assert_forbidden(answer: Output) {
     let error = answer.refused();
@@ -255,6 +261,7 @@ fn a_client_is_local_or_trusted_only_if_the_owner_says_so() {
     nothing_on_a_node_is_local(&house);
     no_other_address_of_a_node_is_local(&house);
     a_user_is_not_the_proxy(&lab);
+    a_container_is_not_the_proxy(&lab);
     a_vpn_needs_its_range(&house);
     a_tunnel_names_its_visitors(&lab);
     the_rules_need_neither_the_agent_nor_its_firewall(&house);
@@ -358,9 +365,7 @@ fn the_rules_need_neither_the_agent_nor_its_firewall(house: &House<'_>) {
 
 fn a_user_is_not_the_proxy(lab: &Lab) {
     let worker = lab.host(2);
-    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
-    let container = containers(worker, "house_web").remove(0);
-    let task = worker.docker(&["inspect", "-f", format, &container]).ok();
+    let task = address_of(worker, &containers(worker, "house_web")[0]);
     assert!(!is_from_proxy(&get(worker, "", &task, "web", "").ok()));
 
     for node in [lab.host(1), worker] {
@@ -373,6 +378,34 @@ fn a_user_is_not_the_proxy(lab: &Lab) {
         let (proxy, _) = page.split_once(' ').expect("the page has two parts");
         get(node, "", &task, "web", &format!("--interface {proxy}")).refused();
     }
+}
+
+/// The routes here stand for the forged ARP answers with which a neighbor would get the replies.
+fn a_container_is_not_the_proxy(lab: &Lab) {
+    let worker = lab.host(2);
+    let [web, neighbor] =
+        ["house_web", "house_neighbor"].map(|it| containers(worker, it).remove(0));
+    let [web_address, neighbor_address] = [&web, &neighbor].map(|it| address_of(worker, it));
+    let [in_web, in_neighbor] = [&web, &neighbor].map(|it| in_container(worker, it));
+
+    let proxy = proxies::ProxyAddresses::of_node(1).plain;
+    let route = format!("{proxy} via {neighbor_address}");
+    worker
+        .shell(&format!("{in_neighbor} ip addr add {proxy} dev lo"))
+        .ok();
+    worker.shell(&format!("{in_web} ip route add {route}")).ok();
+
+    get(worker, &in_neighbor, &web_address, "web", "").ok();
+    get(
+        worker,
+        &in_neighbor,
+        &web_address,
+        "web",
+        &format!("--interface {proxy}"),
+    )
+    .refused();
+
+    worker.shell(&format!("{in_web} ip route del {route}")).ok();
 }
 
 fn a_vpn_needs_its_range(house: &House<'_>) {

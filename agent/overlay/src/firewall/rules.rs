@@ -333,6 +333,12 @@ fn raw_prerouting(has_zones: bool) -> Vec<RuleBuilder> {
             .is(DESTINATION_FIRST_BYTE, &[LOOPBACK])
             .not(INPUT, &device("lo"))
             .drop(),
+        // Applications trust these addresses, and containers can send raw packets by default.
+        rule()
+            .comes_from_proxy_address()
+            .not(INPUT, TUNNELS)
+            .not(INPUT, &device("lo"))
+            .drop(),
     ];
     if has_zones {
         rules.push(zone_per_node());
