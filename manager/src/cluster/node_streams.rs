@@ -11,7 +11,7 @@ use manager_core::state::State;
 use proto::v1;
 use proto::v1::open_stream::Request;
 use proto::v1::{frame, manager_message};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -109,6 +109,10 @@ impl NodeStreams {
 
     pub(crate) fn is_connected(&self, node: NodeId) -> bool {
         self.agents.borrow().contains_key(&node)
+    }
+
+    pub(crate) fn connected_nodes(&self) -> BTreeSet<NodeId> {
+        self.agents.borrow().keys().copied().collect()
     }
 
     /// Waits a moment for the agent of a node that is up. Agents reconnect after an election, and

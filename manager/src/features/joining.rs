@@ -128,7 +128,7 @@ pub(crate) async fn join(
 
     let subject = if applicant.is_rejoin {
         let known = joining::node_to_rejoin(&state, token.role, chosen_name, &applicant.hostname)?;
-        joining::check_offline(known)?;
+        joining::check_offline(known, &cluster.streams().connected_nodes())?;
         Subject {
             node: known.id,
             cluster: cluster_id,
@@ -191,7 +191,9 @@ async fn wait_until_missed(cluster: &ClusterHandle, token: Role, applicant: &App
     let is_decided = |state: &Arc<State>| {
         let chosen_name = applicant.name.as_ref();
         let node = joining::node_to_rejoin(state, token, chosen_name, &applicant.hostname);
-        !node.is_ok_and(|it| joining::check_offline(it).is_err())
+        let connected = cluster.streams().connected_nodes();
+        node.ok()
+            .is_none_or(|it| joining::is_offline(it, &connected))
     };
 
     // The caller checks the node again, and has the message for each outcome.

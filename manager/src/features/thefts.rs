@@ -44,7 +44,9 @@ pub(crate) async fn report(
     cluster.check_quorum()?;
 
     let attempt = || async {
-        let Proposal { changes, risks } = requests::report(&cluster.state(), nodes, force)?;
+        let connected = cluster.streams().connected_nodes();
+        let Proposal { changes, risks } =
+            requests::report(&cluster.state(), nodes, force, &connected)?;
         if confirmation != Confirmation::Given {
             return Err(OperationError::NeedsConfirmation { risks });
         }

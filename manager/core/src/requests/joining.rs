@@ -31,7 +31,7 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
     if let Some(dead) = state.node_named(&wanted)
         && dead.has_connected()
         && dead.status.state != NodeState::Down(DownReason::Left)
-        && check_offline(dead).is_ok()
+        && dead.status.state.is_down()
     {
         return conflict(format!(
             "the node {wanted} is down. If this machine replaces it, as with a new card, run `skep \
@@ -99,11 +99,21 @@ pub fn node_to_rejoin<'a>(
     }
 }
 
-/// Two machines must not be the same node.
-pub fn check_offline(node: &Node) -> Answer<()> {
+/// Whether the node's agent is gone. `connected` are the nodes that have a session with the leader.
+///
+/// A node without Docker is down, but its agent still runs. The stored reason stays the same when
+/// the machine then loses its power, as with a dying card, so only the session shows that.
+pub fn is_offline(node: &Node, connected: &BTreeSet<NodeId>) -> bool {
     let state = &node.status.state;
-    let has_agent = matches!(state, NodeState::Down(DownReason::EngineUnavailable { .. }));
-    if state.is_down() && !has_agent {
+    let lacks_engine = matches!(state, NodeState::Down(DownReason::EngineUnavailable { .. }));
+
+    let has_agent = lacks_engine && connected.contains(&node.id);
+    state.is_down() && !has_agent
+}
+
+/// Two machines must not be the same node.
+pub fn check_offline(node: &Node, connected: &BTreeSet<NodeId>) -> Answer<()> {
+    if is_offline(node, connected) {
         return Ok(());
     }
 

@@ -1,16 +1,22 @@
 //! Requests after a theft: removes the stolen nodes, and starts to replace what they had.
 
-use super::joining::check_offline;
+use super::joining::is_offline;
 use super::replications::Proposal;
 use super::{Answer, conflict, remove_node, risks};
 use crate::state::change::Change;
 use crate::state::thefts::TheftChange;
 use crate::state::{State, lookup};
+use common::NodeId;
 use common::node::{Node, Role};
 use std::collections::BTreeSet;
 
 /// No nodes stand for a copy of the state, such as a backup or a card that was replaced.
-pub fn report(state: &State, given: &[String], force: bool) -> Answer<Proposal> {
+pub fn report(
+    state: &State,
+    given: &[String],
+    force: bool,
+    connected: &BTreeSet<NodeId>,
+) -> Answer<Proposal> {
     let mut nodes = BTreeSet::new();
     let mut removals = Vec::new();
     for name in given {
@@ -20,14 +26,14 @@ pub fn report(state: &State, given: &[String], force: bool) -> Answer<Proposal> 
             ))
         })?;
         if nodes.insert(node.id) {
-            removals.extend(removal(state, node, force)?);
+            removals.extend(removal(state, node, force, connected)?);
         }
     }
 
     let risks_to_data = risks::of_changes(state, &removals);
     let mut risks: Vec<String> = risks_to_data.iter().map(ToString::to_string).collect();
 
-    let offline = state.nodes().filter(|it| check_offline(it).is_ok());
+    let offline = state.nodes().filter(|it| is_offline(it, connected));
     let offline = offline.map(|it| it.id).collect();
     let mut changes = vec![Change::Theft(TheftChange::Report { nodes, offline })];
     changes.extend(removals);
@@ -49,8 +55,13 @@ pub fn check_keys_replaced(state: &State) -> Answer<()> {
 }
 
 /// A manager that runs must be demoted first, because Raft may need its vote for that.
-fn removal(state: &State, node: &Node, force: bool) -> Answer<Vec<Change>> {
-    if node.spec.role == Role::Manager && check_offline(node).is_ok() {
+fn removal(
+    state: &State,
+    node: &Node,
+    force: bool,
+    connected: &BTreeSet<NodeId>,
+) -> Answer<Vec<Change>> {
+    if node.spec.role == Role::Manager && is_offline(node, connected) {
         return Ok(vec![Change::RemoveNode {
             node: node.id,
             base: node.version,

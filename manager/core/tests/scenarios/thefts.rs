@@ -103,7 +103,7 @@ impl World {
 
     fn steal(&mut self, number: u64) {
         self.switch_off(number);
-        let proposal = thefts::report(&self.state, &[format!("n{number}")], false);
+        let proposal = thefts::report(&self.state, &[format!("n{number}")], false, &[].into());
         commit(&mut self.state, proposal.expect("it is down").changes);
     }
 
@@ -343,7 +343,8 @@ fn a_report_keeps_the_guards_of_a_removal_and_the_quorum() {
         ("n4", "is not down"),
         ("gone", "skep ca rotate --stolen"),
     ] {
-        let refusal = thefts::report(&world.state, &[node.to_owned()], false).expect_err(node);
+        let refusal =
+            thefts::report(&world.state, &[node.to_owned()], false, &[].into()).expect_err(node);
         assert!(refusal.to_string().contains(expected), "{refusal}");
     }
 }
@@ -477,4 +478,25 @@ fn a_new_user_of_a_site_does_not_end_the_step_for_its_passwords() {
     edited.digest = Digest([2; 32]);
     world.commit(Change::Config(ConfigChange::Create(Box::new(edited))));
     assert!(world.steps().contains("secret users"));
+}
+
+#[test]
+fn a_node_without_docker_is_left_out_once_its_agent_is_gone_too() {
+    for (connected, must_rejoin) in [(Some(NodeId(5)), false), (None, true)] {
+        let mut world = World::new();
+        let detail = String::new();
+        world.commit(Change::SetNodeState {
+            node: NodeId(5),
+            state: NodeState::Down(DownReason::EngineUnavailable { detail }),
+            schedulable_at: Timestamp::default(),
+            flaps: 0,
+        });
+
+        let proposal = thefts::report(&world.state, &[], false, &connected.into_iter().collect());
+        commit(
+            &mut world.state,
+            proposal.expect("all managers run").changes,
+        );
+        assert_eq!(world.steps().contains("node n5 must rejoin"), must_rejoin);
+    }
 }

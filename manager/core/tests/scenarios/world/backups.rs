@@ -85,7 +85,8 @@ impl World {
     }
 
     fn report_theft(&mut self, node: &str) {
-        let proposal = thefts::report(&self.state, &[node.to_owned()], false).expect("it is down");
+        let proposal =
+            thefts::report(&self.state, &[node.to_owned()], false, &[].into()).expect("it is down");
         self.commit(proposal.changes);
         self.show(&proposal.risks);
     }
