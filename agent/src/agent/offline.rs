@@ -49,6 +49,8 @@ pub(super) struct Offline {
 
     /// It is `None` while there is a leader, so that an idle node does not wake up.
     poll_at: Option<Instant>,
+    /// Why a manager has refused this node since its last session.
+    refusal: Option<String>,
     status: watch::Sender<Option<v1::OfflineStatus>>,
 }
 
@@ -93,6 +95,7 @@ impl Offline {
             question_count: 0,
             ask_at: Instant::now(),
             poll_at: Some(Instant::now() + POLL_EVERY),
+            refusal: None,
             status,
         }
     }
@@ -109,8 +112,13 @@ impl Offline {
         self.snapshot.borrow().tasks.node_name.clone()
     }
 
+    pub(super) fn refused(&mut self, reason: String) {
+        self.refusal = Some(reason);
+    }
+
     pub(super) fn leader_answered(&mut self) {
         self.restarts.leader_answered();
+        self.refusal = None;
         self.poll_at = None;
         self.answers = Running::default();
 
@@ -209,6 +217,7 @@ impl Offline {
 
         self.status.send_replace(Some(v1::OfflineStatus {
             duration_millis: common::time::millis(offline_for),
+            refusal: self.refusal.clone(),
             tasks: self
                 .restarts
                 .tasks()

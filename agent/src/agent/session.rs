@@ -56,6 +56,8 @@ pub(crate) enum SessionEvent {
     Lost,
     /// A manager says that another card is this node: this one is a clone, or was replaced.
     Disowned,
+    /// A manager runs, but does not accept this node. Only a user can correct the reason.
+    Refused(String),
     /// Configs arrive before the assignments that need them.
     Configs(ConfigSet),
     /// The network map arrives before the assignments that need it.
@@ -302,6 +304,7 @@ impl Session {
                     if !is_logged {
                         tracing::error!(%manager, "{reason}");
                         is_logged = true;
+                        self.events.send(SessionEvent::Refused(reason)).await.ok()?;
                     }
                     self.manager_selector.failed();
                 }

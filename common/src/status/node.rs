@@ -37,6 +37,8 @@ pub struct OfflineStatus {
     /// The time without a leader. It begins with the start of the daemon at the earliest.
     pub duration: Duration,
     pub tasks: Vec<OfflineTask>,
+    /// Why a manager has refused this node in that time, with the remedy.
+    pub refusal: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

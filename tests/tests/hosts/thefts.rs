@@ -3,7 +3,7 @@
 use crate::backups::{in_volume, start_sftp_server};
 use tests::cluster::{WAIT_LIMIT, boot, form, skep, status, token};
 use tests::domains::visit;
-use tests::hosts::{Host, Lab, Output};
+use tests::hosts::{Daemon, Host, Lab, Output, Signal};
 
 const WIKI: &str = r#"
 services:
@@ -202,4 +202,23 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
     // The steps: changes, the old backups, the secret, the local CA, and other passwords.
     let listed = skep(&lab, "node stolen --done 1 2 3 4 5").ok();
     assert_eq!(listed, "Nothing is left to do.");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_node_that_has_missed_the_new_keys_says_how_it_gets_back() {
+    let lab = boot("missed-keys", 2);
+    form(&lab, 1);
+    let [manager, absent] = [1, 2].map(|it| lab.host(it));
+
+    absent.kill_daemon(Signal::SIGKILL);
+    lab.wait_for("it is down", WAIT_LIMIT, || {
+        status(manager, "rasp2") == "Down"
+    });
+    skep(&lab, "ca rotate --stolen --yes").ok();
+
+    absent.start_daemon(Daemon::Full);
+    lab.wait_for("its own status has the remedy", 2 * WAIT_LIMIT, || {
+        absent.skep(&["status"]).stdout.contains("--manager-token")
+    });
 }

@@ -31,10 +31,10 @@ pub enum ConnectError {
     )]
     OtherToken(String),
     #[error(
-        "{0} belongs to another cluster than this node: correct the address, or run \
-         `skep leave --force` on the node that is in the wrong cluster, and join again. If this \
-         node was off while stolen keys were replaced, run `skep rejoin --manager-token TOKEN \
-         MANAGER` instead"
+        "{0} belongs to another cluster than this node, or has new keys. If this node was off \
+         while stolen keys were replaced, run `skep rejoin --manager-token TOKEN MANAGER` on it. \
+         Otherwise correct the address, or run `skep leave --force` on the node that is in the \
+         wrong cluster, and join again"
     )]
     OtherCluster(String),
     #[error("{0} is not a manager: use the address of a manager (`skep node ls` lists them)")]

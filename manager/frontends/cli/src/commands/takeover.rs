@@ -12,7 +12,7 @@ use crate::terminal::out;
 use clap::Args;
 use client::{Client, Membership, POLL_INTERVAL, Recovery, RecoverySource, Risks};
 use common::node::{Availability, Role};
-use common::status::node::Liveness;
+use common::status::node::{Liveness, OfflineStatus};
 use common::status::volume::VolumeView;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -55,12 +55,19 @@ pub(super) async fn run(client: &Client, given: Takeover) -> Result<(), CliError
 }
 
 async fn become_only_manager(client: &Client, confirm: ConfirmFlag) -> Result<(), CliError> {
-    check_alone(client).await?;
+    let offline = check_alone(client).await?;
 
     let mut others = client.nodes(&[]).await?.value;
     others.retain(|it| it.spec.role == Role::Manager && !it.is_self);
     let others: Vec<&str> = others.iter().map(|it| it.name.as_str()).collect();
-    confirm.confirm(&risks(&others))?;
+
+    let mut risks = risks(&others);
+    if let Some(refusal) = offline.refusal {
+        risks.push(format!(
+            "a manager has answered, so the cluster may still run: {refusal}"
+        ));
+    }
+    confirm.confirm(&risks)?;
 
     // The question may have been open for a long time.
     check_alone(client).await?;
@@ -78,9 +85,9 @@ async fn become_only_manager(client: &Client, confirm: ConfirmFlag) -> Result<()
     out::line("This node is now the only manager.")
 }
 
-async fn check_alone(client: &Client) -> Result<(), CliError> {
+async fn check_alone(client: &Client) -> Result<OfflineStatus, CliError> {
     match client.daemon_status().await?.offline {
-        Some(_) => Ok(()),
+        Some(offline) => Ok(offline),
         None => Err(CliError::failed(
             "this node has had a leader in the last seconds: see `skep status`, and try again",
         )),

@@ -26,7 +26,8 @@ pub(crate) fn page(
         (Format::Table, Some(offline)) => {
             // The counts of nodes and services are those from when there last was a leader.
             let problems = entries(&status.problems);
-            section("Needs attention:", &problems, columns)
+            refusal_as_text(offline, columns)
+                + &section("Needs attention:", &problems, columns)
                 + "\n"
                 + &offline_as_text(offline, columns)
         }
@@ -41,7 +42,7 @@ pub(crate) fn offline_page(
     columns: Option<usize>,
 ) -> String {
     match format {
-        Format::Table => offline_as_text(offline, columns),
+        Format::Table => refusal_as_text(offline, columns) + &offline_as_text(offline, columns),
         Format::Json => format!("{}\n", json!({ "Offline": offline_as_json(offline) })),
     }
 }
@@ -52,6 +53,17 @@ pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
         "This node has had no leader for at least {time}. It restarts its own tasks, but nothing \
          can be deployed or moved until a majority of the managers is back."
     )
+}
+
+/// This comes first, because the other advice assumes that the managers are down.
+fn refusal_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
+    let Some(refusal) = &offline.refusal else {
+        return String::new();
+    };
+
+    let text =
+        format!("A manager has answered, but refused this node. Solve that first: {refusal}");
+    wrapped("", &text, columns) + "\n"
 }
 
 fn offline_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
@@ -73,6 +85,7 @@ fn offline_as_json(offline: &OfflineStatus) -> Value {
     let task = |it: &OfflineTask| json!({ "Container": it.container, "State": it.state });
     json!({
         "Seconds": offline.duration.as_secs(),
+        "Refusal": offline.refusal,
         "Tasks": offline.tasks.iter().map(task).collect::<Vec<_>>(),
     })
 }
