@@ -51,6 +51,8 @@ pub(super) struct Offline {
     poll_at: Option<Instant>,
     /// Why a manager has refused this node since its last session.
     refusal: Option<String>,
+    /// Whether a manager has had another CA since then. That counts only if no leader is found.
+    has_found_other_authority: bool,
     status: watch::Sender<Option<v1::OfflineStatus>>,
 }
 
@@ -96,6 +98,7 @@ impl Offline {
             ask_at: Instant::now(),
             poll_at: Some(Instant::now() + POLL_EVERY),
             refusal: None,
+            has_found_other_authority: false,
             status,
         }
     }
@@ -116,14 +119,20 @@ impl Offline {
         self.refusal = Some(reason);
     }
 
+    pub(super) fn found_other_authority(&mut self) {
+        self.has_found_other_authority = true;
+    }
+
     pub(super) fn leader_answered(&mut self) {
         self.restarts.leader_answered();
         self.refusal = None;
+        self.has_found_other_authority = false;
         self.poll_at = None;
         self.answers = Running::default();
 
         self.status.send_replace(None);
         self.networks.set_offline(false);
+        self.networks.set_keys_outdated(false);
     }
 
     /// Undoes what was started from the disk, because another card is this node. Returns the
@@ -206,6 +215,10 @@ impl Offline {
         let Some(offline_for) = self.restarts.offline_for(now) else {
             return Vec::new();
         };
+
+        // This comes before the stored map is loaded, which would start the proxy.
+        self.networks
+            .set_keys_outdated(self.has_found_other_authority);
 
         let was_offline = self.status.borrow().is_some();
         if !was_offline {

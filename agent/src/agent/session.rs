@@ -58,6 +58,8 @@ pub(crate) enum SessionEvent {
     Disowned,
     /// A manager runs, but does not accept this node. Only a user can correct the reason.
     Refused(String),
+    /// A manager has a CA that this node does not know, as after a theft that the node has missed.
+    OtherAuthority,
     /// Configs arrive before the assignments that need them.
     Configs(ConfigSet),
     /// The network map arrives before the assignments that need it.
@@ -355,7 +357,12 @@ impl Session {
         let limit = self.manager_selector.connect_limit();
         let connect =
             runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), limit);
-        let channel = connect.await.map_err(|it| not_connected(&it))?;
+        let connected = connect.await;
+        if let Err(ConnectError::OtherCluster(_)) = connected {
+            let sent = self.events.send(SessionEvent::OtherAuthority).await;
+            sent.map_err(|_| SessionEnd::Final)?;
+        }
+        let channel = connected.map_err(|it| not_connected(&it))?;
 
         let new_address = address::changed_address(self.address, manager).await;
         if let Some(address) = new_address

@@ -206,10 +206,18 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_node_that_has_missed_the_new_keys_says_how_it_gets_back() {
-    let lab = boot("missed-keys", 2);
-    form(&lab, 1);
+fn a_node_that_has_missed_the_new_keys_serves_no_site_until_it_rejoins() {
+    let lab = home("missed-keys", 1);
     let [manager, absent] = [1, 2].map(|it| lab.host(it));
+
+    // The proxy and the address of the worker will outlive its daemon.
+    let address = manager.address_beside(50);
+    skep(&lab, "node update -d --yes --availability drain rasp1").ok();
+    skep(&lab, &format!("address add {address}")).ok();
+    lab.wait_for("the worker holds it", WAIT_LIMIT, || {
+        absent.holds_address(&address)
+    });
+    skep(&lab, "node update --availability active rasp1").ok();
 
     absent.kill_daemon(Signal::SIGKILL);
     lab.wait_for("it is down", WAIT_LIMIT, || {
@@ -221,4 +229,14 @@ fn a_node_that_has_missed_the_new_keys_says_how_it_gets_back() {
     lab.wait_for("its own status has the remedy", 2 * WAIT_LIMIT, || {
         absent.skep(&["status"]).stdout.contains("--manager-token")
     });
+    lab.wait_for("the stolen keys are out of use", WAIT_LIMIT, || {
+        let has_proxy = absent.shell("ss -Hltn sport 443 | grep -q .").is_ok();
+        !has_proxy && !absent.holds_address(&address) && manager.holds_address(&address)
+    });
+
+    let token = token(manager, "manager");
+    absent
+        .skep(&["rejoin", "--manager-token", &token, manager.address()])
+        .ok();
+    wait_for_site(&lab, absent);
 }
