@@ -357,12 +357,10 @@ impl Session {
         let limit = self.manager_selector.connect_limit();
         let connect =
             runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), limit);
-        let connected = connect.await;
-        if let Err(ConnectError::OtherCluster(_)) = connected {
-            let sent = self.events.send(SessionEvent::OtherAuthority).await;
-            sent.map_err(|_| SessionEnd::Final)?;
-        }
-        let channel = connected.map_err(|it| not_connected(&it))?;
+        let channel = match connect.await {
+            Ok(channel) => channel,
+            Err(error) => return Err(self.not_connected(manager, &error).await),
+        };
 
         let new_address = address::changed_address(self.address, manager).await;
         if let Some(address) = new_address
@@ -377,6 +375,29 @@ impl Session {
         let limit = OPEN_LIMIT.max(limit);
         let no_answer = |_| SessionEnd::Failed(format!("no answer within {} s", limit.as_secs()));
         tokio::time::timeout(limit, open).await.map_err(no_answer)?
+    }
+
+    /// If one of this node's managers has another CA, the node may have missed a rotation. Any
+    /// other machine proves nothing: a search also finds removed managers, which have the old CA.
+    async fn not_connected(&self, manager: &str, error: &ConnectError) -> SessionEnd {
+        let reason = error.to_string();
+        let is_known = self.membership.managers.iter().any(|it| it == manager);
+        if !is_known || !matches!(error, ConnectError::OtherCluster(_)) {
+            return SessionEnd::Failed(reason);
+        }
+
+        if self
+            .events
+            .send(SessionEvent::OtherAuthority)
+            .await
+            .is_err()
+        {
+            return SessionEnd::Final;
+        }
+        SessionEnd::Denied {
+            reason,
+            is_replaced: false,
+        }
     }
 
     fn hello(&mut self, address: SocketAddr) -> v1::Hello {
@@ -397,18 +418,6 @@ impl Session {
             assignments_digest: self.assigned.as_ref().map(AssignedTasks::digest),
         }
     }
-}
-
-/// A manager with another CA is worth a message: this node may have missed a rotation.
-fn not_connected(error: &ConnectError) -> SessionEnd {
-    let reason = error.to_string();
-    if matches!(error, ConnectError::OtherCluster(_)) {
-        return SessionEnd::Denied {
-            reason,
-            is_replaced: false,
-        };
-    }
-    SessionEnd::Failed(reason)
 }
 
 /// Returns the membership that applies until a manager has sent one.

@@ -240,3 +240,30 @@ fn a_node_that_has_missed_the_new_keys_serves_no_site_until_it_rejoins() {
         .ok();
     wait_for_site(&lab, absent);
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_old_keys_of_a_removed_manager_do_not_stop_an_honest_node() {
+    let lab = boot("old-keys", 3);
+    form(&lab, 3);
+    let [owner, thief, honest] = [1, 2, 3].map(|it| lab.host(it));
+    owner.write_file("/root/wiki.yml", WIKI.replace("rasp1", "rasp3").as_bytes());
+    skep(&lab, "stack deploy -q -c /root/wiki.yml wiki").ok();
+
+    thief.kill_daemon(Signal::SIGKILL);
+    lab.wait_for("only the stolen node is down", WAIT_LIMIT, || {
+        ["rasp1", "rasp2", "rasp3"].map(|it| status(owner, it)) == ["Ready", "Down", "Ready"]
+    });
+    skep(&lab, "node rm --stolen --yes rasp2").ok();
+    wait_for_site(&lab, honest);
+
+    // In this time, the node has searched the network for managers several times.
+    thief.start_daemon(Daemon::Full);
+    owner.kill_daemon(Signal::SIGKILL);
+    lab.wait_for("it has had no leader for 25 s", 3 * WAIT_LIMIT, || {
+        let printed = honest.skep(&["status", "--format", "json"]).stdout;
+        let status: serde_json::Value = serde_json::from_str(&printed).unwrap_or_default();
+        status["Offline"]["Seconds"].as_u64() >= Some(25)
+    });
+    visit(&lab, honest, "https://wiki.local", "").ok();
+}
