@@ -15,7 +15,7 @@ use common::image::registry::Registry;
 use common::node::Role;
 use common::secret::Secret;
 use common::task::Task;
-use common::{ConfigId, Name, NodeId};
+use common::{ConfigId, Name, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -56,6 +56,12 @@ pub(crate) enum Exposed {
     /// The secret with the users of a site. It also changes when a user is added, so only the owner
     /// can say that all passwords are new.
     BasicAuth(Name),
+    /// A node that has been down since this time has the stolen keys and passwords of the sites. It
+    /// would serve them if it started without a leader.
+    OfflineNode {
+        name: Name,
+        since: Timestamp,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +127,10 @@ impl State {
             Exposed::Secret { name, digest } => self.is_secret_in_use(name, *digest),
             Exposed::Receiver { url, .. } => {
                 self.alerts().receivers.values().any(|it| it.url == *url)
+            }
+            Exposed::OfflineNode { name, since } => {
+                let node = self.node_named(name.as_str());
+                node.is_some_and(|it| it.status.state.is_down() && it.status.since.at == *since)
             }
             Exposed::Cluster
             | Exposed::BackupTarget(_)
@@ -222,7 +232,17 @@ impl State {
 
     fn report_theft(&mut self, nodes: &BTreeSet<NodeId>, offline: &BTreeSet<NodeId>) {
         let role = self.stolen_role(nodes);
-        let all_exposed = self.exposed_by(nodes, role);
+        let mut all_exposed = self.exposed_by(nodes, role);
+
+        // After the theft of a manager, these nodes must rejoin, which is a step of its own.
+        if role == Role::Worker && self.routes().next().is_some() {
+            for node in offline.difference(nodes).filter_map(|it| self.node(*it)) {
+                all_exposed.push(Exposed::OfflineNode {
+                    name: node.name.clone(),
+                    since: node.status.since.at,
+                });
+            }
+        }
 
         let thefts = self.thefts_mut();
         thefts.stolen_role = Some(role);

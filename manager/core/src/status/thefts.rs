@@ -124,6 +124,10 @@ fn of_exposed(exposed: &Exposed) -> TheftStep {
             format!("the passwords in the secret {name}"),
             "give each user of the site a new one, and deploy the secret",
         ),
+        Exposed::OfflineNode { name, .. } => step(
+            format!("the keys of the sites on node {name}"),
+            "start it while the managers run: without a leader, it would serve the stolen ones",
+        ),
         Exposed::Login(registry) => step(
             format!("the login to {registry}"),
             format!("revoke it there, and run `skep login {registry}` with a new one"),

@@ -500,3 +500,24 @@ fn a_node_without_docker_is_left_out_once_its_agent_is_gone_too() {
         assert_eq!(world.steps().contains("node n5 must rejoin"), must_rejoin);
     }
 }
+
+#[test]
+fn a_node_with_the_stolen_keys_of_sites_is_a_step_until_it_is_back() {
+    let mut world = World::new();
+    let mut spec = web("web:1");
+    spec.domains.push("wiki.local".parse().expect("a route"));
+    let created = requests::create_service(&world.state, spec, &mut world.ids);
+    commit(&mut world.state, created.expect("it is new").changes);
+
+    world.switch_off(5);
+    world.steal(4);
+    assert!(world.steps().contains("on node n5"));
+
+    world.commit(Change::SetNodeState {
+        node: NodeId(5),
+        state: NodeState::Ready,
+        schedulable_at: Timestamp::default(),
+        flaps: 0,
+    });
+    assert!(!world.steps().contains("on node n5"));
+}
