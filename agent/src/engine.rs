@@ -8,6 +8,7 @@ pub(crate) mod mount_namespace;
 pub(crate) mod mount_points;
 pub(crate) mod own_images;
 mod path_records;
+pub mod resolv_conf;
 pub(crate) mod watch;
 
 use agent_core::container::{
@@ -74,6 +75,10 @@ pub struct NetworkAttachments {
     pub networks: Vec<NetworkAttachment>,
     /// The DNS server that resolves the names of services.
     pub name_server: Option<IpAddr>,
+    /// Whether all of its networks in the cluster are internal.
+    pub is_internal: bool,
+    /// Where the node keeps `/etc/resolv.conf` for such containers.
+    pub resolv_conf_files: Option<resolv_conf::ResolvConfFiles>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use crate::agent::task_io::TaskIo;
 use crate::engine::foreign_data::ForeignData;
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::mount_points::MountPoints;
+use crate::engine::resolv_conf::ResolvConfFiles;
 use crate::engine::{
     ContainerEngine, NetworkAttachment, NetworkAttachments, OperationResult, Owner, PullProgress,
 };
@@ -149,6 +150,7 @@ impl<C: ContainerEngine> Operations<C> {
             inspections: Mutex::default(),
             mount_points: MountPoints::at(data_dir),
             foreign_data: ForeignData::at(data_dir),
+            resolv_conf_files: ResolvConfFiles::at(data_dir),
         };
 
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
@@ -415,6 +417,7 @@ struct Executor<C> {
     inspections: Mutex<Inspections>,
     mount_points: MountPoints,
     foreign_data: ForeignData,
+    resolv_conf_files: ResolvConfFiles,
 }
 
 impl<C: ContainerEngine> Executor<C> {
@@ -464,6 +467,7 @@ impl<C: ContainerEngine> Executor<C> {
     async fn attachments(&self, job: &Job) -> OperationResult<NetworkAttachments> {
         let mut attachments = self.networks.attachments_for(&job.addresses).await?;
         attachments.networks.extend_from_slice(&job.node_networks);
+        attachments.resolv_conf_files = Some(self.resolv_conf_files.clone());
         Ok(attachments)
     }
 

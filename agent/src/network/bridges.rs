@@ -263,6 +263,8 @@ impl Bridges {
         Some(NetworkAttachments {
             networks,
             name_server: first_segment.map(|it| it.gateway),
+            is_internal: first_segment.is_some_and(|it| it.internal),
+            resolv_conf_files: None,
         })
     }
 }

@@ -6,6 +6,7 @@
 
 use super::manager_lifecycle::ManagerLifecycle;
 use super::{LocalNode, NodeOptions, stop};
+use crate::engine::resolv_conf::ResolvConfFiles;
 use crate::engine::{docker::Docker, foreign_data::ForeignData, own_images::OwnImages};
 use anyhow::{Context as _, bail};
 use command_line::DaemonOptions;
@@ -66,6 +67,7 @@ pub async fn run(
 
 fn remove_directories(options: &DaemonOptions) -> io::Result<()> {
     OwnImages::at(&options.data_dir).erase()?;
+    ResolvConfFiles::at(&options.data_dir).erase()?;
     ForeignData::at(&options.data_dir).erase()?;
     files::erase(&options.socket())?;
 

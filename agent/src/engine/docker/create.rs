@@ -4,7 +4,7 @@ use super::error::{Context, operation_failure};
 use super::health_checks::{StartIntervals, health_config};
 use super::{bridge_networks, convert, engine_unreachable, look_into};
 use crate::engine::mount_namespace::prefer_host_namespace;
-use crate::engine::{NetworkAttachments, OperationResult, Owner};
+use crate::engine::{NetworkAttachments, OperationResult, Owner, resolv_conf};
 use agent_core::container::{ContainerId, OperationFailure};
 use bollard::models::HostConfig;
 use bollard::query_parameters::CreateContainerOptionsBuilder;
@@ -49,6 +49,9 @@ pub(super) async fn create(
     let mut body = convert::container(owner, assignment);
     body.image = Some(image.to_owned());
     bridge_networks::attach(&mut body, attachments);
+    if attachments.is_internal {
+        mount_resolv_conf(spec, attachments, body.host_config.get_or_insert_default())?;
+    }
     keep_image_out_of(&filled_volumes, body.host_config.get_or_insert_default());
     if docker.needs_log_limit.load(Ordering::Relaxed) {
         super::log_limit::apply(body.host_config.get_or_insert_default());
@@ -69,6 +72,33 @@ pub(super) async fn create(
     // A prune may have come in between. From now on, the container keeps its volumes.
     Box::pin(check_volumes(docker, assignment)).await?;
     Ok(ContainerId(created.id))
+}
+
+/// Gives the container a file that also names the agent's DNS server, unless the user mounts one.
+fn mount_resolv_conf(
+    spec: &ContainerSpec,
+    attachments: &NetworkAttachments,
+    host: &mut HostConfig,
+) -> OperationResult {
+    let target = resolv_conf::PATH_IN_CONTAINER;
+    if spec.mounts.iter().any(|it| it.target == target) {
+        return Ok(());
+    }
+    let (Some(files), Some(server)) = (&attachments.resolv_conf_files, attachments.name_server)
+    else {
+        return Ok(());
+    };
+
+    let search = host.dns_search.as_deref().unwrap_or_default();
+    let options = host.dns_options.as_deref().unwrap_or_default();
+    let provided = run_blocking(|| files.provide(server, search, options));
+    let file = provided.map_err(|error| OperationFailure::Refused {
+        detail: format!("cannot write the file for {target}: {error}"),
+    })?;
+
+    let bind = format!("{}:{target}:ro", file.display());
+    host.binds.get_or_insert_default().push(bind);
+    Ok(())
 }
 
 /// Fails if a volume with the task's data is gone, or an empty one has taken its place. Returns
