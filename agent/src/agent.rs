@@ -476,8 +476,7 @@ impl<C: ContainerEngine> Agent<C> {
     fn on_session(&mut self, event: SessionEvent) {
         match event {
             SessionEvent::Lost => self.update_offline(Offline::session_lost),
-            SessionEvent::Refused(reason) => self.update_offline(|it| it.refused(reason)),
-            SessionEvent::OtherAuthority => self.update_offline(Offline::found_other_authority),
+            SessionEvent::Refused(refusal) => self.update_offline(|it| it.refused(refusal)),
             SessionEvent::Disowned => {
                 if let Some(set) = self.offline.as_mut().and_then(|it| it.disown(&self.worker)) {
                     self.apply_assignments(set);

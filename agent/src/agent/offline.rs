@@ -7,6 +7,7 @@ mod task_list;
 pub(crate) use store::erase;
 
 use crate::agent::configs::ConfigStore;
+use crate::agent::session::{Refusal, RefusalCause};
 use crate::agent::settings::AgentConfig;
 use crate::engine::host;
 use crate::membership::Membership;
@@ -51,8 +52,6 @@ pub(super) struct Offline {
     poll_at: Option<Instant>,
     /// Why a manager has refused this node since its last session.
     refusal: Option<String>,
-    /// Whether a manager has had another CA since then. That counts only if no leader is found.
-    has_found_other_authority: bool,
     status: watch::Sender<Option<v1::OfflineStatus>>,
 }
 
@@ -73,7 +72,11 @@ impl Offline {
     ) -> Offline {
         let store = Store::new(config);
         let tasks = store.load_tasks();
-        let restarts = OfflineRestarts::new(tasks.assignments.clone(), host::boot_time());
+        let mut restarts = OfflineRestarts::new(tasks.assignments.clone(), host::boot_time());
+        if tasks.are_keys_outdated {
+            restarts.mark_keys_outdated();
+            networks.set_keys_outdated(true);
+        }
 
         let snapshot = watch::Sender::new(Snapshot {
             tasks,
@@ -98,7 +101,6 @@ impl Offline {
             ask_at: Instant::now(),
             poll_at: Some(Instant::now() + POLL_EVERY),
             refusal: None,
-            has_found_other_authority: false,
             status,
         }
     }
@@ -115,24 +117,32 @@ impl Offline {
         self.snapshot.borrow().tasks.node_name.clone()
     }
 
-    pub(super) fn refused(&mut self, reason: String) {
-        self.refusal = Some(reason);
-    }
-
-    pub(super) fn found_other_authority(&mut self) {
-        self.has_found_other_authority = true;
+    pub(super) fn refused(&mut self, refusal: Refusal) {
+        if refusal.cause == RefusalCause::OtherCa {
+            self.restarts.manager_has_other_ca();
+        }
+        self.refusal.get_or_insert(refusal.reason);
     }
 
     pub(super) fn leader_answered(&mut self) {
         self.restarts.leader_answered();
         self.refusal = None;
-        self.has_found_other_authority = false;
         self.poll_at = None;
         self.answers = Running::default();
 
         self.status.send_replace(None);
         self.networks.set_offline(false);
-        self.networks.set_keys_outdated(false);
+        self.publish_key_state();
+    }
+
+    /// Passes on whether the keys are outdated: to the proxy, and to the disk for the next boot.
+    fn publish_key_state(&self) {
+        let are_outdated = self.restarts.are_keys_outdated();
+
+        self.networks.set_keys_outdated(are_outdated);
+        self.snapshot.send_if_modified(|it| {
+            std::mem::replace(&mut it.tasks.are_keys_outdated, are_outdated) != are_outdated
+        });
     }
 
     /// Undoes what was started from the disk, because another card is this node. Returns the
@@ -216,9 +226,10 @@ impl Offline {
             return Vec::new();
         };
 
+        let inputs = self.restarts.poll(worker, now);
+
         // This comes before the stored map is loaded, which would start the proxy.
-        self.networks
-            .set_keys_outdated(self.has_found_other_authority);
+        self.publish_key_state();
 
         let was_offline = self.status.borrow().is_some();
         if !was_offline {
@@ -231,13 +242,14 @@ impl Offline {
         self.status.send_replace(Some(v1::OfflineStatus {
             duration_millis: common::time::millis(offline_for),
             refusal: self.refusal.clone(),
+            are_keys_outdated: self.restarts.are_keys_outdated(),
             tasks: self
                 .restarts
                 .tasks()
                 .map(|it| self.describe(worker, it))
                 .collect(),
         }));
-        self.restarts.poll(worker, now)
+        inputs
     }
 
     /// Loads the stored configs and map. A node that finds a leader in time gets newer ones.

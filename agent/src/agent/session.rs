@@ -56,10 +56,7 @@ pub(crate) enum SessionEvent {
     Lost,
     /// A manager says that another card is this node: this one is a clone, or was replaced.
     Disowned,
-    /// A manager runs, but does not accept this node. Only a user can correct the reason.
-    Refused(String),
-    /// A manager has a CA that this node does not know, as after a theft that the node has missed.
-    OtherAuthority,
+    Refused(Refusal),
     /// Configs arrive before the assignments that need them.
     Configs(ConfigSet),
     /// The network map arrives before the assignments that need it.
@@ -81,6 +78,23 @@ pub(crate) enum SessionEvent {
     /// The machine may go on with its shutdown.
     VolumesHandedOver,
     NodeRemoved,
+}
+
+/// A manager runs, but does not accept this node. Only a user can correct that.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) cause: RefusalCause,
+    /// The explanation for the user, with the remedy.
+    pub(crate) reason: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RefusalCause {
+    /// The node has a newer certificate than this machine.
+    Replaced,
+    /// The manager has a CA that this node does not know, as after a theft that it has missed.
+    OtherCa,
+    Other,
 }
 
 #[derive(Debug)]
@@ -136,12 +150,7 @@ enum SessionEnd {
     /// The manager is a follower. This is the address of the leader.
     Leader(String),
     Failed(String),
-    /// Only a user can correct this.
-    Denied {
-        reason: String,
-        /// The node has a newer certificate than this machine.
-        is_replaced: bool,
-    },
+    Refused(Refusal),
     /// Another machine is connected as this node.
     Clone(String),
     /// The node was removed or disconnects, or the agent has stopped: there is no other session.
@@ -244,7 +253,7 @@ impl Session {
                 SessionEnd::Final => return,
                 SessionEnd::Leader(leader) => self.manager_selector.redirected(leader),
                 SessionEnd::Failed(reason)
-                | SessionEnd::Denied { reason, .. }
+                | SessionEnd::Refused(Refusal { reason, .. })
                 | SessionEnd::Clone(reason) => {
                     tracing::warn!(%manager, %reason, "lost the session; looking for the leader");
                     self.manager_selector.failed();
@@ -296,18 +305,17 @@ impl Session {
                     }
                     tokio::time::sleep(CLONE_HELLO_PERIOD).await;
                 }
-                Err(SessionEnd::Denied {
-                    reason,
-                    is_replaced,
-                }) => {
-                    if is_replaced {
+                Err(SessionEnd::Refused(refusal)) => {
+                    if refusal.cause == RefusalCause::Replaced {
                         self.events.send(SessionEvent::Disowned).await.ok()?;
                     }
                     if !is_logged {
-                        tracing::error!(%manager, "{reason}");
+                        tracing::error!(%manager, "{}", refusal.reason);
                         is_logged = true;
-                        self.events.send(SessionEvent::Refused(reason)).await.ok()?;
                     }
+
+                    let event = SessionEvent::Refused(refusal);
+                    self.events.send(event).await.ok()?;
                     self.manager_selector.failed();
                 }
                 Err(SessionEnd::Failed(reason)) => {
@@ -357,10 +365,9 @@ impl Session {
         let limit = self.manager_selector.connect_limit();
         let connect =
             runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), limit);
-        let channel = match connect.await {
-            Ok(channel) => channel,
-            Err(error) => return Err(self.not_connected(manager, &error).await),
-        };
+        let channel = connect
+            .await
+            .map_err(|it| self.not_connected(manager, &it))?;
 
         let new_address = address::changed_address(self.address, manager).await;
         if let Some(address) = new_address
@@ -379,25 +386,15 @@ impl Session {
 
     /// If one of this node's managers has another CA, the node may have missed a rotation. Any
     /// other machine proves nothing: a search also finds removed managers, which have the old CA.
-    async fn not_connected(&self, manager: &str, error: &ConnectError) -> SessionEnd {
+    fn not_connected(&self, manager: &str, error: &ConnectError) -> SessionEnd {
         let reason = error.to_string();
         let is_known = self.membership.managers.iter().any(|it| it == manager);
         if !is_known || !matches!(error, ConnectError::OtherCluster(_)) {
             return SessionEnd::Failed(reason);
         }
 
-        if self
-            .events
-            .send(SessionEvent::OtherAuthority)
-            .await
-            .is_err()
-        {
-            return SessionEnd::Final;
-        }
-        SessionEnd::Denied {
-            reason,
-            is_replaced: false,
-        }
+        let cause = RefusalCause::OtherCa;
+        SessionEnd::Refused(Refusal { cause, reason })
     }
 
     fn hello(&mut self, address: SocketAddr) -> v1::Hello {

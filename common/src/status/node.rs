@@ -39,6 +39,8 @@ pub struct OfflineStatus {
     pub tasks: Vec<OfflineTask>,
     /// Why a manager has refused this node in that time, with the remedy.
     pub refusal: Option<String>,
+    /// The cluster has replaced its keys without this node.
+    pub are_keys_outdated: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! A thief has a running board, and gets nothing new after `skep node rm --stolen`.
 
 use crate::backups::{in_volume, start_sftp_server};
-use tests::cluster::{WAIT_LIMIT, boot, form, skep, status, token};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, skep, status, token};
 use tests::domains::visit;
 use tests::hosts::{Daemon, Host, Lab, Output, Signal};
 
@@ -213,6 +213,7 @@ fn a_node_that_has_missed_the_new_keys_serves_no_site_until_it_rejoins() {
     // The proxy and the address of the worker will outlive its daemon.
     let address = manager.address_beside(50);
     skep(&lab, "node update -d --yes --availability drain rasp1").ok();
+    skep(&lab, "service create -q --name idle box:1 http 80").ok();
     skep(&lab, &format!("address add {address}")).ok();
     lab.wait_for("the worker holds it", WAIT_LIMIT, || {
         absent.holds_address(&address)
@@ -234,6 +235,21 @@ fn a_node_that_has_missed_the_new_keys_serves_no_site_until_it_rejoins() {
         !has_proxy && !absent.holds_address(&address) && manager.holds_address(&address)
     });
 
+    // After a reboot, it remembers that, even if no manager answers.
+    manager.kill_daemon(Signal::SIGKILL);
+    lab.power_off(2);
+    lab.power_on(2);
+    lab.wait_for("it has restarted its task", 2 * WAIT_LIMIT, || {
+        !containers(absent, "idle").is_empty()
+    });
+    let status_as_json = absent.skep(&["status", "--format", "json"]).stdout;
+    assert!(status_as_json.contains(r#""KeysOutdated":true"#));
+    assert_eq!(absent.shell("ss -Hltn sport 443").ok(), "");
+
+    manager.start_daemon(Daemon::Full);
+    lab.wait_for("the manager is back", WAIT_LIMIT, || {
+        status(manager, "rasp1") == "Ready"
+    });
     let token = token(manager, "manager");
     absent
         .skep(&["rejoin", "--manager-token", &token, manager.address()])

@@ -33,6 +33,16 @@ fn task(number: u64, edit: impl FnOnce(&mut TaskSpec)) -> Assignment {
     assignment
 }
 
+fn database() -> Assignment {
+    task(1, |it| {
+        it.container.mounts.push(Mount {
+            target: "/data".to_owned(),
+            access: Access::ReadWrite,
+            source: MountSource::Bind(BindMount::of_path("/srv/db".to_owned())),
+        });
+    })
+}
+
 fn exit(code: i64) -> Exit {
     Exit {
         code,
@@ -195,13 +205,7 @@ fn a_sidecar_restarts_with_the_task_whose_network_it_has() {
 
 #[test]
 fn only_a_task_with_data_gives_way_and_only_to_a_newer_one_in_its_slot() {
-    let database = task(1, |it| {
-        it.container.mounts.push(Mount {
-            target: "/data".to_owned(),
-            access: Access::ReadWrite,
-            source: MountSource::Bind(BindMount::of_path("/srv/db".to_owned())),
-        });
-    });
+    let database = database();
     let same_age = database.slot_task();
     let newer = SlotTask {
         created_at: Timestamp(1),
@@ -245,4 +249,25 @@ fn a_late_end_of_the_previous_run_does_not_end_a_restart() {
         outcome: Outcome::Started(Ok(Health::Unchecked)),
     });
     assert!(node.worker.is_running(task_id));
+}
+
+#[test]
+fn a_node_with_outdated_keys_restarts_no_task_with_data() {
+    let mut node = Node::boot(vec![database(), task(2, |_| {})]);
+    node.restarts.manager_has_other_ca();
+
+    assert_eq!(node.run_for(100), "restart 2 at 10");
+    assert!(node.restarts.are_keys_outdated());
+}
+
+#[test]
+fn one_manager_with_another_ca_means_nothing_if_a_leader_answers() {
+    let mut node = Node::boot(vec![database()]);
+    node.restarts.manager_has_other_ca();
+    node.run_for(2);
+    assert!(!node.restarts.are_keys_outdated());
+
+    node.restarts.leader_answered();
+    node.restarts.session_lost(BootTime(0));
+    assert_eq!(node.run_for(100), "restart 1 at 10");
 }

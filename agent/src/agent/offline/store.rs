@@ -53,6 +53,8 @@ pub(super) struct Tasks {
     /// The paths of mounts may have a placeholder for it.
     pub(super) node_name: String,
     pub(super) assignments: Vec<Assignment>,
+    /// The cluster has replaced its keys without this node.
+    pub(super) are_keys_outdated: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

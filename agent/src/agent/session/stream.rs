@@ -1,6 +1,8 @@
 //! One session with one leader, from the hello message to its end.
 
-use super::{ASSIGNMENTS_BYTES_MAX, Disconnect, Session, SessionEnd, SessionEvent};
+use super::{
+    ASSIGNMENTS_BYTES_MAX, Disconnect, Refusal, RefusalCause, Session, SessionEnd, SessionEvent,
+};
 use crate::replication;
 use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeReport};
 use agent_core::lease::BootTime;
@@ -501,10 +503,13 @@ fn refusal(status: Status) -> SessionEnd {
         return SessionEnd::Clone(status.message().to_owned());
     }
     if status.code() == tonic::Code::PermissionDenied {
-        return SessionEnd::Denied {
-            reason: status.message().to_owned(),
-            is_replaced: status.metadata().contains_key(REPLACED),
+        let cause = if status.metadata().contains_key(REPLACED) {
+            RefusalCause::Replaced
+        } else {
+            RefusalCause::Other
         };
+        let reason = status.message().to_owned();
+        return SessionEnd::Refused(Refusal { cause, reason });
     }
 
     let leader = status

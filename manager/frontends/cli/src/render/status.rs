@@ -49,6 +49,15 @@ pub(crate) fn offline_page(
 
 pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
     let time = display_duration(Duration::from_secs(offline.duration.as_secs()));
+    if offline.are_keys_outdated {
+        return format!(
+            "This node has had no leader for at least {time}, and has seen that its managers have \
+             another CA. Its keys may be stolen, so it serves no domains, holds no floating \
+             address, and restarts no task with data. That ends with `skep rejoin`, or with `skep \
+             restore` if the manager has a new card."
+        );
+    }
+
     format!(
         "This node has had no leader for at least {time}. It restarts its own tasks, but nothing \
          can be deployed or moved until a majority of the managers is back."
@@ -86,6 +95,7 @@ fn offline_as_json(offline: &OfflineStatus) -> Value {
     json!({
         "Seconds": offline.duration.as_secs(),
         "Refusal": offline.refusal,
+        "KeysOutdated": offline.are_keys_outdated,
         "Tasks": offline.tasks.iter().map(task).collect::<Vec<_>>(),
     })
 }
