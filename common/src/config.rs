@@ -1,6 +1,7 @@
 //! Configs and secrets: small files that the cluster stores and mounts into containers.
 //!
-//! The files that a deployment sends along for relative paths are two further kinds of them.
+//! The files that a deployment sends along for relative paths are further kinds of them, and so
+//! are the values that a Compose file gets from `.env`.
 
 use crate::file_tree::FILE_TREES_BYTES_MAX;
 use crate::id::{ConfigId, Version};
@@ -50,6 +51,9 @@ string_enum! {
         Files = "files",
         /// An encrypted `FileTree` from which a node creates a path, if it does not have that yet.
         InitialData = "initial data",
+        /// The encrypted values of the placeholders `{{variable "NAME"}}` of one service, by their
+        /// names. They are not mounted.
+        Variables = "variables",
     }
 }
 
@@ -58,7 +62,7 @@ impl ConfigKind {
     pub fn bytes_max(self) -> usize {
         match self {
             ConfigKind::Config => CONFIG_BYTES_MAX,
-            ConfigKind::Secret => SECRET_BYTES_MAX,
+            ConfigKind::Secret | ConfigKind::Variables => SECRET_BYTES_MAX,
             ConfigKind::Files | ConfigKind::InitialData => FILE_TREES_BYTES_MAX,
         }
     }
@@ -66,7 +70,10 @@ impl ConfigKind {
     pub fn is_encrypted(self) -> bool {
         match self {
             ConfigKind::Config => false,
-            ConfigKind::Secret | ConfigKind::Files | ConfigKind::InitialData => true,
+            ConfigKind::Secret
+            | ConfigKind::Files
+            | ConfigKind::InitialData
+            | ConfigKind::Variables => true,
         }
     }
 }
@@ -81,6 +88,7 @@ pub enum ConfigContent {
     Secret(Blob),
     Files(Blob),
     InitialData(Blob),
+    Variables(Blob),
 }
 
 impl ConfigContent {
@@ -91,6 +99,7 @@ impl ConfigContent {
             ConfigKind::Secret => ConfigContent::Secret(blob),
             ConfigKind::Files => ConfigContent::Files(blob),
             ConfigKind::InitialData => ConfigContent::InitialData(blob),
+            ConfigKind::Variables => ConfigContent::Variables(blob),
         }
     }
 
@@ -100,6 +109,7 @@ impl ConfigContent {
             ConfigContent::Secret(_) => ConfigKind::Secret,
             ConfigContent::Files(_) => ConfigKind::Files,
             ConfigContent::InitialData(_) => ConfigKind::InitialData,
+            ConfigContent::Variables(_) => ConfigKind::Variables,
         }
     }
 
@@ -109,7 +119,8 @@ impl ConfigContent {
             ConfigContent::Config(blob)
             | ConfigContent::Secret(blob)
             | ConfigContent::Files(blob)
-            | ConfigContent::InitialData(blob) => blob,
+            | ConfigContent::InitialData(blob)
+            | ConfigContent::Variables(blob) => blob,
         }
     }
 
@@ -221,7 +232,10 @@ impl ConfigRef {
             return self.target.clone();
         }
         match self.kind {
-            ConfigKind::Config | ConfigKind::Files | ConfigKind::InitialData => {
+            ConfigKind::Config
+            | ConfigKind::Files
+            | ConfigKind::InitialData
+            | ConfigKind::Variables => {
                 format!("/{}", self.target)
             }
             ConfigKind::Secret => format!("/run/secrets/{}", self.target),

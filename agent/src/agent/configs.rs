@@ -9,6 +9,7 @@ use agent_core::container::OperationFailure;
 use common::config::{ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Extent};
 use common::container::{Access, BindMount, Mount, MountSource};
 use common::file_tree::FileTree;
+use common::service::placeholder::secrets::{self, SecretPlaceholder, Variables};
 use common::task::assignment::Assignment;
 use common::{ConfigId, TaskId, secret::Secret};
 use runtime::codec::{self, CodecError};
@@ -84,8 +85,11 @@ impl ConfigStore {
         }
 
         // This happens here and not in `write_files`, which runs for several tasks at once.
-        let storage = folder::ensure_in_memory(&self.root).map_err(Arc::new);
-        self.tasks.insert(assignment.task);
+        let mut storage = Ok(());
+        if config_refs.iter().any(is_file) {
+            storage = folder::ensure_in_memory(&self.root).map_err(Arc::new);
+            self.tasks.insert(assignment.task);
+        }
 
         let delivery = |it: &ConfigRef| (it.clone(), self.held.get(&it.file).cloned());
         Some(ConfigMounts {
@@ -118,6 +122,11 @@ impl ConfigStore {
             tracing::warn!(%error, %root, "the tmpfs for secrets cannot be unmounted");
         }
     }
+}
+
+/// Whether the task needs it each time that it starts. Variables are part of its container.
+pub(super) fn is_file(config_ref: &ConfigRef) -> bool {
+    config_ref.kind != ConfigKind::Variables
 }
 
 /// Erases the configs and secrets of all tasks, and unmounts their tmpfs.
@@ -162,27 +171,79 @@ enum ConfigWriteError {
     },
     #[error("cannot write {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
+    #[error("it is not text, so it cannot be part of a variable or a command")]
+    NoText,
+    #[error("there is no value of {0}")]
+    NoVariable(String),
+}
+
+impl ConfigWriteError {
+    fn for_task(&self, config_ref: &ConfigRef) -> OperationFailure {
+        let ConfigRef { kind, name, .. } = config_ref;
+        OperationFailure::Refused {
+            detail: format!("{kind} {name}: {self}"),
+        }
+    }
 }
 
 impl ConfigMounts {
+    /// Puts the passwords into the variables and commands. Only the engine may get the result.
+    pub(crate) fn fill_in_secrets(&self, assignment: &mut Assignment) -> OperationResult {
+        let filled = secrets::fill_in(&assignment.spec.container, |placeholder, source| {
+            let value = self.value_of(placeholder, source);
+            value.map_err(|it| it.for_task(source))
+        })?;
+
+        Arc::make_mut(&mut assignment.spec).container = filled;
+        Ok(())
+    }
+
+    fn value_of(
+        &self,
+        placeholder: SecretPlaceholder<'_>,
+        source: &ConfigRef,
+    ) -> Result<String, ConfigWriteError> {
+        let mut deliveries = self.configs.iter().filter_map(|(_, it)| it.as_ref());
+        let delivery = deliveries.find(|it| it.file == source.file);
+        let content = self.plain_content(delivery.ok_or(ConfigWriteError::NotSent)?)?;
+
+        let value = match placeholder {
+            // As with `$(cat FILE)`, the end of the line is no part of a password.
+            SecretPlaceholder::Secret(_) => {
+                let text = str::from_utf8(&content).map_err(|_| ConfigWriteError::NoText)?;
+                text.trim_end_matches('\n').to_owned()
+            }
+            SecretPlaceholder::Variable(name) => {
+                let mut variables: Variables = codec::decode(&content)?;
+                let missing = || ConfigWriteError::NoVariable(name.to_owned());
+                variables.remove(name).ok_or_else(missing)?
+            }
+        };
+
+        // The engine would refuse it with an error that has the whole value.
+        if value.contains('\0') {
+            return Err(ConfigWriteError::NoText);
+        }
+        Ok(value)
+    }
+
     /// Writes the files, and returns the assignment with a read-only bind mount for each.
     pub(crate) fn write_files(&self, assignment: &Assignment) -> OperationResult<Assignment> {
         let mut assignment = assignment.clone();
         let mounts = &mut Arc::make_mut(&mut assignment.spec).container.mounts;
 
         let written = runtime::threads::run_blocking(|| self.write_all(mounts));
-        written.map_err(|(ConfigRef { kind, name, .. }, error)| {
+        written.map_err(|(config_ref, error)| {
             // The container is not created, so remove what was already written.
             drop(folder::remove(&self.root, self.task));
-            OperationFailure::Refused {
-                detail: format!("{kind} {name}: {error}"),
-            }
+            error.for_task(config_ref)
         })?;
         Ok(assignment)
     }
 
     fn write_all(&self, mounts: &mut Vec<Mount>) -> Result<(), (&ConfigRef, ConfigWriteError)> {
-        for (number, (config_ref, delivery)) in self.configs.iter().enumerate() {
+        let files = self.configs.iter().filter(|(it, _)| is_file(it));
+        for (number, (config_ref, delivery)) in files.enumerate() {
             let mount = self.write(number, config_ref, delivery.as_ref());
             mounts.extend(mount.map_err(|it| (config_ref, it))?);
         }
@@ -224,6 +285,7 @@ impl ConfigMounts {
                 initial_data::create_if_missing(&tree, &on_node).map_err(fails(&on_node))?;
                 return Ok(None);
             }
+            ConfigKind::Variables => unreachable!("they are no file"),
         }
 
         Ok(Some(Mount {

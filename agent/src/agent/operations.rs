@@ -452,6 +452,7 @@ impl<C: ContainerEngine> Executor<C> {
 
         let mut assignment = job.expand_placeholders(assignment)?;
         if let Some(config_mounts) = &job.config_mounts {
+            config_mounts.fill_in_secrets(&mut assignment)?;
             assignment = config_mounts.write_files(&assignment)?;
         }
 

@@ -30,6 +30,21 @@ pub enum ProbeCommand {
     Shell(String),
 }
 
+impl HealthCheck {
+    /// Returns the words of its command. A script for the shell is one word.
+    pub fn words_mut(&mut self) -> &mut [String] {
+        let HealthCheck::Enabled(probe) = self else {
+            return &mut [];
+        };
+
+        match &mut probe.test {
+            Some(ProbeCommand::Exec(words)) => words,
+            Some(ProbeCommand::Shell(script)) => std::slice::from_mut(script),
+            None => &mut [],
+        }
+    }
+}
+
 impl ProbeCommand {
     /// Returns what the engine runs for `CMD-SHELL` with several words. Only the first one is the
     /// script.

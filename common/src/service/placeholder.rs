@@ -1,13 +1,16 @@
 //! Placeholders in service specs, such as `{{.Task.Slot}}`.
 //!
 //! The agent expands them when it creates a task's container. Only the Go templates from the Docker
-//! Swarm manual are supported.
+//! Swarm manual are supported, and the two for [`secrets`].
+
+pub mod secrets;
 
 use crate::container::{ContainerSpec, MountSource};
 use crate::image::platform::Platform;
 use crate::service::Service;
 use crate::task::Slot;
 use crate::task::assignment::Assignment;
+use secrets::SecretPlaceholder;
 use std::sync::Arc;
 
 const OPEN: &str = "{{";
@@ -15,6 +18,7 @@ const CLOSE: &str = "}}";
 const LABEL_PREFIX: &str = ".Service.Labels.";
 /// Error messages show this many characters of an unclosed placeholder.
 const SHOWN_MAX: usize = 40;
+const PLACEHOLDER_BYTES_MAX: usize = 1024;
 
 /// Properties of the node that are not in the assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +51,7 @@ enum Part<'a> {
     /// The placeholder `{{index .Service.Labels "KEY"}}`, which is empty if the service has no such
     /// label.
     OptionalLabel(&'a str),
+    Secret(SecretPlaceholder<'a>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -68,6 +73,13 @@ pub enum BadPlaceholder {
          compose file), or write {{{{index .Service.Labels \"{label}\"}}}} to make it optional"
     )]
     NoLabel { label: String },
+    #[error(
+        "the service has nothing to fill in for {given}: give it that secret (--secret NAME, or \
+         `secrets` in a compose file)"
+    )]
+    NoSecret { given: String },
+    #[error("{given} works only in variables, commands and health checks")]
+    MisplacedSecret { given: String },
 }
 
 fn supported_keys() -> String {
@@ -89,6 +101,22 @@ pub struct PlaceholderError {
 /// Whether the text contains a placeholder, so that its final value is not known yet.
 pub fn has_placeholders(text: &str) -> bool {
     text.contains(OPEN)
+}
+
+/// Returns the valid placeholder with which the text begins.
+pub fn leading_placeholder(text: &str) -> Option<&str> {
+    let (_, rest) = split_placeholder(text)?;
+    text.strip_suffix(rest)
+}
+
+/// Returns the valid placeholder with which the text begins, and the text after it.
+fn split_placeholder(text: &str) -> Option<(Part<'_>, &str)> {
+    let text = text.strip_prefix(OPEN)?;
+
+    // Callers try each position, so a long text of braces must not take quadratic time.
+    let start = &text[..text.floor_char_boundary(PLACEHOLDER_BYTES_MAX)];
+    let (words, rest) = words(start)?;
+    Some((part(&words)?, &text[start.len() - rest.len()..]))
 }
 
 /// Escapes the braces of other programs' templates, such as `{{ .GatewayID }}`. Braces that name a
@@ -134,7 +162,8 @@ pub fn expand_for_slot(text: &str, service: &Service, slot: Slot) -> Option<Stri
             Part::Key(Key::ServiceId) => service.id.to_string(),
             Part::Key(Key::ServiceName) => service.spec.name.to_string(),
             Part::Key(Key::TaskSlot) => slot.to_string(),
-            Part::Key(
+            Part::Secret(_)
+            | Part::Key(
                 Key::NodeId
                 | Key::NodeHostname
                 | Key::NodeArchitecture
@@ -177,6 +206,14 @@ impl Assignment {
                     };
                     expanded.push_str(value);
                 }
+                // The agent fills it in later, so that the managers can check all the rest.
+                Part::Secret(placeholder) => {
+                    let given = placeholder.to_string();
+                    if placeholder.source(&self.spec.container).is_none() {
+                        return Err(BadPlaceholder::NoSecret { given });
+                    }
+                    expanded.push_str(&given);
+                }
                 Part::OptionalLabel(label) => {
                     if let Some(value) = self.service_labels.get(label) {
                         expanded.push_str(value);
@@ -206,9 +243,17 @@ fn expand_fields(
     container: &mut ContainerSpec,
     expand: impl Fn(&str) -> Result<String, BadPlaceholder>,
 ) -> Result<(), PlaceholderError> {
-    let expand = |text: &mut String, field: String| {
+    let expand_with_secrets = |text: &mut String, field: String| {
         *text = expand(text).map_err(|reason| PlaceholderError { field, reason })?;
         Ok(())
+    };
+    let expand = |text: &mut String, field: String| {
+        if let Some(found) = secrets::find(text) {
+            let given = found.placeholder.to_string();
+            let reason = BadPlaceholder::MisplacedSecret { given };
+            return Err(PlaceholderError { field, reason });
+        }
+        expand_with_secrets(text, field)
     };
 
     if let Some(hostname) = &mut container.hostname {
@@ -218,7 +263,7 @@ fn expand_fields(
     for variable in &mut container.env {
         if let Some((name, value)) = variable.split_once('=') {
             let mut value = value.to_owned();
-            expand(&mut value, format!("environment variable {name}"))?;
+            expand_with_secrets(&mut value, format!("environment variable {name}"))?;
             *variable = format!("{name}={value}");
         }
     }
@@ -324,6 +369,12 @@ fn part<'a>(words: &[Word<'a>]) -> Option<Part<'a>> {
             Word::Bare(".Service.Labels"),
             Word::Quoted(label),
         ] => Some(Part::OptionalLabel(label)),
+        [Word::Bare("secret"), Word::Quoted(name)] => {
+            Some(Part::Secret(SecretPlaceholder::Secret(name)))
+        }
+        [Word::Bare("variable"), Word::Quoted(name)] => {
+            Some(Part::Secret(SecretPlaceholder::Variable(name)))
+        }
         [Word::Bare(word)] => key_or_label(word),
         _ => None,
     }

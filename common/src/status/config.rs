@@ -40,9 +40,10 @@ impl ConfigView {
     pub fn with_content(config: &ConfigObject) -> ConfigView {
         let content = match &config.content {
             ConfigContent::Config(blob) => Some(blob.clone()),
-            ConfigContent::Secret(_) | ConfigContent::Files(_) | ConfigContent::InitialData(_) => {
-                None
-            }
+            ConfigContent::Secret(_)
+            | ConfigContent::Files(_)
+            | ConfigContent::InitialData(_)
+            | ConfigContent::Variables(_) => None,
         };
         ConfigView {
             content,

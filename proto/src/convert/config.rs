@@ -18,7 +18,7 @@ same_messages! {
 }
 
 enums! {
-    "config.kind": v1::ConfigKind = ConfigKind { Config Secret Files InitialData }
+    "config.kind": v1::ConfigKind = ConfigKind { Config Secret Files InitialData Variables }
 }
 
 /// Implements `Debug` without the fields, because they contain secrets or keys.

@@ -3,6 +3,7 @@
 //! Only root can read the folder. A file is written only if its content has changed, so neither an
 //! idle cluster nor a new session wears a card.
 
+use crate::agent::configs;
 use crate::agent::settings::AgentConfig;
 use crate::membership::Membership;
 use crate::network;
@@ -309,6 +310,7 @@ fn config_refs<'a>(
     tasks
         .filter(|it| may_restart(it))
         .flat_map(|it| &it.spec.container.config_refs)
+        .filter(|it| configs::is_file(it))
 }
 
 fn file_name(config_ref: &ConfigRef) -> String {

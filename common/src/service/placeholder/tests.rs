@@ -215,3 +215,20 @@ fn errors_name_the_field() {
         assert_eq!(result.map_err(|it| it.field), Err(field.to_owned()));
     }
 }
+
+#[test]
+fn a_misspelled_or_misplaced_secret_does_not_become_a_literal_password() {
+    let error_of = |edit: fn(&mut ContainerSpec)| {
+        let mut assignment = assignment();
+        edit(&mut Arc::make_mut(&mut assignment.spec).container);
+
+        let expanded = assignment.expand_placeholders(&context("aarch64"));
+        expanded.expect_err("it cannot be filled in").reason
+    };
+
+    let misspelled = error_of(|it| it.env.push(r#"PASSWORD={{secret "bd"}}"#.to_owned()));
+    assert!(matches!(misspelled, BadPlaceholder::NoSecret { .. }));
+
+    let misplaced = error_of(|it| it.hostname = Some(r#"{{secret "db"}}"#.to_owned()));
+    assert!(matches!(misplaced, BadPlaceholder::MisplacedSecret { .. }));
+}

@@ -138,7 +138,7 @@ pub fn check_config_targets(spec: &ServiceSpec) -> Answer<()> {
         check_target(config_ref)?;
         let kind = config_ref.kind;
         let name = &config_ref.name;
-        if kind == ConfigKind::InitialData {
+        if matches!(kind, ConfigKind::InitialData | ConfigKind::Variables) {
             // Its target is not in the container.
             continue;
         }

@@ -317,7 +317,7 @@ fn of_config(state: &State, change: &ConfigChange) -> Option<Entry> {
         ConfigKind::Config => ObjectKind::Config,
         ConfigKind::Secret => ObjectKind::Secret,
         // They are a detail of a deployment, which has events of its own.
-        ConfigKind::Files | ConfigKind::InitialData => return None,
+        ConfigKind::Files | ConfigKind::InitialData | ConfigKind::Variables => return None,
     };
     Some(Entry {
         id: Some(config.id.0),

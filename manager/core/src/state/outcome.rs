@@ -144,7 +144,7 @@ fn describe_missing(kind: ConfigKind, name: &Name) -> String {
         ConfigKind::Config | ConfigKind::Secret => {
             format!("{kind} {name} does not exist: create it with `skep {kind} create` first")
         }
-        ConfigKind::Files | ConfigKind::InitialData => {
+        ConfigKind::Files | ConfigKind::InitialData | ConfigKind::Variables => {
             format!("the cluster no longer has this version of {name}: deploy its stack again")
         }
     }

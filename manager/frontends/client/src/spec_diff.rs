@@ -114,11 +114,12 @@ const MOUNT_KEYS: &[(&str, &str)] = &[
 ];
 
 /// The elements of these lists refer to content that the cluster stores.
-const REFERENCE_LISTS: [&str; 4] = [
+const REFERENCE_LISTS: [&str; 5] = [
     "task.container.configs[",
     "task.container.secrets[",
     "task.container.files[",
     "task.container.initial_data[",
+    "task.container.variables[",
 ];
 
 /// The fields whose values are keywords, each by the start and the end of its path.
@@ -356,6 +357,7 @@ fn flatten_list(path: &str, items: Vec<Value>, fields: &mut BTreeMap<String, Val
             ("task.container.config_refs", Some("Secret")) => "task.container.secrets",
             ("task.container.config_refs", Some("Files")) => "task.container.files",
             ("task.container.config_refs", Some("InitialData")) => "task.container.initial_data",
+            ("task.container.config_refs", Some("Variables")) => "task.container.variables",
             ("task.container.config_refs", _) => "task.container.configs",
             (path, _) => path,
         };

@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::state::change::{Change, ConfigChange};
 use crate::state::lookup;
 use crate::state::stack_history::StackVersion;
-use common::config::{ConfigObject, NewConfig};
+use common::config::{ConfigKind, ConfigObject, NewConfig};
 use common::service::{Service, ServiceSpec};
 use common::stack::{
     NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
@@ -45,7 +45,10 @@ impl StackPlan {
         let mut after = state.clone();
         for config in spec.configs {
             if let Some(config) = new_config(&after, stack, config, ids)? {
-                plan.new_configs.push(config.name.clone());
+                // Variables are shown with their service.
+                if config.kind() != ConfigKind::Variables {
+                    plan.new_configs.push(config.name.clone());
+                }
                 let change = Change::Config(ConfigChange::Create(Box::new(config)));
                 plan.apply(&mut after, change)?;
             }

@@ -58,7 +58,7 @@ impl ConfigRefUpdateFlags {
         let removed = match reference.kind {
             ConfigKind::Secret => &self.secrets_removed,
             ConfigKind::Config => &self.configs_removed,
-            ConfigKind::Files | ConfigKind::InitialData => return false,
+            ConfigKind::Files | ConfigKind::InitialData | ConfigKind::Variables => return false,
         };
         let id = reference.file.to_string();
         removed

@@ -46,9 +46,10 @@ pub(crate) fn list(
     // Only secrets have this column, and it is always empty.
     let driver: Column<'_, ConfigView> = match kind {
         ConfigKind::Secret => ("DRIVER", "Driver", &|_| "".into()),
-        ConfigKind::Config | ConfigKind::Files | ConfigKind::InitialData => {
-            ("", "", &|_| "".into())
-        }
+        ConfigKind::Config
+        | ConfigKind::Files
+        | ConfigKind::InitialData
+        | ConfigKind::Variables => ("", "", &|_| "".into()),
     };
 
     let columns: &[Column<'_, ConfigView>] = &[

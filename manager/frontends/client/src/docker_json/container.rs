@@ -256,9 +256,10 @@ fn of_kind(config_refs: &[ConfigRef], kind: ConfigKind) -> Vec<Object> {
 
 fn config_ref(reference: &ConfigRef) -> Object {
     let (id_key, name_key) = match reference.kind {
-        ConfigKind::Secret | ConfigKind::Files | ConfigKind::InitialData => {
-            ("SecretID", "SecretName")
-        }
+        ConfigKind::Secret
+        | ConfigKind::Files
+        | ConfigKind::InitialData
+        | ConfigKind::Variables => ("SecretID", "SecretName"),
         ConfigKind::Config => ("ConfigID", "ConfigName"),
     };
     let file = object(&[

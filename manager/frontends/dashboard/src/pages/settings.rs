@@ -3,6 +3,7 @@
 
 use super::widgets::size;
 use crate::session::Session;
+use common::config::ConfigKind;
 use common::container::{Access, Mount, MountSource};
 use common::image::short_digest;
 use common::node::resources::{Resources, display_cpus};
@@ -28,6 +29,7 @@ pub(super) fn section(session: &Session, spec: &ServiceSpec) -> Markup {
         (
             "Configs and secrets",
             configs
+                .filter(|it| it.kind != ConfigKind::Variables)
                 .map(|it| format!("{} {} at {}", it.kind, it.name, it.target))
                 .collect(),
         ),

@@ -132,7 +132,7 @@ fn hosts(lines: &[String]) -> Read<BTreeMap<String, Vec<HostAddress>>> {
 fn read_config_refs(given: Fields<'_>, current: &mut Vec<ConfigRef>) -> Read<()> {
     // The files that a deployment has sent along have no form in Docker's API.
     let mut all = current.clone();
-    all.retain(|it| matches!(it.kind, ConfigKind::Files | ConfigKind::InitialData));
+    all.retain(|it| !matches!(it.kind, ConfigKind::Config | ConfigKind::Secret));
 
     for (kind, list_key, id_key, name_key) in [
         (ConfigKind::Config, "Configs", "ConfigID", "ConfigName"),
