@@ -245,7 +245,7 @@ impl Visit<'_> {
         self.browser.click("#deploy");
         self.browser.wait_for_text("#versions", "Version 1");
 
-        let deployed = manager.shell("skep stack config notes").ok();
+        let deployed = manager.shell("skep stack config --show-values notes").ok();
         assert!(deployed.starts_with("# Edited"), "{deployed}");
         assert!(deployed.contains("PASSWORD: hunter2"), "{deployed}");
         assert_eq!(rows(manager, &["stack", "history", "notes"]).len(), 1);

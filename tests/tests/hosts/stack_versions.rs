@@ -151,12 +151,12 @@ fn a_stack_from_a_url_is_deployed_only_in_its_context() {
         ))
     };
     assert!(
-        !with_other("skep stack config $URL")
+        !with_other("skep stack config --show-values $URL")
             .ok()
             .contains("hunter2")
     );
     assert!(
-        with_other("skep stack config --env-file .env $URL")
+        with_other("skep stack config --show-values --env-file .env $URL")
             .ok()
             .contains("hunter2")
     );

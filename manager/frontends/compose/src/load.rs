@@ -1,6 +1,7 @@
 //! Runs all passes: from a [`Request`] to a [`Loaded`] project.
 
 mod default_files;
+pub(crate) mod hidden_values;
 mod stored;
 
 pub use default_files::add_default_files;
@@ -19,6 +20,7 @@ use crate::yaml::node::YamlNode;
 use crate::yaml::render;
 use crate::{read, schema};
 use common::Name;
+use common::service::placeholder::secrets::Variables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -31,13 +33,15 @@ pub struct Loaded {
     pub directory: PathBuf,
     /// Whether the user's files may be read for the project.
     pub is_trusted: bool,
-    resolved: YamlNode,
+    pub(crate) resolved: YamlNode,
     sources: Sources,
     strictness: Strictness,
     /// The compose files as they were written.
     texts: BTreeSet<String>,
     /// The variables that have become blank strings, each with its first use.
     unset_variables: BTreeMap<String, Position>,
+    /// The variables whose values are in the text at each position.
+    used_variables: BTreeMap<Position, Variables>,
 }
 
 /// Where a secret with the key `environment` gets its content.
@@ -112,6 +116,7 @@ fn load_with(
     } = loader;
     let outcome = report.ok(outcome);
     let unset_variables = report.take_unset_variables();
+    let used_variables = report.take_used_variables();
     let warnings = report.finish(&sources, request.strictness)?;
 
     // A failed load adds an error to the report, and `finish` returns errors.
@@ -126,6 +131,7 @@ fn load_with(
         strictness: request.strictness,
         texts,
         unset_variables,
+        used_variables,
     })
 }
 

@@ -2,6 +2,7 @@
 
 use crate::request::Strictness;
 use crate::source::{Position, Sources};
+use common::service::placeholder::secrets::Variables;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -115,6 +116,7 @@ pub(crate) struct Report {
     errors: RefCell<Vec<Fault>>,
     warnings: RefCell<Vec<Fault>>,
     unset_variables: RefCell<BTreeMap<String, Position>>,
+    used_variables: RefCell<BTreeMap<Position, Variables>>,
 }
 
 impl Report {
@@ -129,6 +131,17 @@ impl Report {
     /// Records that a variable has become a blank string.
     pub(crate) fn add_unset_variable(&self, name: String, at: Position) {
         self.unset_variables.borrow_mut().entry(name).or_insert(at);
+    }
+
+    /// Records that the text at this position has got the value of a variable.
+    pub(crate) fn add_used_variable(&self, at: Position, name: &str, value: &str) {
+        let mut all = self.used_variables.borrow_mut();
+        let of_text = all.entry(at).or_default();
+        of_text.insert(name.to_owned(), value.to_owned());
+    }
+
+    pub(crate) fn take_used_variables(&self) -> BTreeMap<Position, Variables> {
+        self.used_variables.take()
     }
 
     pub(crate) fn take_unset_variables(&self) -> BTreeMap<String, Position> {

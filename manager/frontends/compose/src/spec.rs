@@ -10,6 +10,7 @@ mod relative_paths;
 mod service;
 mod stack;
 mod tools;
+mod variables;
 
 pub use builds::{BuildMode, Builds, DueBuild, builds};
 pub use configs::{DeclaredConfig, configs};
@@ -23,6 +24,7 @@ use common::Name;
 use common::NodeId;
 use common::network::NetworkSpec;
 use common::service::ServiceSpec;
+use common::service::placeholder::secrets::Variables;
 use relative_paths::RelativePaths;
 use service::ServiceConverter;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +35,8 @@ pub struct Specs {
     pub services: Vec<ServiceSpec>,
     /// The commands of `x-before-update`, by the name of their service.
     pub migrations: BTreeMap<Name, Vec<String>>,
+    /// The values that each service gets from variables. The specs have placeholders for them.
+    pub variables: BTreeMap<Name, Variables>,
     /// The networks that the stack creates.
     pub networks: Vec<NetworkSpec>,
     /// The content of the relative paths that are sent along.
@@ -51,6 +55,7 @@ pub fn services(loaded: &Loaded, surroundings: &Surroundings<'_>) -> Result<Spec
 
     let mut services = Vec::new();
     let mut migrations = BTreeMap::new();
+    let mut variables = BTreeMap::new();
     for (key, service) in &loaded.project.services {
         let converter = ServiceConverter {
             loaded,
@@ -63,8 +68,14 @@ pub fn services(loaded: &Loaded, surroundings: &Surroundings<'_>) -> Result<Spec
         };
         relative_paths.apply(key, &mut spec);
 
-        if let Some(command) = &service.before_update {
-            migrations.insert(spec.name.clone(), command.clone());
+        let mut migration = service.before_update.clone();
+        let values = variables::extract(loaded, key, &mut spec, migration.as_mut());
+        if !values.is_empty() {
+            variables.insert(spec.name.clone(), values);
+        }
+
+        if let Some(command) = migration {
+            migrations.insert(spec.name.clone(), command);
         }
         services.push(spec);
     }
@@ -88,6 +99,7 @@ pub fn services(loaded: &Loaded, surroundings: &Surroundings<'_>) -> Result<Spec
     Ok(Specs {
         services,
         migrations,
+        variables,
         networks,
         files,
         remarks,

@@ -23,6 +23,8 @@ use common::stack::ComposeFile;
 pub(super) use compose_files::project_name;
 use compose_files::{ProjectFlags, StackArgument, StackName};
 
+const VALUES_ARE_HIDDEN: &str = "variables may be passwords, so only --show-values fills in all";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum StackCommand {
     /// Create or update a stack from Compose files
@@ -53,7 +55,7 @@ Examples:
         #[command(flatten)]
         stack: StackName,
     },
-    /// Print the merged Compose files with all variables filled in, or the deployed ones
+    /// Print the merged Compose files, or the deployed ones
     #[command(after_help = "\
 Examples:
   skep stack config                        # compose.yml in this directory
@@ -147,6 +149,9 @@ pub(super) struct Config {
     /// Only merge the files, and leave variables as they are
     #[arg(long, conflicts_with = "services")]
     skip_interpolation: bool,
+    /// Also fill in the variables that may be passwords, such as those in `environment`
+    #[arg(long, conflicts_with = "skip_interpolation")]
+    show_values: bool,
     /// Name of the stack, or the URL of a Compose file. A name without any option means the
     /// deployed stack
     #[arg(value_name = "STACK|URL")]
@@ -235,7 +240,7 @@ fn wait_target(change: &str, stack: &Name, watched: Watched) -> WaitTarget {
 }
 
 impl Config {
-    /// All options concern local files, so any of them selects those.
+    /// Any option that concerns local files selects those.
     fn deployed_stack(&self) -> Option<&Name> {
         let Some(StackArgument::Name(name)) = &self.stack else {
             return None;
@@ -265,22 +270,35 @@ async fn stop(
 
 async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
     if let Some(stack) = given.deployed_stack() {
-        return deployed_config(client, stack).await;
+        return deployed_config(client, stack, given.show_values).await;
     }
 
     let files = given.project.files(given.stack.as_ref(), &given.services);
 
-    let text = match (given.format, given.skip_interpolation) {
-        (FileFormat::Yaml, false) => client.load_compose_files(&files)?.render(),
-        (FileFormat::Json, false) => client.load_compose_files(&files)?.render_json(),
-        (FileFormat::Yaml, true) => client.merge_compose_files(&files)?.render(),
-        (FileFormat::Json, true) => client.merge_compose_files(&files)?.render_json(),
-    };
-    out::write(text)
+    if given.skip_interpolation {
+        let merged = client.merge_compose_files(&files)?;
+        return out::write(match given.format {
+            FileFormat::Yaml => merged.render(),
+            FileFormat::Json => merged.render_json(),
+        });
+    }
+
+    let mut loaded = client.load_compose_files(&files)?;
+    if !given.show_values && loaded.hide_values() {
+        out::note(VALUES_ARE_HIDDEN);
+    }
+    out::write(match given.format {
+        FileFormat::Yaml => loaded.render(),
+        FileFormat::Json => loaded.render_json(),
+    })
 }
 
-/// Prints the deployed file with its variables filled in, so that it can be deployed as it is.
-async fn deployed_config(client: &Client, stack: &Name) -> Result<(), CliError> {
+/// Prints the deployed file. With the values of its variables, it can be deployed as it is.
+async fn deployed_config(
+    client: &Client,
+    stack: &Name,
+    shows_values: bool,
+) -> Result<(), CliError> {
     let deployed = client.stack_file(stack).await?;
     if deployed.is_outdated {
         out::warning("a service was changed or rolled back since this file was deployed");
@@ -293,7 +311,10 @@ async fn deployed_config(client: &Client, stack: &Name) -> Result<(), CliError> 
         text: deployed.text,
         variables: deployed.variables,
     };
-    let loaded = compose::load_stored(stack.as_str(), &file).map_err(client::Error::Compose)?;
+    let mut loaded = compose::load_stored(stack.as_str(), &file).map_err(client::Error::Compose)?;
+    if !shows_values && loaded.hide_values() {
+        out::note(VALUES_ARE_HIDDEN);
+    }
 
     // The first comment may say that the file has only some services.
     out::lines(file.text.lines().take_while(|it| it.starts_with('#')))?;

@@ -10,6 +10,7 @@ use crate::views::convert_all;
 use common::config::{ConfigKind, NewConfig};
 use common::container::ImageShare;
 use common::image::{ImageRef, ResolveImage};
+use common::service::placeholder::secrets::Variables;
 use common::stack::{NetworkPlan, ServicePlan, StackSpec};
 use common::status::VolumeLocation;
 use common::{Name, NodeId};
@@ -17,6 +18,8 @@ use compose::Loaded;
 use compose::model::Content;
 use compose::spec::{DeclaredConfig, PathRemark, SentFiles, Specs, Surroundings};
 use proto::v1;
+use serde::Serialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -101,7 +104,7 @@ impl Client {
                 Arc::make_mut(&mut service.task).container.image_share = share;
             }
         }
-        configs.extend(self.seal_files(specs.files).await?);
+        configs.extend(self.seal_contents(specs.files, specs.variables).await?);
 
         let mut file = loaded.file_to_store();
         if options.is_partial {
@@ -151,23 +154,35 @@ impl Client {
         compose::spec::services(loaded, &surroundings).map_err(|it| self.compose_error(it))
     }
 
-    async fn seal_files(&self, files: Vec<SentFiles>) -> Result<Vec<NewConfig>, Error> {
-        if files.is_empty() {
+    /// Encrypts the files that are sent along, and the values of each service's variables.
+    async fn seal_contents(
+        &self,
+        files: Vec<SentFiles>,
+        variables: BTreeMap<Name, Variables>,
+    ) -> Result<Vec<NewConfig>, Error> {
+        if files.is_empty() && variables.is_empty() {
             return Ok(Vec::new());
         }
         let key = self.sealing_key().await?;
 
-        let seal = |files: SentFiles| {
-            let encoded = runtime::codec::encode(&files.tree);
-            let plaintext = Zeroizing::new(encoded.expect("it has only texts, numbers and bytes"));
+        let mut sealed = Vec::new();
+        for sent in files {
             let header = ConfigHeader {
-                kind: files.kind,
-                name: files.name,
-                labels: files.labels,
+                kind: sent.kind,
+                name: sent.name,
+                labels: sent.labels,
             };
-            configs::seal(&key, header, &plaintext)
-        };
-        files.into_iter().map(seal).collect()
+            sealed.push(configs::seal(&key, header, &encode(&sent.tree))?);
+        }
+        for (service, values) in variables {
+            let header = ConfigHeader {
+                kind: ConfigKind::Variables,
+                name: service,
+                labels: BTreeMap::new(),
+            };
+            sealed.push(configs::seal(&key, header, &encode(&values))?);
+        }
+        Ok(sealed)
     }
 
     /// Returns the node on which this program runs. Over a remote connection, `self` would be the
@@ -314,6 +329,11 @@ fn request(spec: &StackSpec, resolve_image: ResolveImage, risks: Risks) -> v1::D
         resolve_image: v1::ResolveImage::from(resolve_image).into(),
         is_confirmed: risks.are_accepted(),
     }
+}
+
+fn encode(content: &impl Serialize) -> Zeroizing<Vec<u8>> {
+    let encoded = runtime::codec::encode(content);
+    Zeroizing::new(encoded.expect("it has only texts, numbers and bytes"))
 }
 
 fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error> {

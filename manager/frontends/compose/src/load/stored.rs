@@ -3,6 +3,7 @@
 //! It is the user's own text if that alone, with the values of its variables, loads as the same
 //! project. Otherwise it is the merged project. Neither has the content of a secret.
 
+use super::hidden_values::{HiddenValues, ends_name};
 use super::{Loaded, SecretVariables, load_with};
 use crate::inline_secrets::may_reveal_secret;
 use crate::model::Content;
@@ -10,10 +11,10 @@ use crate::problem::{Fault, Problems, Report, quote};
 use crate::request::{FileError, FileReader, Request, Strictness};
 use crate::spec::STACKS_DIRECTORY;
 use crate::yaml::budget::Budget;
-use crate::yaml::node::{Style, Text, Value, YamlNode, is_empty_or_false};
+use crate::yaml::node::{Value, YamlNode, is_empty_or_false};
 use crate::yaml::{parse, render};
 use common::stack::ComposeFile;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const FILE_NAME: &str = "compose.yml";
@@ -106,36 +107,17 @@ impl Loaded {
         (alone.render_portable() == render::yaml(&tree)).then_some(file)
     }
 
-    /// Returns the merged project. In `environment`, each value that comes from a variable or from
-    /// an env file gets a variable of its own.
+    /// Returns the merged project, with variables wherever a value may be a password.
     fn as_merged(&self) -> ComposeFile {
-        let mentioned: BTreeSet<&str> = self.mentioned_variables().into_values().collect();
-        let is_written = |value: &str| {
-            !mentioned.contains(value) && self.texts.iter().any(|it| it.contains(value))
-        };
-
         let mut tree = self.portable_tree();
+
         // The user may paste their own file later, whose defaults must not replace these values.
-        let mut variables = self.variables_to_store(&tree);
-
-        for (service, definition) in tree.map_at_mut("services") {
-            for (key, entry) in definition.node.map_at_mut("environment") {
-                let Some(value) = entry.node.as_text().filter(|it| !is_written(it)) else {
-                    continue;
-                };
-
-                let name = unused_name(service, key, &variables);
-                variables.insert(name.clone(), value.to_owned());
-                entry.node.value = Value::Text(Text {
-                    text: name,
-                    style: Style::Variable,
-                });
-            }
-        }
+        let mut hidden = HiddenValues(self.variables_to_store(&tree));
+        self.hide_values_in(&mut tree, &mut hidden);
 
         ComposeFile {
             text: render::yaml(&tree),
-            variables,
+            variables: hidden.0,
         }
     }
 
@@ -265,20 +247,4 @@ fn has_text(node: &YamlNode, text: &str) -> bool {
         Value::List(items) => items.iter().any(|it| has_text(it, text)),
         Value::Map(map) => map.values().any(|it| has_text(&it.node, text)),
     }
-}
-
-/// Returns a name such as `DB__PASSWORD` for a key in the environment of a service.
-fn unused_name(service: &str, key: &str, used: &BTreeMap<String, String>) -> String {
-    let mut name = format!("{service}__{key}")
-        .replace(ends_name, "_")
-        .to_uppercase();
-
-    while name.starts_with(|it: char| it.is_ascii_digit()) || used.contains_key(&name) {
-        name.insert(0, '_');
-    }
-    name
-}
-
-fn ends_name(letter: char) -> bool {
-    !letter.is_ascii_alphanumeric() && letter != '_'
 }

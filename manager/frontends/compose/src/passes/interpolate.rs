@@ -5,6 +5,7 @@ use crate::problem::{Fault, Report, quote};
 use crate::source::Position;
 use crate::yaml::budget::{Budget, cost_of_text};
 use crate::yaml::node::{Value, YamlNode};
+use common::service::placeholder::secrets::Variables;
 use std::fmt;
 
 /// Defaults can be nested only so deep, because each level is a recursive call.
@@ -62,6 +63,9 @@ pub(crate) fn expand_at(
         report.warn(Fault::new(at, text).hint(hint));
         report.add_unset_variable(name, at);
     }
+    for (name, value) in &expanded.used {
+        report.add_used_variable(at, name, value);
+    }
     Ok(expanded.text)
 }
 
@@ -70,6 +74,8 @@ pub(crate) struct Expanded {
     pub(crate) text: String,
     /// Variables that are not set and have no default.
     unset: Vec<String>,
+    /// The variables whose values are in the text.
+    used: Variables,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -168,6 +174,12 @@ fn push(expanded: &mut Expanded, text: &str) -> Result<(), ExpandError> {
     Ok(())
 }
 
+fn push_value(expanded: &mut Expanded, name: &str, value: String) -> Result<(), ExpandError> {
+    push(expanded, &value)?;
+    expanded.used.insert(name.to_owned(), value);
+    Ok(())
+}
+
 fn name_length(text: &str) -> usize {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if text.starts_with(|c: char| c.is_ascii_digit()) {
@@ -207,7 +219,7 @@ fn expand_plain(
     expanded: &mut Expanded,
 ) -> Result<(), ExpandError> {
     match lookup(name) {
-        Some(value) => push(expanded, &value),
+        Some(value) => push_value(expanded, name, value),
         None => {
             expanded.unset.push(name.to_owned());
             Ok(())
@@ -238,7 +250,7 @@ fn expand_braced(
 
     // The operator is one byte long. The default, error or replacement follows it.
     match (operation.chars().next(), value) {
-        (Some('-' | '?'), Some(value)) => push(expanded, &value),
+        (Some('-' | '?'), Some(value)) => push_value(expanded, name, value),
         (Some('+'), Some(_)) | (Some('-'), None) => {
             expand_into(&operation[1..], lookup, expanded, depth + 1)
         }
@@ -268,8 +280,8 @@ mod tests {
             _ => None,
         };
         match expand(text, &lookup) {
-            Ok(Expanded { text, unset }) if unset.is_empty() => text,
-            Ok(Expanded { text, unset }) => format!("{text} (unset: {})", unset.join(" ")),
+            Ok(Expanded { text, unset, .. }) if unset.is_empty() => text,
+            Ok(Expanded { text, unset, .. }) => format!("{text} (unset: {})", unset.join(" ")),
             Err(reason) => format!("error: {reason}"),
         }
     }

@@ -5,7 +5,7 @@ use crate::passes::loader::{Loader, Need};
 use crate::problem::{Fault, quote};
 use crate::schema;
 use crate::source::Position;
-use crate::yaml::node::{Entry, Map, Value, YamlNode, is_empty_or_false, parse_bool};
+use crate::yaml::node::{Entry, Map, Style, Text, Value, YamlNode, is_empty_or_false, parse_bool};
 
 pub(crate) fn resolve(
     loader: &mut Loader<'_>,
@@ -106,6 +106,7 @@ fn inherit_variables(loader: &Loader<'_>, map: &mut Map, key: &str) {
     {
         if let Some(value) = loader.sources.of(entry.node.at).environment.get(name) {
             entry.node = YamlNode::quoted(entry.at, value);
+            loader.report.add_used_variable(entry.at, name, value);
         }
     }
 
@@ -275,7 +276,9 @@ fn read_env_file(
     let lookup = |name: &str| environment.get(name).map(str::to_owned);
     for (name, value) in loader.read_env_file(&path, format, need, &lookup, Some(at))? {
         let value = value.or_else(|| lookup(&name));
-        let node = value.map_or_else(|| YamlNode::null(at), |value| YamlNode::quoted(at, value));
+        let style = Style::FromEnvFile;
+        let value = value.map_or(Value::Null, |text| Value::Text(Text { text, style }));
+        let node = YamlNode::new(at, value);
         pairs.insert(name, Entry { at, node });
     }
 

@@ -40,8 +40,10 @@ pub(crate) struct Text {
 pub(crate) enum Style {
     Plain,
     Quoted,
-    /// The text is the name of a variable, which is printed as `${NAME}`.
-    Variable,
+    /// The text is from an `env_file`, so it may be a password.
+    FromEnvFile,
+    /// The text has variables such as `${NAME}`, and each literal `$` is doubled already.
+    WithVariables,
 }
 
 /// A mapping is sorted by key, because the order of keys has no meaning in a compose file.

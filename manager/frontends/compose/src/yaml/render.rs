@@ -71,8 +71,8 @@ fn json_scalar(text: &Text) -> String {
     let escaped = text.text.replace('$', "$$");
     let is_bare = match text.style {
         Style::Plain => matches!(escaped.as_str(), "true" | "false") || is_json_number(&escaped),
-        Style::Quoted => false,
-        Style::Variable => return quoted(&scalar(text)),
+        Style::Quoted | Style::FromEnvFile => false,
+        Style::WithVariables => return quoted(&text.text),
     };
     if is_bare { escaped } else { quoted(&escaped) }
 }
@@ -146,10 +146,10 @@ fn indent(depth: usize) -> String {
 fn scalar(text: &Text) -> String {
     let escaped = text.text.replace('$', "$$");
     match text.style {
-        Style::Variable => format!("${{{}}}", text.text),
+        Style::WithVariables => quoted(&text.text),
         Style::Plain if is_plain(&escaped) => escaped,
-        Style::Plain | Style::Quoted if needs_no_quotes(&escaped) => escaped,
-        Style::Plain | Style::Quoted => quoted(&escaped),
+        Style::Plain | Style::Quoted | Style::FromEnvFile if needs_no_quotes(&escaped) => escaped,
+        Style::Plain | Style::Quoted | Style::FromEnvFile => quoted(&escaped),
     }
 }
 

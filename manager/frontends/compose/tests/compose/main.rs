@@ -18,3 +18,4 @@ mod stacks;
 mod stored;
 mod support;
 mod tools;
+mod variables;

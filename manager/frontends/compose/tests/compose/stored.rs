@@ -49,13 +49,13 @@ fn other_files_are_kept_merged() {
     for (text, expected) in [
         (
             "services: {db: {image: db, env_file: db.env}}",
-            "PASSWORD: ${DB__PASSWORD}",
+            "${DB__PASSWORD?}",
         ),
         (
             "services: {db: {image: db, env_file: [{path: db.env, required: false}]}}",
-            "PASSWORD: ${DB__PASSWORD}",
+            "${DB__PASSWORD?}",
         ),
-        ("include: [base.yml]", "A: ${DB__A}"),
+        ("include: [base.yml]", "${PASSWORD?}"),
         (
             "services: {db: {image: db, volumes: ['../data:/data']}}",
             "source: /srv/data",

@@ -9,7 +9,6 @@ use common::config::{self, CONFIG_MODE_DEFAULT, ConfigKind};
 use common::container::{ContainerSpec, DockerApi};
 use common::service::TaskSpec;
 use common::service::constraint::Constraint;
-use common::service::placeholder::escape_other_templates;
 use common::service::update::UpdateOrder;
 
 impl ServiceConverter<'_> {
@@ -63,7 +62,6 @@ impl ServiceConverter<'_> {
         let given = &self.service.task.container;
         ContainerSpec {
             labels: stack_labels(self.loaded, &given.labels),
-            env: given.env.iter().map(|it| escape_value(it)).collect(),
             mounts: self.mounts(),
             network: self.container_network(),
             config_refs: self.config_refs(),
@@ -129,13 +127,5 @@ impl ServiceConverter<'_> {
             gid: gid?,
             mode: given.mode.unwrap_or(CONFIG_MODE_DEFAULT),
         })
-    }
-}
-
-/// Docker Compose has no placeholders, so its files have the templates of their programs.
-fn escape_value(variable: &str) -> String {
-    match variable.split_once('=') {
-        Some((name, value)) => format!("{name}={}", escape_other_templates(value)),
-        None => variable.to_owned(),
     }
 }
