@@ -12,6 +12,7 @@ mod builds;
 mod changes;
 mod compose_files;
 mod deployment;
+mod encrypted_files;
 mod pasted;
 mod prepared;
 

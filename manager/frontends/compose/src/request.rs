@@ -12,6 +12,11 @@ pub trait FileReader {
     /// truncate longer files. The path is absolute, or [`STANDARD_INPUT`], which is read only once.
     fn read(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError>;
 
+    /// Like [`FileReader::read`], for a file with variables. The reader may have to decrypt it.
+    fn read_env_file(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError> {
+        self.read(path, bytes_max)
+    }
+
     /// Whether the project may use the user's other files. A downloaded one may not.
     fn is_project_trusted(&self) -> bool {
         true

@@ -2,6 +2,7 @@
 //!
 //! A downloaded file is not trusted: it gets neither the user's variables nor their files.
 
+use super::encrypted_files::Encryption;
 use crate::connection::Client;
 use crate::error::{Error, NO_LOCAL_FILES};
 use crate::event::Event;
@@ -138,7 +139,7 @@ fn open(given: &ComposeFiles) -> Result<(Request, LocalFiles), Error> {
         downloaded,
         named: named.filter_map(|it| it.canonicalize().ok()).collect(),
         standard_input: given.standard_input,
-        pipes: RefCell::default(),
+        read_once: RefCell::default(),
     };
 
     if request.files.is_empty() {
@@ -233,13 +234,28 @@ struct LocalFiles {
     /// The files that the user has named. A downloaded file cannot read others.
     named: Vec<PathBuf>,
     standard_input: Option<fn() -> Box<dyn Read>>,
-    /// The contents of pipes, as in `--env-file <(command)`. They would be empty the second time.
-    pipes: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
+    /// The contents that are read only once. A pipe, as in `--env-file <(command)`, would be empty
+    /// the second time, and an encrypted file may need a passphrase each time.
+    read_once: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
 }
 
 impl FileReader for LocalFiles {
     fn is_project_trusted(&self) -> bool {
         self.downloaded.is_empty()
+    }
+
+    fn read_env_file(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError> {
+        let content = self.read(path, bytes_max)?;
+        let Some(encryption) = Encryption::of(&content) else {
+            return Ok(content);
+        };
+
+        let decrypted = encryption.decrypt(&content);
+        let plaintext = decrypted.map_err(|it| FileError::Unreadable(it.to_string()))?;
+
+        let mut read_once = self.read_once.borrow_mut();
+        read_once.insert(path.to_owned(), plaintext.to_vec());
+        Ok(plaintext.to_vec())
     }
 
     fn read(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError> {
@@ -250,7 +266,7 @@ impl FileReader for LocalFiles {
         if let Some(content) = self.downloaded.get(path) {
             return read(&content[..], bytes_max);
         }
-        if let Some(content) = self.pipes.borrow().get(path) {
+        if let Some(content) = self.read_once.borrow().get(path) {
             return read(&content[..], bytes_max);
         }
 
@@ -271,7 +287,7 @@ impl FileReader for LocalFiles {
 
         let content = read(file, PIPE_BYTES_MAX)?;
         let wanted = read(&content[..], bytes_max);
-        self.pipes.borrow_mut().insert(path.to_owned(), content);
+        self.read_once.borrow_mut().insert(path.to_owned(), content);
         wanted
     }
 }

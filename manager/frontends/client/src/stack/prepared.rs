@@ -1,6 +1,7 @@
 //! Converts Compose files to the spec of a stack, and sends it to the managers.
 
 use super::Deployment;
+use super::encrypted_files::Encryption;
 use crate::configs::{self, ConfigHeader};
 use crate::connection::address::Address;
 use crate::connection::{Client, Risks};
@@ -20,6 +21,7 @@ use compose::spec::{DeclaredConfig, PathRemark, SentFiles, Specs, Surroundings};
 use proto::v1;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -338,6 +340,7 @@ fn encode(content: &impl Serialize) -> Zeroizing<Vec<u8>> {
 
 fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error> {
     match content {
+        Content::File(path) if kind == ConfigKind::Secret => read_secret_file(path),
         Content::File(path) => configs::read_file(kind, path),
         Content::GeneratedPassword => {
             // Hexadecimal digits need no escaping in URLs and configuration files.
@@ -349,4 +352,19 @@ fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error
             Ok(Zeroizing::new(value.reveal().to_vec()))
         }
     }
+}
+
+/// Only secrets are decrypted, because viewers can read a config.
+fn read_secret_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let content = configs::read_file(ConfigKind::Secret, path)?;
+    let Some(encryption) = Encryption::of(&content) else {
+        return Ok(content);
+    };
+
+    encryption
+        .decrypt(&content)
+        .map_err(|it| Error::InvalidFile {
+            path: path.to_owned(),
+            reason: it.to_string(),
+        })
 }

@@ -228,7 +228,8 @@ impl<'a> Loader<'a> {
         };
         let id = self.source(path, &context, referenced_by)?;
 
-        match (self.files.read(path, dotenv::FILE_BYTES_MAX + 1), need) {
+        let content = self.files.read_env_file(path, dotenv::FILE_BYTES_MAX + 1);
+        match (content, need) {
             (Ok(bytes), _) => {
                 let found = dotenv::parse(id, &bytes, format, lookup, &self.report)?;
                 let cost = |(_, value): &Assignment| 1 + value.as_deref().map_or(0, cost_of_text);
