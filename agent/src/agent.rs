@@ -1,6 +1,7 @@
 //! The agent's event loop: passes events to the `Worker`, which decides, and carries out the
 //! worker's actions.
 
+mod compose_projects;
 pub(crate) mod configs;
 mod handle;
 pub(crate) mod logs;
@@ -743,6 +744,14 @@ impl<C: ContainerEngine> Agent<C> {
                 }
                 None => Answer::Unsupported,
             },
+            Some(Request::Compose(request)) => {
+                let docker = self.containers.docker().cloned();
+                let answer = compose_projects::answer(docker, request.clone());
+                let answers = self.session.answers.clone();
+                return self
+                    .streams
+                    .answer_in_session(requested.id, answers, answer);
+            }
             Some(Request::Ping(_)) => {
                 let answers = self.session.answers.clone();
                 let pong = std::future::ready(v1::frame::Of::Complete(v1::Empty {}));

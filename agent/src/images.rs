@@ -289,11 +289,16 @@ impl Images {
             return Ok(());
         }
 
+        let share = if request.never_pull {
+            ImageShare::Only
+        } else {
+            ImageShare::Prefer
+        };
         let request = ImageRequest {
             image,
             platform,
             is_update: false,
-            share: ImageShare::Only,
+            share,
         };
         // Without a task, no command shows the progress.
         let (progress, _) = mpsc::channel(1);

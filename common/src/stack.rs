@@ -1,5 +1,7 @@
 //! Stacks: services, configs, secrets and networks that are deployed and removed together.
 
+pub mod compose_project;
+
 use crate::config::NewConfig;
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::name::Name;

@@ -24,7 +24,7 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// At most this many frames are queued for the manager. If the queue is full, the answer waits.
 const FRAMES_MAX: usize = 2;
 const POSTPONED_MAX: usize = 32;
-const UNSUPPORTED: &str =
+pub(super) const UNSUPPORTED: &str =
     "the version of skep on this node does not support the request: upgrade it";
 
 #[derive(Debug)]
@@ -216,6 +216,7 @@ async fn with_images(
         Request::Logs(_)
         | Request::Examine(_)
         | Request::ListWriters(_)
+        | Request::Compose(_)
         | Request::Ping(_)
         | Request::CheckPlace(_)
         | Request::Reboot(_)

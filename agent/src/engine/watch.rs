@@ -15,6 +15,7 @@ use common::network::{Protocol, PublicKey};
 use common::node::overload::Overload;
 use common::time::backoff;
 use common::volume::NamedVolumes;
+use common::volume::is_anonymous;
 use common::volume::writers::RunningWriter;
 use common::{NodeId, TaskId, Timestamp, image::NodeImage, node::NodeDescription};
 use overlay::{AddressChanges, WireGuardKeys};
@@ -417,7 +418,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
                     self.schedule.request(query, now + REMOVE_RETRY);
                 }
 
-                self.has_empty_volume = volumes.values().any(|it| it.is_empty);
+                let mut named = volumes.iter().filter(|(name, _)| !is_anonymous(name));
+                self.has_empty_volume = named.any(|(_, it)| it.is_empty);
                 if self.has_empty_volume && now < self.first_files_until {
                     self.schedule.request(query, now + FIRST_FILES_EVERY);
                 }

@@ -65,6 +65,7 @@ pub enum Subject {
     Backup(String),
     /// A receiver of alerts.
     Receiver(Name),
+    Stack(Name),
 }
 
 string_enum! {
@@ -327,7 +328,10 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Subject::Cluster => Ok(()),
-            Subject::Node(name) | Subject::Service(name) | Subject::Receiver(name) => name.fmt(f),
+            Subject::Node(name)
+            | Subject::Service(name)
+            | Subject::Receiver(name)
+            | Subject::Stack(name) => name.fmt(f),
             Subject::Volume(name) => name.fmt(f),
             Subject::Domain(name) => name.fmt(f),
             Subject::Address(address) => address.fmt(f),

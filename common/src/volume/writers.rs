@@ -148,13 +148,14 @@ fn repository(image: &ImageRef) -> &str {
     }
 }
 
-fn is_data(source: &str) -> bool {
+/// Whether a volume or path can have data, unlike a device, a socket or a file of the system.
+pub fn is_data(source: &str) -> bool {
     let source = source.trim_end_matches('/');
     !source.is_empty() && !source.starts_with("/dev/") && !is_system_path(source)
 }
 
 /// `/srv/pg/` and `/srv//pg` are the same directory.
-fn is_same_path(one: &str, other: &str) -> bool {
+pub fn is_same_path(one: &str, other: &str) -> bool {
     Path::new(one) == Path::new(other)
 }
 

@@ -41,6 +41,7 @@ oneofs! {
         [Address(address)] = [Address(address)] address;
         [Backup(part)] = [Backup(part)] part;
         [Receiver(receiver)] = [Receiver(receiver)] receiver;
+        [Stack(stack)] = [Stack(stack)] stack;
     }
 }
 

@@ -3,6 +3,9 @@
 use super::field::{enums, oneofs, same_messages};
 use crate::v1::{self, Empty, network_plan, service_plan, service_plan::Tasks};
 use common::image::ResolveImage;
+use common::stack::compose_project::{
+    ComposeContainer, ComposeData, ComposeProject, ReplacedContainer,
+};
 use common::stack::{
     ComposeFile, NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan,
     ServiceRevision, StackSpec,
@@ -15,6 +18,10 @@ same_messages! {
     "plan": NetworkPlan;
     "plan.task": ReplacedTask;
     "revision": ServiceRevision;
+    "compose_project": ComposeProject;
+    "compose_project.container": ComposeContainer;
+    "compose_project.data": ComposeData;
+    "replaced_container": ReplacedContainer;
 }
 
 enums! {

@@ -11,6 +11,7 @@ use common::Version;
 use common::network::report::NetworkReport;
 use common::node::{HEARTBEAT_PERIOD, Role};
 use common::volume::home_report::HomeReport;
+use common::volume::is_anonymous;
 use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
 use proto::limits;
 use proto::metadata::{LEADER, REPLACED};
@@ -539,8 +540,11 @@ pub(super) fn images(node_report: &NodeReport) -> v1::Images {
 }
 
 pub(super) fn volumes(node_report: &NodeReport) -> Option<v1::Volumes> {
-    let volumes = node_report.volumes.as_ref()?;
-    let messages = volumes.iter().map(|(name, volume)| v1::NamedVolume {
+    // Thousands of forgotten anonymous volumes must not push a named one out of the message.
+    let mut volumes = Vec::from_iter(node_report.volumes.as_ref()?);
+    volumes.sort_by_key(|(name, _)| is_anonymous(name));
+
+    let messages = volumes.into_iter().map(|(name, volume)| v1::NamedVolume {
         name: name.clone(),
         instance: volume.instance.map(|it| it.0),
         is_empty: volume.is_empty,

@@ -20,7 +20,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, atomic::Ordering};
 
 /// Its value is the name of the slot, for users of `docker volume inspect`.
-const LABEL: &str = "skep.anonymous-volume";
+pub(super) const LABEL: &str = "skep.anonymous-volume";
 
 /// Returns the assignment with a name for each anonymous volume, including those of the image.
 pub(super) async fn name_volumes(

@@ -4,6 +4,7 @@ mod access_error;
 mod anonymous_volumes;
 mod bridge_networks;
 mod build;
+mod compose_projects;
 mod convert;
 mod create;
 mod describe;
@@ -48,7 +49,7 @@ pub(crate) use build::BuilderError;
 use common::image::registry::RegistryCredentials;
 use common::task::assignment::Assignment;
 use common::volume::NamedVolumes;
-use common::{NodeId, image::NodeImage, node::NodeDescription, volume::is_anonymous};
+use common::{NodeId, image::NodeImage, node::NodeDescription};
 use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;
 pub(crate) use image_digests::DigestError;
@@ -314,7 +315,9 @@ impl ContainerEngine for Docker {
 
     async fn volumes(&self) -> EngineResult<NamedVolumes> {
         let mut volumes = self.local_volumes().await?;
-        volumes.retain(|it| !is_anonymous(&it.name));
+
+        // Other anonymous volumes may be from Docker Compose, and have a home since a takeover.
+        volumes.retain(|it| !it.labels.contains_key(anonymous_volumes::LABEL));
         Ok(volume_files::look_into_all(volumes).await)
     }
 

@@ -1,7 +1,7 @@
 //! Where the files of volumes are, and which containers write to them.
 
 use super::convert::{NODE_LABEL, TASK_LABEL};
-use super::{Docker, health_checks};
+use super::{Docker, compose_projects, health_checks};
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::mount_points::has_data;
 use crate::engine::{EngineError, EngineResult};
@@ -17,8 +17,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-const COMPOSE_SERVICE_LABEL: &str = "com.docker.compose.service";
 
 /// A container that has been started, and may write to some files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -238,7 +236,7 @@ fn running_writer(container: ContainerSummary, node: NodeId) -> RunningWriter {
     RunningWriter {
         container: name,
         task,
-        compose_service: labels.remove(COMPOSE_SERVICE_LABEL),
+        compose_service: labels.remove(compose_projects::SERVICE_LABEL),
         image: container.image.unwrap_or_default(),
         mounts,
     }

@@ -1,0 +1,66 @@
+//! The projects that `docker compose` has started on a node. A stack of the same name takes over.
+
+use crate::image::ImageRef;
+use crate::network::Subnet;
+use serde::{Deserialize, Serialize};
+
+/// Docker's name of the policy that never restarts a container.
+pub const RESTART_NEVER: &str = "no";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ComposeProject {
+    pub name: String,
+    /// The project directory.
+    pub directory: String,
+    /// The absolute paths of its Compose files.
+    pub files: Vec<String>,
+    /// The subnets of its own networks.
+    pub subnets: Vec<Subnet>,
+    pub containers: Vec<ComposeContainer>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ComposeContainer {
+    pub name: String,
+    /// The name in the Compose file.
+    pub service: String,
+    /// The version that it runs. A pull may have moved the tag since.
+    pub image: Option<ImageRef>,
+    pub is_running: bool,
+    /// As in `docker run --restart`, such as `on-failure:3`.
+    pub restart_policy: String,
+    /// Its writable mounts.
+    pub data: Vec<ComposeData>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ComposeData {
+    /// The name of a volume, or a path on the node.
+    pub source: String,
+    /// The path in the container.
+    pub target: String,
+    /// It is `None` if the node could not count the files in time.
+    pub bytes: Option<u64>,
+}
+
+/// A container that a takeover stops, with all that is needed to run it again as before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplacedContainer {
+    pub name: String,
+    pub was_running: bool,
+    pub restart_policy: String,
+    /// The length of its longest chain of `depends_on`. Higher levels stop first, and start last.
+    pub level: u32,
+}
+
+impl ComposeProject {
+    pub fn is_running(&self) -> bool {
+        self.containers.iter().any(|it| it.is_running)
+    }
+
+    /// Whether no container runs, not even after a reboot. A takeover leaves a project like this.
+    pub fn is_retired(&self) -> bool {
+        let mut policies = self.containers.iter().map(|it| &it.restart_policy);
+        !self.is_running() && policies.all(|it| it == RESTART_NEVER)
+    }
+}
