@@ -57,10 +57,11 @@ impl ComposeProject {
     pub fn is_running(&self) -> bool {
         self.containers.iter().any(|it| it.is_running)
     }
+}
 
-    /// Whether no container runs, not even after a reboot. A takeover leaves a project like this.
+impl ComposeContainer {
+    /// Whether it does not run, not even after a reboot. A takeover leaves it like this.
     pub fn is_retired(&self) -> bool {
-        let mut policies = self.containers.iter().map(|it| &it.restart_policy);
-        !self.is_running() && policies.all(|it| it == RESTART_NEVER)
+        !self.is_running && self.restart_policy == RESTART_NEVER
     }
 }

@@ -6,6 +6,7 @@
 pub mod alert_monitor;
 pub mod backups;
 pub mod builders;
+pub mod compose_takeovers;
 pub mod deployments;
 pub mod domains;
 pub mod forecast;

@@ -7,6 +7,7 @@ pub mod autoscaling;
 pub mod backups;
 pub mod ca_rotation;
 pub mod change;
+pub mod compose_takeovers;
 pub mod configs;
 pub mod dashboard;
 pub mod data_leases;
@@ -118,6 +119,7 @@ pub struct Tables {
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
     /// The latest deployment of each stack.
     pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,
+    pub(crate) compose_takeovers: BTreeMap<Name, Arc<compose_takeovers::ComposeTakeover>>,
     pub(crate) operators: BTreeMap<Name, Operator>,
     pub(crate) alerts: Arc<alerts::Alerts>,
     pub(crate) domains: Arc<domains::Domains>,

@@ -3,6 +3,7 @@
 
 mod backups;
 mod causes;
+pub(crate) mod compose_takeovers;
 mod data;
 pub mod deployment;
 mod diagnosis;

@@ -5,6 +5,7 @@ use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;
 use crate::planner::task_counts;
 use crate::state::State;
+use crate::state::compose_takeovers::TakeoverStep;
 use common::service::{Dependency, DependencyCondition, Service, ServicePhase};
 use common::task::{Slot, Task, TaskState};
 use common::{Name, ServiceId, TaskId};
@@ -22,6 +23,16 @@ pub(crate) fn hold_back(
     tasks: &mut Vec<TaskId>,
     waiting: &mut BTreeMap<TaskId, PendingReason>,
 ) {
+    let takeover = draft.state.takeover_of(service);
+    if takeover.is_some_and(|it| it.step != TakeoverStep::Starting) {
+        let why = PendingReason::Dependencies {
+            unmet: ["the containers of Docker Compose to stop".to_owned()].into(),
+            until: None,
+        };
+        waiting.extend(tasks.drain(..).map(|it| (it, why.clone())));
+        return;
+    }
+
     let depends_on = &service.spec.depends_on;
     if depends_on.is_empty() {
         return;

@@ -3,9 +3,11 @@
 mod deployment;
 mod migrations;
 mod plan;
+pub(crate) mod takeover;
 
 pub use deployment::{cancel, deploy, remove_jobs, roll_back, roll_out, stop};
 pub use plan::StackPlan;
+pub use takeover::TakeoverPlan;
 
 use crate::requests::{Answer, conflict};
 use crate::state::State;
@@ -115,7 +117,7 @@ pub fn remove(state: &State, given: &[String]) -> Answer<Vec<Change>> {
 /// Stops the services of a stack. A migration that an earlier deployment has left is not disturbed.
 pub fn stop_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
     history(state, stack)?;
-    deployment::check_not_migrating(state, stack)?;
+    deployment::check_not_busy(state, stack)?;
 
     let mut running = services(state, stack);
     running.retain(|it| !it.stop.is_stopped && !it.spec.is_update_hook());

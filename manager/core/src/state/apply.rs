@@ -205,6 +205,7 @@ impl State {
                 number,
                 change,
             } => self.change_deployment(stack, *number, change, author),
+            Change::ComposeTakeover { stack, change } => self.change_takeover(stack, change),
             Change::SetOperator { name, operator } => self.set_operator(name, operator.as_ref()),
             Change::Autoscaling { service, change } => self.change_autoscaling(*service, change),
             Change::Schedule { service, change } => self.change_schedule(*service, change),

@@ -4,6 +4,7 @@ use super::reboots::RebootChange;
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::BackupChange;
+use crate::state::compose_takeovers::TakeoverChange;
 use crate::state::dashboard::DashboardChange;
 use crate::state::deployments::DeploymentChange;
 use crate::state::domains::DomainChange;
@@ -252,6 +253,11 @@ pub enum Change {
     Reboot(RebootChange),
     /// Replaces what a stolen node had.
     Theft(TheftChange),
+    /// Lets a new stack replace the containers of `docker compose`.
+    ComposeTakeover {
+        stack: Name,
+        change: TakeoverChange,
+    },
 }
 
 /// Changes to configs and secrets.

@@ -150,6 +150,11 @@ impl State {
                     return Err(Conflict::Outdated);
                 }
 
+                if self.takeover_under_way(stack).is_some() {
+                    return Err(Conflict::Outdated);
+                }
+                self.tables.compose_takeovers.remove(stack);
+
                 let deployment = Deployment {
                     number,
                     author: author.to_owned(),

@@ -6,6 +6,7 @@ use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::{BackupChange, BackupPart};
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
+use crate::state::compose_takeovers::{TakeoverChange, TakeoverStep};
 use crate::state::dashboard::DashboardChange;
 use crate::state::deployments::DeploymentChange;
 use crate::state::domains::DomainChange;
@@ -265,6 +266,7 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         Change::Rebalancing { service, change } => {
             of_rebalancing(state, state.service(*service)?, change)?
         }
+        Change::ComposeTakeover { stack, change } => of_takeover(stack, change)?,
         Change::Deployment { stack, change, .. } => of_deployment(stack, change)?,
         Change::AddFloatingAddress(it) => entry(Cluster, "add-address", it.address.to_string()),
         Change::RemoveFloatingAddress(it) => entry(Cluster, "remove-address", it.to_string()),
@@ -773,5 +775,18 @@ mod tests {
             (Version(500), DETAIL_BYTES_MAX)
         );
         assert_eq!(state.events_after(Version(997)).len(), 2);
+    }
+}
+
+fn of_takeover(stack: &Name, change: &TakeoverChange) -> Option<Entry> {
+    let event = |action| entry(ObjectKind::Stack, action, stack);
+
+    match change {
+        TakeoverChange::Begin(_) => Some(event("take-over").with("from Docker Compose")),
+        TakeoverChange::Continue {
+            step: Some(TakeoverStep::GivenBack { reason }),
+            ..
+        } => Some(event("give-back").with(reason)),
+        TakeoverChange::Continue { .. } => None,
     }
 }

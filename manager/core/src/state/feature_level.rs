@@ -76,6 +76,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::SetUnlockKey { .. }
         | Change::RecordStack { .. }
         | Change::Deployment { .. }
+        | Change::ComposeTakeover { .. }
         | Change::SetOperator { .. }
         | Change::Autoscaling { .. }
         | Change::Schedule { .. }

@@ -143,6 +143,8 @@ impl State {
         self.keep_all_copies();
         self.lift_all_leases();
         self.tables.reboots = Arc::default();
+        // They may have ended long ago, and must not start old containers on newer data.
+        self.tables.compose_takeovers.clear();
 
         let volumes: BTreeSet<VolumeName> = self
             .volumes()

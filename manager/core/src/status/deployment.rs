@@ -1,7 +1,7 @@
 //! How far the deployment of a stack is, for the clients that watch it and for `skep status`.
 
 use super::operations::{Operation, progress_of_service};
-use super::{ClusterView, Goal, combined};
+use super::{ClusterView, Goal, combined, compose_takeovers};
 use crate::requests::stacks;
 use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
 use crate::state::lookup::{self, NotFound};
@@ -32,6 +32,14 @@ pub struct StepStatus<'a> {
 /// Returns the status of a step. Fails if the stack or one of its services has been removed.
 pub fn watch<'a>(view: ClusterView<'a>, step: &WatchedStep) -> Result<StepStatus<'a>, NotFound> {
     let state = view.state;
+    if let Some(takeover) = state.compose_takeover(&step.stack) {
+        let services = stacks::services(state, &step.stack).into_iter();
+        return Ok(StepStatus {
+            services: services.map(|it| (&**it, Goal::Spec)).collect(),
+            progress: compose_takeovers::progress(view, &step.stack, takeover),
+        });
+    }
+
     let Some(deployment) = state.deployment(&step.stack) else {
         return Err(stacks::no_such_stack(step.stack.as_str()));
     };

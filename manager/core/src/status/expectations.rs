@@ -5,8 +5,9 @@
 //! service in [`of_service`], and a new variant needs an arm in `problems` and in `evidence`.
 
 use super::{
-    ClusterView, Quorum, backups, data, deployment, domains, failover, floating_addresses,
-    kept_copies, machines, network, problems, reboots, receivers, replications, thefts,
+    ClusterView, Quorum, backups, compose_takeovers, data, deployment, domains, failover,
+    floating_addresses, kept_copies, machines, network, problems, reboots, receivers, replications,
+    thefts,
 };
 use crate::state::deployments::Deployment;
 use crate::state::volume_groups::VolumeGroup;
@@ -30,6 +31,8 @@ pub(super) enum Expectation<'a> {
     Cluster,
     Node(&'a Node),
     Deployment(&'a Name, &'a Deployment),
+    /// The stack replaces the containers of Docker Compose, or else these run again.
+    Takeover(&'a Name),
     Replicas(&'a Service),
     Schedule(&'a Service),
     /// The leader finds out whether there is a newer image.
@@ -92,6 +95,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         backups: _,
         recovery: _,
         deployments,
+        compose_takeovers: _,
         domains: _,
         floating_addresses,
         dashboard: _,
@@ -130,6 +134,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         Expectation::Credentials,
     ];
     all.extend(alerts.receivers.keys().map(Expectation::Receiver));
+    all.extend(state.stacks_taking_over().map(Expectation::Takeover));
     all.extend(groups.iter().map(Expectation::Data));
     all.extend(groups.iter().map(Expectation::Standbys));
     all.extend(
@@ -222,6 +227,7 @@ impl Expectation<'_> {
             Self::Deployment(stack, deployment) => {
                 Vec::from_iter(deployment::problem(view, stack, deployment))
             }
+            Self::Takeover(stack) => Vec::from_iter(compose_takeovers::problem(view, stack)),
             Self::Replicas(service) => problems::of_service(view, service),
             Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
             Self::AutomaticUpdates(service) => {
@@ -266,6 +272,7 @@ impl Expectation<'_> {
             | Self::Data(_) => Evidence::Heartbeats,
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
             Self::Deployment(..)
+            | Self::Takeover(_)
             | Self::AutomaticUpdates(_)
             | Self::Copyable
             | Self::Reboots

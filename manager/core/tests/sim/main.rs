@@ -12,6 +12,7 @@ mod alerts;
 mod autoscaling;
 mod bootstrap;
 mod checks;
+mod compose_takeovers;
 mod data_table;
 mod databases;
 mod deployments;

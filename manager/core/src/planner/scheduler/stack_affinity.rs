@@ -37,6 +37,12 @@ pub(crate) fn applies_to(service: &Service) -> bool {
 
 fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
     let state = draft.state;
+
+    // That node has the images, and its users may rely on its address.
+    if let Some(takeover) = state.takeover_of(service) {
+        return [takeover.project.node].into();
+    }
+
     let members: Vec<_> = state
         .active_services()
         .filter(|it| it.spec.stack == service.spec.stack && is_single(it))

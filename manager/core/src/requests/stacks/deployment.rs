@@ -12,7 +12,7 @@
 //! ```
 
 use super::plan::{StackPlan, resolve_configs};
-use super::{failed_services, history, migrations, no_such_stack, removal, services};
+use super::{failed_services, history, migrations, no_such_stack, removal, services, takeover};
 use crate::requests::services::without_restarts;
 use crate::requests::{Answer, conflict, invalid, risks};
 use crate::state::change::Change;
@@ -67,7 +67,7 @@ pub fn deploy(
         spec.file = ComposeFile::default();
     }
 
-    check_not_migrating(state, &spec.name)?;
+    check_not_busy(state, &spec.name)?;
     let mut plan = StackPlan::preview(state, &spec, ids)?;
 
     match migrations::first_step(&spec, &plan)? {
@@ -92,7 +92,7 @@ pub fn roll_back(
     ids: &mut IdGen,
 ) -> Answer<StackPlan> {
     let versions = history(state, stack)?;
-    check_not_migrating(state, stack)?;
+    check_not_busy(state, stack)?;
 
     // Neither has made a version, so going back one more would skip the one that worked.
     let includes_last = has_stopped(state, stack) || is_changed_by_hand(state, stack);
@@ -170,6 +170,9 @@ pub fn stop(
 
 /// Stops the deployment of a stack at a user's request.
 pub fn cancel(state: &State, stack: &Name) -> Answer<Vec<Change>> {
+    if let Some(under_way) = state.takeover_under_way(stack) {
+        return takeover::cancel(state, stack, under_way);
+    }
     let Some(deployment) = state.deployment(stack) else {
         return Err(no_such_stack(stack.as_str()).into());
     };
@@ -192,7 +195,15 @@ pub fn remove_jobs(state: &State, deployment: &Deployment) -> Vec<Change> {
     jobs.into_iter().map(|job| removal(job)).collect()
 }
 
-pub(super) fn check_not_migrating(state: &State, stack: &Name) -> Answer<()> {
+/// Fails while a deployment is at a step that nothing may replace.
+pub(super) fn check_not_busy(state: &State, stack: &Name) -> Answer<()> {
+    if state.takeover_under_way(stack).is_some() {
+        return conflict(format!(
+            "{stack} is taking over from Docker Compose: wait for that with `skep stack watch \
+             {stack}`, or end it with `skep stack cancel {stack}`"
+        ));
+    }
+
     match state.deployment(stack) {
         Some(deployment) if deployment.is_migrating() => conflict(format!(
             "another deployment of {stack} is running its migration: wait for it with `skep stack \
