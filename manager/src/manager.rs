@@ -3,7 +3,8 @@
 use crate::cluster::ClusterHandle;
 use crate::features::measurements::{self, KeptMeasurements};
 use crate::features::{
-    alerts, backups, domains, floating_addresses, images, reboots, split_brain, stacks, thefts,
+    alerts, backups, compose_takeovers, domains, floating_addresses, images, reboots, split_brain,
+    stacks, thefts,
 };
 use crate::grpc::dashboard_server;
 use crate::grpc::local_role::{Backend, LocalRole};
@@ -26,6 +27,7 @@ impl Manager {
         let cluster = ClusterHandle::start(scope, parts, start, bootstrap_managers).await?;
 
         cluster.spawn_while_leading("deployments", |cluster, _| stacks::run(cluster));
+        cluster.spawn_while_leading("takeovers", |cluster, _| compose_takeovers::run(cluster));
         cluster.spawn_while_leading("image copies", images::copies::run);
         cluster.spawn_while_leading("image updates", |cluster, _| images::updates::run(cluster));
         cluster.spawn_while_leading("backups", |cluster, _| backups::run(cluster));

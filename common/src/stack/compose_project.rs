@@ -14,6 +14,8 @@ pub struct ComposeProject {
     pub directory: String,
     /// The absolute paths of its Compose files.
     pub files: Vec<String>,
+    /// The absolute paths that were given with `--env-file`.
+    pub env_files: Vec<String>,
     /// The subnets of its own networks.
     pub subnets: Vec<Subnet>,
     pub containers: Vec<ComposeContainer>,

@@ -11,6 +11,7 @@ pub mod backup_files;
 pub(crate) mod backups;
 pub mod ca;
 pub mod certificates;
+pub(crate) mod compose_takeovers;
 pub(crate) mod configs;
 mod connection;
 pub(crate) mod dashboard;

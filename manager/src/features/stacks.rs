@@ -3,6 +3,7 @@
 //! A request commits the first step of a deployment, and the leader's loop commits the others.
 //! `manager_core::requests::stacks` and `manager_core::features::deployments` decide.
 
+use super::compose_takeovers;
 use super::dry_run;
 use super::error::OperationResult;
 use super::forecast::Baseline;
@@ -17,8 +18,9 @@ use common::image::{ImageRef, ResolveImage};
 use common::stack::{NetworkPlan, ServicePlan, ServiceRevision, StackSpec};
 use common::{Name, ServiceId};
 use manager_core::features::deployments;
-use manager_core::requests::stacks::{self, StackPlan};
+use manager_core::requests::stacks::{self, StackPlan, TakeoverPlan};
 use manager_core::state::State;
+use manager_core::state::change::Change;
 use manager_core::state::deployments::DeploymentStep;
 use manager_core::status::{ClusterView, changed_volume_locations};
 use std::time::Duration;
@@ -58,6 +60,7 @@ pub(crate) struct DeploymentView {
     pub(crate) stack: Name,
     pub(crate) number: u32,
     pub(crate) has_migrations: bool,
+    pub(crate) is_takeover: bool,
     /// The jobs that exist now.
     pub(crate) jobs: Vec<Name>,
     pub(crate) revisions: Vec<ServiceRevision>,
@@ -69,6 +72,7 @@ impl DeploymentView {
             stack: stack.clone(),
             number: 0,
             has_migrations: false,
+            is_takeover: false,
             jobs: Vec::new(),
             revisions,
         }
@@ -121,13 +125,20 @@ pub(crate) async fn plan(
     resolve: ResolveImage,
     images_to_build: Vec<ImageRef>,
 ) -> OperationResult<Planned> {
+    let mut warnings = Vec::new();
+    let takeover = compose_takeovers::plan(cluster, &mut spec, &mut warnings).await?;
+    let takeover = takeover.as_ref();
+
     let resolver = Resolver::new(cluster).before_building(images_to_build);
-    let warnings = services::resolve_specs(resolver, &mut spec.services, resolve).await?;
+    warnings.extend(services::resolve_specs(resolver, &mut spec.services, resolve).await?);
 
     let state = cluster.state();
-    let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
+    let mut preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
+    add_takeover(&state, &mut preview, takeover)?;
+
     let mut risks = risks::describe(&state, &preview.changes, &spec.services);
-    risks.extend(second_writers(cluster, &state, &preview).await.describe());
+    let writers = second_writers(cluster, &state, &preview, takeover).await;
+    risks.extend(writers.describe());
 
     let mut plan = describe(cluster, &state, &preview).await?;
     plan.warnings.splice(..0, warnings);
@@ -145,9 +156,13 @@ pub(crate) async fn deploy(
     resolve: ResolveImage,
     confirmation: Confirmation,
 ) -> OperationResult<Deployed> {
+    let mut warnings = Vec::new();
+    let takeover = compose_takeovers::plan(cluster, &mut spec, &mut warnings).await?;
+    let takeover = takeover.as_ref();
+
     // The images are resolved only here, so the migrations and the rollout use the same digests.
     let resolver = Resolver::new(cluster);
-    let warnings = services::resolve_specs(resolver, &mut spec.services, resolve).await?;
+    warnings.extend(services::resolve_specs(resolver, &mut spec.services, resolve).await?);
 
     // The planner may just have removed a config or network that the stack needs again.
     let attempt = || async {
@@ -156,8 +171,11 @@ pub(crate) async fn deploy(
         let mut first_step = stacks::deploy(&state, spec.clone(), is_confirmed, &mut new_ids())?;
 
         // The user confirms the whole deployment, before a migration changes anything.
-        let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
-        let writers = second_writers(cluster, &state, &preview).await;
+        let mut preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
+        let of_takeover = add_takeover(&state, &mut preview, takeover)?;
+        first_step.changes.extend(of_takeover);
+
+        let writers = second_writers(cluster, &state, &preview, takeover).await;
         writers.check(&state, &preview.changes, &spec.services, confirmation)?;
         first_step.changes.extend(writers.acceptances());
 
@@ -178,7 +196,7 @@ pub(crate) async fn roll_back(
 ) -> OperationResult<Deployed> {
     let state = cluster.state();
     let mut rollback = stacks::roll_back(&state, stack, to, &mut new_ids())?;
-    let writers = second_writers(cluster, &state, &rollback).await;
+    let writers = second_writers(cluster, &state, &rollback, None).await;
     writers.check(&state, &rollback.changes, &[], confirmation)?;
     rollback.changes.extend(writers.acceptances());
 
@@ -200,7 +218,7 @@ pub(crate) async fn cancel(
     retry_on_conflict(attempt).await?;
 
     let state = cluster.state();
-    if state.deployment(stack).is_none() {
+    if state.deployment(stack).is_none() && state.compose_takeover(stack).is_none() {
         // The job was the only service of a new stack.
         return Ok(DeploymentView::not_stored(stack, Vec::new()));
     }
@@ -208,7 +226,17 @@ pub(crate) async fn cancel(
 }
 
 pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<DeploymentView> {
+    let is_takeover = state.compose_takeover(stack).is_some();
+
     let Some(deployment) = state.deployment(stack) else {
+        // A takeover that has failed outlives its stack.
+        if is_takeover {
+            let view = DeploymentView::not_stored(stack, Vec::new());
+            return Ok(DeploymentView {
+                is_takeover,
+                ..view
+            });
+        }
         return Err(stacks::no_such_stack(stack.as_str()).into());
     };
 
@@ -222,6 +250,7 @@ pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<
         stack: stack.clone(),
         number: deployment.number,
         has_migrations: !deployment.jobs.is_empty(),
+        is_takeover,
         jobs: jobs.iter().map(|job| job.spec.name.clone()).collect(),
         revisions,
     })
@@ -253,8 +282,28 @@ pub(crate) async fn remove(
     services::commit_and_list(cluster, changes).await
 }
 
-async fn second_writers(cluster: &ClusterHandle, state: &State, plan: &StackPlan) -> SecondWriters {
-    SecondWriters::find(cluster, state, &plan.changes, plan.deployed()).await
+async fn second_writers(
+    cluster: &ClusterHandle,
+    state: &State,
+    plan: &StackPlan,
+    takeover: Option<&TakeoverPlan>,
+) -> SecondWriters {
+    SecondWriters::find(cluster, state, &plan.changes, plan.deployed(), takeover).await
+}
+
+/// Adds the changes that begin a takeover to the preview of its deployment, and returns them.
+fn add_takeover(
+    state: &State,
+    preview: &mut StackPlan,
+    takeover: Option<&TakeoverPlan>,
+) -> OperationResult<Vec<Change>> {
+    let Some(takeover) = takeover else {
+        return Ok(Vec::new());
+    };
+
+    let changes = takeover.changes(&dry_run::apply_changes(state, &preview.changes))?;
+    preview.changes.extend_from_slice(&changes);
+    Ok(changes)
 }
 
 /// Commits a plan that was made for `state`, and returns the deployment that it starts.

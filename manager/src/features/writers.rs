@@ -9,11 +9,12 @@ use common::service::ServiceSpec;
 use common::volume::writers::{Relation, RunningWriter};
 use common::{Name, NodeId};
 use futures_util::future::join_all;
+use manager_core::requests::stacks::TakeoverPlan;
 use manager_core::requests::writers::{Request, SecondWriter};
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use proto::v1::{self, frame, open_stream};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A node that does not answer holds up no deployment, because it checks again before each start.
@@ -23,7 +24,11 @@ const WRITERS_MAX: usize = 256;
 
 /// What else would write to the data of the services in a request.
 #[derive(Debug)]
-pub(super) struct SecondWriters(Vec<SecondWriter>);
+pub(super) struct SecondWriters {
+    writers: Vec<SecondWriter>,
+    /// What happens to the containers that a takeover stops. They are no second writers.
+    of_takeover: Vec<String>,
+}
 
 impl SecondWriters {
     /// `declared` are the services that the user has written down together.
@@ -32,6 +37,7 @@ impl SecondWriters {
         state: &State,
         changes: &[Change],
         declared: BTreeSet<Name>,
+        takeover: Option<&TakeoverPlan>,
     ) -> SecondWriters {
         let request = Request {
             before: state,
@@ -43,12 +49,26 @@ impl SecondWriters {
             .nodes_to_ask()
             .into_iter()
             .map(|it| containers_on(cluster, it));
-        let containers = join_all(answers).await.into_iter().collect();
-        SecondWriters(request.second_writers(&containers))
+        let mut containers = BTreeMap::from_iter(join_all(answers).await);
+
+        if let Some(takeover) = takeover
+            && let Some(on_node) = containers.get_mut(&takeover.node)
+        {
+            on_node.retain(|it| !takeover.stops(&it.container));
+        }
+
+        SecondWriters {
+            writers: request.second_writers(&containers),
+            of_takeover: takeover
+                .map(|it| it.description.clone())
+                .unwrap_or_default(),
+        }
     }
 
     pub(super) fn describe(&self) -> Vec<String> {
-        self.0.iter().map(ToString::to_string).collect()
+        let mut risks = self.of_takeover.clone();
+        risks.extend(self.writers.iter().map(ToString::to_string));
+        risks
     }
 
     /// Fails if the user must confirm them, or any other risk of the changes. Returns warnings.
@@ -64,8 +84,10 @@ impl SecondWriters {
         }
 
         let mut risks = risks::describe(state, changes, resolved);
+        risks.extend_from_slice(&self.of_takeover);
+
         let mut warnings = Vec::new();
-        for writer in &self.0 {
+        for writer in &self.writers {
             if confirmation == Confirmation::Impossible && writer.relation == Relation::Sharing {
                 warnings.push(writer.to_string());
             } else {
@@ -82,7 +104,7 @@ impl SecondWriters {
 
     /// Returns the changes that store the answer, after [`SecondWriters::check`] has passed.
     pub(super) fn acceptances(&self) -> impl Iterator<Item = Change> {
-        self.0.iter().filter_map(SecondWriter::acceptance)
+        self.writers.iter().filter_map(SecondWriter::acceptance)
     }
 }
 
@@ -95,7 +117,7 @@ pub(super) async fn check_service(
     changes: &mut Vec<Change>,
     confirmation: Confirmation,
 ) -> OperationResult<Vec<String>> {
-    let writers = SecondWriters::find(cluster, state, changes, [name].into()).await;
+    let writers = SecondWriters::find(cluster, state, changes, [name].into(), None).await;
     let warnings = writers.check(state, changes, &[], confirmation)?;
 
     changes.extend(writers.acceptances());

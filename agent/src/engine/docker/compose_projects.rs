@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const DIRECTORY_LABEL: &str = "com.docker.compose.project.working_dir";
 const FILES_LABEL: &str = "com.docker.compose.project.config_files";
+const ENV_FILES_LABEL: &str = "com.docker.compose.project.environment_file";
 pub(super) const SERVICE_LABEL: &str = "com.docker.compose.service";
 /// This leaves out `docker compose run`, and all containers that have the other labels only because
 /// Compose has built their image.
@@ -50,7 +51,8 @@ impl Docker {
             let new = || ComposeProject {
                 name: label(PROJECT_LABEL),
                 directory: label(DIRECTORY_LABEL),
-                files: label(FILES_LABEL).split(',').map(str::to_owned).collect(),
+                files: paths(&label(FILES_LABEL)),
+                env_files: paths(&label(ENV_FILES_LABEL)),
                 ..ComposeProject::default()
             };
             let project = projects.entry(label(PROJECT_LABEL)).or_insert_with(new);
@@ -199,6 +201,10 @@ impl Docker {
             .flatten();
         Ok(ranges.filter_map(|it| it.subnet?.parse().ok()).collect())
     }
+}
+
+fn paths(label: &str) -> Vec<String> {
+    label.split_terminator(',').map(str::to_owned).collect()
 }
 
 fn is_running(container: &ContainerSummary) -> bool {

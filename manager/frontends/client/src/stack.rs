@@ -28,6 +28,7 @@ use crate::error::Error;
 use crate::views::{NodeView, ServiceView, convert_all};
 use crate::watch::Watched;
 use common::Name;
+use common::stack::compose_project::ComposeProject;
 use common::status::stack::{StackFile, StackVersionView, StackView};
 use proto::v1;
 
@@ -35,6 +36,16 @@ impl Client {
     pub async fn stacks(&self) -> Result<Vec<StackView>, Error> {
         let response = self.control().await?.list_stacks(v1::Empty {}).await?;
         Ok(convert_all(self.read(response).stacks)?)
+    }
+
+    /// Returns the projects that `docker compose` has on this machine, if it is a node.
+    pub async fn compose_projects(&self) -> Result<Vec<ComposeProject>, Error> {
+        let Some(node) = self.own_node().await? else {
+            return Ok(Vec::new());
+        };
+        let request = v1::ListComposeProjectsRequest { node: node.0 };
+        let response = self.control().await?.list_compose_projects(request).await?;
+        Ok(convert_all(self.read(response).projects)?)
     }
 
     /// Returns the services of a stack, sorted by name. Without services, the stack does not exist.

@@ -31,6 +31,8 @@ pub struct Loaded {
     pub warnings: Vec<Problem>,
     /// The project directory.
     pub directory: PathBuf,
+    /// The absolute paths of the Compose files, without those that these include.
+    pub files: Vec<PathBuf>,
     /// Whether the user's files may be read for the project.
     pub is_trusted: bool,
     pub(crate) resolved: YamlNode,
@@ -108,6 +110,7 @@ fn load_with(
 ) -> Result<Loaded, Problems> {
     let mut loader = Loader::new(request, files);
     let outcome = project(&mut loader, request, secrets);
+    let paths = request.files.iter().map(|it| loader.absolute(it)).collect();
     let Loader {
         sources,
         report,
@@ -125,6 +128,7 @@ fn load_with(
         project,
         warnings,
         directory: project_directory(request),
+        files: paths,
         is_trusted: files.is_project_trusted(),
         resolved,
         sources,

@@ -83,6 +83,8 @@ table::calls! {
             = stacks::read_file, Users, LeaderOrStale, Privileged;
         list_stacks(Empty) -> ListStacksResponse
             = stacks::list, Users, LeaderOrStale, OnlyReads;
+        list_compose_projects(ListComposeProjectsRequest) -> ComposeProjects
+            = stacks::list_compose_projects, Users, Leader, OnlyReads;
         list_stack_versions(ListStackVersionsRequest) -> ListStackVersionsResponse
             = stacks::history, Users, LeaderOrStale, OnlyReads;
 

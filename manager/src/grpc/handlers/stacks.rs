@@ -1,10 +1,12 @@
 //! The calls of `skep stack`.
 
 use super::convert::{confirmation, read_name, read_spec, service_ids};
+use crate::features::compose_takeovers;
 use crate::features::stacks::{self, Deployed, DeploymentView, Plan};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid, refused};
+use common::NodeId;
 use common::image::ResolveImage;
 use manager_core::requests;
 use proto::v1;
@@ -99,6 +101,17 @@ pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListStacksRe
     Ok(v1::ListStacksResponse { stacks })
 }
 
+pub(crate) async fn list_compose_projects(
+    call: &Context,
+    request: v1::ListComposeProjectsRequest,
+) -> Reply<v1::ComposeProjects> {
+    let projects = compose_takeovers::list(call.cluster(), NodeId(request.node)).await?;
+
+    Ok(v1::ComposeProjects {
+        projects: projects.iter().map(Into::into).collect(),
+    })
+}
+
 pub(crate) async fn history(
     call: &Context,
     request: v1::ListStackVersionsRequest,
@@ -156,6 +169,7 @@ fn write_deployment(deployment: DeploymentView) -> v1::Deployment {
         stack: deployment.stack.to_string(),
         number: deployment.number,
         has_migrations: deployment.has_migrations,
+        is_takeover: deployment.is_takeover,
         jobs: deployment.jobs.iter().map(ToString::to_string).collect(),
         revisions: deployment.revisions.iter().map(Into::into).collect(),
     }

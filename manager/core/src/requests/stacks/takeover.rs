@@ -68,6 +68,11 @@ impl TakeoverPlan {
             description: vec![heading],
         };
 
+        for file in &plan.project.env_files {
+            let remark = format!("it was started with `--env-file {file}`, which skep needs too");
+            plan.description.push(remark);
+        }
+
         let levels = dependency_levels(&spec.services);
         let mut containers = plan.project.containers.clone();
         containers.sort_by(|a, b| a.name.cmp(&b.name));
@@ -77,8 +82,9 @@ impl TakeoverPlan {
             match services.find(|it| replaces(it, container)) {
                 Some(service) => plan.replace(container, levels[&service.name], service)?,
                 None if container.is_running => plan.description.push(format!(
-                    "{} is not in the files, so it keeps running, but cannot reach the services",
-                    container.name
+                    "{} keeps running, but cannot reach the stack, which has no service {}: was that \
+                     renamed, or does it need `--profile`?",
+                    container.name, container.service
                 )),
                 None => {}
             }
@@ -171,7 +177,7 @@ impl TakeoverPlan {
             level,
         });
 
-        let mut remarks = Vec::from_iter(keep_image(container, service));
+        let mut remarks = Vec::from_iter(keep_image(container, service)?);
         for data in &container.data {
             let remark = self.keep_data(container, data, service)?;
             remarks.push(format!("{}: {remark}", data.target));
@@ -179,8 +185,11 @@ impl TakeoverPlan {
 
         let is_restarted = service.task.restart.condition == RestartCondition::Any;
         if is_restarted && !container.is_running && self.project.is_running() {
-            let text = r#"has ended, but skep keeps it running, unless it has `restart: "no"`"#;
-            remarks.push(text.to_owned());
+            return conflict(format!(
+                "the container {0} has ended, but skep would start {1} repeatedly. If it is \
+                 meant to run once, add `restart: \"no\"` to it. Otherwise run `docker start {0}`",
+                container.name, container.service
+            ));
         }
 
         for remark in remarks {
@@ -214,8 +223,8 @@ impl TakeoverPlan {
             )),
             Some(new) => conflict(format!(
                 "the container {} of Docker Compose has {} in {source}, but {} would use {new}. \
-                 Deploy on its node, with `--project-directory {}`, or mount {source} in the file. \
-                 If this is another application, give the stack another name",
+                 Mount {source} in the file, or deploy in {} on its node, if that is a manager. If \
+                 this is another application, give the stack another name",
                 container.name,
                 data.target,
                 service.name,
@@ -338,6 +347,10 @@ fn needs_takeover(state: &State, spec: &StackSpec, project: &ComposeProject) -> 
     let has_service =
         |container: &&ComposeContainer| spec.services.iter().any(|it| replaces(it, container));
     let containers = Vec::from_iter(project.containers.iter().filter(has_service));
+    if containers.is_empty() {
+        // The services may have been renamed, and would then run twice.
+        return project.is_running();
+    }
     if !containers.iter().all(|it| it.is_retired()) {
         return true;
     }
@@ -392,18 +405,21 @@ fn replaces(service: &ServiceSpec, container: &ComposeContainer) -> bool {
 
 /// Gives the service the version that the container runs: a newer one could migrate the data, which
 /// would end the way back. Returns a remark if the file names another image.
-fn keep_image(container: &ComposeContainer, service: &mut ServiceSpec) -> Option<String> {
+fn keep_image(container: &ComposeContainer, service: &mut ServiceSpec) -> Answer<Option<String>> {
     let image = &mut Arc::make_mut(&mut service.task).container.image;
     let Some(old) = &container.image else {
-        return Some(format!(
-            "has an image that Docker no longer lists, and gets the newest {image}"
+        // Docker does not list an image without a name if another one is built on it.
+        return conflict(format!(
+            "the container {0} runs an earlier version of {image}, which has no name any more. \
+             Give it one: `docker tag $(docker inspect -f {{{{.Image}}}} {0}) {0}:old`",
+            container.name
         ));
     };
     let in_file = std::mem::replace(image, old.clone());
 
     let name = old.without_digest().unwrap_or_else(|| old.clone());
     let is_same = [old.full(), name.full()].contains(&in_file.full());
-    (!is_same).then(|| format!("keeps its image {name}; the next deployment brings {in_file}"))
+    Ok((!is_same).then(|| format!("keeps its image {name}; the next deployment brings {in_file}")))
 }
 
 /// Returns what the service mounts at the path, unless that is an anonymous volume.

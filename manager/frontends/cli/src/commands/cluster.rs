@@ -162,7 +162,9 @@ async fn init(client: &Client, membership: &Membership) -> Result<(), CliError> 
 
     let node = initialized.node.to_string();
     let Invitation { token, manager } = initialized.for_workers;
-    out::write(cluster::initialized(&node, &token, &manager))
+    out::write(cluster::initialized(&node, &token, &manager))?;
+
+    super::stack::suggest_takeovers(client).await
 }
 
 async fn leave(client: &Client, force: Force) -> Result<(), CliError> {

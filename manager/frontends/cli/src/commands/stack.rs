@@ -2,6 +2,7 @@
 
 mod builds;
 mod compose_files;
+mod compose_projects;
 mod deploy;
 mod removal;
 mod watch;
@@ -22,6 +23,7 @@ use common::Name;
 use common::stack::ComposeFile;
 pub(super) use compose_files::project_name;
 use compose_files::{ProjectFlags, StackArgument, StackName};
+pub(super) use compose_projects::suggest_takeovers;
 
 const VALUES_ARE_HIDDEN: &str = "variables may be passwords, so only --show-values fills in all";
 
@@ -50,7 +52,7 @@ Examples:
         #[command(flatten)]
         stack: StackName,
     },
-    /// Cancel a deployment that still waits for its migration (`x-before-update`)
+    /// Cancel a deployment that waits for its migration, or takes over from Docker Compose
     Cancel {
         #[command(flatten)]
         stack: StackName,

@@ -17,6 +17,11 @@ impl Deployment {
         &self.0.jobs
     }
 
+    /// Whether the stack replaces containers of Docker Compose. All of that is one step to watch.
+    pub fn is_takeover(&self) -> bool {
+        self.0.is_takeover
+    }
+
     /// Whether both describe the same deployment of a stack, perhaps at different times.
     pub fn is_same(&self, other: &Deployment) -> bool {
         self.0.stack == other.0.stack && self.0.number == other.0.number
@@ -24,7 +29,7 @@ impl Deployment {
 
     /// Returns the first step to wait for, if the deployment has migrations.
     pub fn migration(&self) -> Option<Watched> {
-        if !self.0.has_migrations {
+        if !self.0.has_migrations || self.is_takeover() {
             return None;
         }
         Some(Watched::deployment(self.step()))
@@ -32,7 +37,7 @@ impl Deployment {
 
     /// Returns the last step to wait for. A stack without services has none.
     pub fn rollout(&self) -> Option<Watched> {
-        if self.0.has_migrations {
+        if self.0.has_migrations || self.is_takeover() {
             let rollout = v1::WatchedDeployment {
                 is_rollout: true,
                 ..self.step()

@@ -189,7 +189,7 @@ impl Client {
 
     /// Returns the node on which this program runs. Over a remote connection, `self` would be the
     /// manager that answers.
-    async fn own_node(&self) -> Result<Option<NodeId>, Error> {
+    pub(super) async fn own_node(&self) -> Result<Option<NodeId>, Error> {
         match self.address() {
             // The user of a client within the daemon is at another machine.
             Address::Socket(_) if !self.is_in_process() => {}

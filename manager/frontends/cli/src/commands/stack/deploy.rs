@@ -2,7 +2,7 @@
 
 use super::builds::BuildFlags;
 use super::compose_files::{ProjectFlags, StackArgument};
-use super::watch;
+use super::{compose_projects, watch};
 use crate::args::choices::choice;
 use crate::args::format::Format;
 use crate::commands::confirmation::ConfirmFlag;
@@ -106,7 +106,7 @@ fn check_prune(prune: bool, services: &[String]) -> Result<(), CliError> {
 }
 
 impl StackFlags {
-    fn load(&self, client: &Client) -> Result<Loaded, CliError> {
+    async fn load(&self, client: &Client) -> Result<Loaded, CliError> {
         check_prune(self.prune, &self.services)?;
 
         let files = self.project.files(self.stack.as_ref(), &self.services);
@@ -114,6 +114,9 @@ impl StackFlags {
 
         if let Some(context) = &loaded.project.context {
             context::require(context, client.address())?;
+        }
+        if self.stack.is_none() {
+            compose_projects::check_defaults(client, &loaded).await?;
         }
         Ok(loaded)
     }
@@ -135,7 +138,7 @@ impl StackFlags {
 }
 
 pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
-    let loaded = given.flags.load(client)?;
+    let loaded = given.flags.load(client).await?;
     let stack = given.flags.prepare(client, &loaded, Purpose::Plan).await?;
 
     let builds = given.builds.due(client, &loaded).await?;
@@ -216,7 +219,7 @@ async fn deploy_once(client: &Client, given: &Deploy) -> Result<(), CliError> {
         watch: _,
     } = given;
 
-    let loaded = flags.load(client)?;
+    let loaded = flags.load(client).await?;
     if flags.project.is_named_by_download(flags.stack.as_ref()) {
         confirm_existing_stack(client, flags, &loaded, *confirm).await?;
     }
@@ -293,6 +296,13 @@ async fn follow(
 
     if waiting.verbosity() == Verbosity::Progress {
         print_domains(client, &accepted.plan).await?;
+
+        if accepted.deployment.is_takeover() {
+            out::note(
+                "the containers of Docker Compose are stopped, also after a reboot. They stay for \
+                 the way back, but `docker compose up` would now run the application twice",
+            );
+        }
     }
     Ok(())
 }

@@ -22,6 +22,9 @@ pub(super) async fn watch(
     flags: &WaitFlags,
 ) -> Result<(), CliError> {
     let deployment = client.deployment(stack).await?;
+    if deployment.is_takeover() {
+        return follow(client, stack, &deployment, flags).await;
+    }
     let services = client.stack_services(stack).await?;
 
     // A stopped stack needs no task, so it would count as converged. A migration still runs there.
@@ -36,6 +39,11 @@ pub(super) async fn watch(
 
 pub(super) async fn cancel(client: &Client, stack: &Name) -> Result<(), CliError> {
     let deployment = client.cancel_deployment(stack).await?;
+    if deployment.is_takeover() {
+        return out::line(&format!(
+            "Cancelled the takeover: `skep stack watch {stack}` waits until Docker Compose has it"
+        ));
+    }
 
     out::line(&format!(
         "Cancelled the deployment of {stack}: no task was replaced"
@@ -61,7 +69,7 @@ pub(super) async fn follow(
         client,
         stack,
         verbosity: flags.verbosity(),
-        is_migrating: false,
+        can_cancel: deployment.is_takeover(),
         failure: None,
         screen: None,
         watch: None,
@@ -108,7 +116,7 @@ struct Follower<'a> {
     client: &'a Client,
     stack: &'a Name,
     verbosity: Verbosity,
-    is_migrating: bool,
+    can_cancel: bool,
     /// The error of a step, while its cause is printed.
     failure: Option<CliError>,
     screen: Option<Screen>,
@@ -124,9 +132,9 @@ impl Follower<'_> {
                 out::line(&format!("Running {}", deployment.jobs().join(", ")))?;
             }
 
-            self.is_migrating = true;
+            self.can_cancel = true;
             self.failure = self.follow_step(migration).await.err();
-            self.is_migrating = false;
+            self.can_cancel = false;
 
             if is_verbose || self.failure.is_some() {
                 self.print_logs(deployment).await;
@@ -195,7 +203,7 @@ impl Follower<'_> {
 
     fn advice(&self) -> String {
         let stack = self.stack;
-        let way_back = if self.is_migrating {
+        let way_back = if self.can_cancel {
             format!("`skep stack cancel {stack}` cancels it")
         } else {
             format!("`skep stack rollback {stack}` undoes it")
