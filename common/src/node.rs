@@ -208,6 +208,9 @@ pub struct Engine {
     /// The names of its macvlan and ipvlan networks, which tasks on this node can join.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub networks: BTreeSet<String>,
+    /// The drivers with which it can give GPUs to containers, such as `nvidia`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub gpu_drivers: BTreeSet<String>,
 }
 
 /// A resource limit that the engine accepts without an error, but does not enforce.

@@ -1,7 +1,7 @@
 //! Kernel settings of a container: capabilities, devices, namespaces, cgroups and limits.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -108,4 +108,16 @@ pub enum Swap {
     Unlimited,
     /// The limit for memory plus swap.
     Bytes(u64),
+}
+
+impl DeviceRequest {
+    /// Whether an engine with these drivers for GPUs would refuse the request. Nodes do not report
+    /// other drivers, such as `cdi`.
+    pub fn lacks_gpu(&self, drivers: &BTreeSet<String>) -> bool {
+        match self.driver.as_deref() {
+            Some(driver @ ("nvidia" | "amd")) => !drivers.contains(driver),
+            Some(_) => false,
+            None => drivers.is_empty(),
+        }
+    }
 }

@@ -68,6 +68,7 @@ impl From<v1::Engine> for Engine {
             api_version: wire.api_version,
             labels: wire.labels,
             unsupported_limits,
+            gpu_drivers: wire.gpu_drivers.into_iter().collect(),
             networks: wire.networks.into_iter().collect(),
         }
     }
@@ -80,6 +81,7 @@ impl From<&Engine> for v1::Engine {
             api_version: engine.api_version.clone(),
             labels: engine.labels.clone(),
             unsupported_limits: engine.unsupported_limits.write(),
+            gpu_drivers: engine.gpu_drivers.iter().cloned().collect(),
             networks: engine.networks.iter().cloned().collect(),
         }
     }

@@ -343,6 +343,7 @@ fn nodes() {
             api_version: "1.41".to_owned(),
             labels: labels(&[("gpu", "no")]),
             unsupported_limits: vec![UnsupportedLimit::MemoryLimit, UnsupportedLimit::CpuLimit],
+            gpu_drivers: ["nvidia".to_owned()].into(),
         },
         program_version: "0.1.0".to_owned(),
         public_key: Some(PublicKey([9; 32])),

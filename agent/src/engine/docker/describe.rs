@@ -5,10 +5,18 @@ use bollard::models::{Network, SystemInfo, SystemVersion};
 use common::image::platform::Platform;
 use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription, UnsupportedLimit};
+use std::collections::BTreeSet;
 
 const NANOS_PER_CPU: u64 = 1_000_000_000;
 /// These connect a container to the LAN, so a network means the same on each node that has it.
 pub(super) const NODE_NETWORK_DRIVERS: [&str; 2] = ["macvlan", "ipvlan"];
+
+/// The engine has a driver for GPUs if it finds the program of its vendor, but does not list it.
+const GPU_PROGRAMS: [(&str, &str); 3] = [
+    ("nvidia", "nvidia-container-runtime-hook"),
+    ("nvidia", "nvidia-cdi-hook"),
+    ("amd", "amd-container-runtime"),
+];
 
 pub(super) fn description(
     info: &SystemInfo,
@@ -39,6 +47,7 @@ pub(super) fn description(
             labels: info.labels.iter().flatten().map(|it| label(it)).collect(),
             unsupported_limits: unsupported_limits(info),
             networks: networks.iter().filter_map(node_network).collect(),
+            gpu_drivers: gpu_drivers(info),
         },
         ..host::description()
     }
@@ -54,6 +63,18 @@ fn generic(info: &SystemInfo) -> GenericResources {
         Some((discrete.kind.clone()?, count))
     });
     counted.collect()
+}
+
+fn gpu_drivers(info: &SystemInfo) -> BTreeSet<String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_installed = |program| std::env::split_paths(&path).any(|it| it.join(program).is_file());
+    let has_runtime = |name| info.runtimes.iter().any(|it| it.contains_key(name));
+
+    GPU_PROGRAMS
+        .into_iter()
+        .filter(|(driver, program)| has_runtime(*driver) || is_installed(*program))
+        .map(|(driver, _)| driver.to_owned())
+        .collect()
 }
 
 fn node_network(network: &Network) -> Option<String> {

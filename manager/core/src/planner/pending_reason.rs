@@ -83,6 +83,8 @@ pub enum Refusal {
     UnsuitableForGroup { service: Name },
     #[error("without the network {0}")]
     WithoutNetwork(String),
+    #[error("without a GPU that Docker can use")]
+    WithoutGpu,
     #[error("without a running task of {service}, whose network it uses")]
     WithoutNetworkOwner { service: Name },
     #[error("unsuitable for {service}, which uses its network")]

@@ -193,3 +193,26 @@ fn a_stack_stops_in_reverse_order_and_starts_in_order() {
         "#]],
     );
 }
+
+#[test]
+fn a_service_on_the_network_of_the_host_joins_the_port_that_it_reaches_by_localhost() {
+    check(
+        "node a
+         node b
+         service files stack=home replicas=1 volume=files constraint=node.hostname==a
+         service db stack=home replicas=1 port=3306 host-ip=127.0.0.1 constraint=node.hostname==b
+         settle
+         service near stack=home replicas=1 host-network needs=db:healthy
+         service other stack=home replicas=1 needs=db:healthy
+         plan",
+        expect![[r#"
+            db.1 on b new
+            files.1 on a new
+            --
+            --
+            --
+            near.1 on b new
+            other.1 on a new
+        "#]],
+    );
+}

@@ -472,3 +472,20 @@ fn generic_resources_are_counted() {
         "#]],
     );
 }
+
+#[test]
+fn a_task_goes_only_to_a_node_with_its_kind_of_gpu() {
+    check(
+        "node a
+         node b gpu=nvidia
+         service photos replicas=2 gpu=nvidia
+         service video replicas=1 gpu=amd
+         plan",
+        expect![[r#"
+            photos.1 on b new
+            photos.2 on b new
+            video.1 new
+            video.1 waits: no suitable node: 2 without a GPU that Docker can use
+        "#]],
+    );
+}

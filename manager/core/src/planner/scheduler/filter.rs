@@ -94,6 +94,11 @@ pub(crate) fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refu
         }
     }
 
+    let mut requests = spec.container.kernel.device_requests.iter();
+    if requests.any(|it| it.lacks_gpu(&node.description.engine.gpu_drivers)) {
+        return Err(Refusal::WithoutGpu);
+    }
+
     for (name, _) in spec.node_networks() {
         if !node.description.engine.networks.contains(name) {
             return Err(Refusal::WithoutNetwork(name.clone()));

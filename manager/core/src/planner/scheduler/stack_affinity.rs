@@ -8,6 +8,8 @@ use super::candidate::Candidate;
 use crate::planner::draft::Draft;
 use crate::state::homes::{self, Tie};
 use common::NodeId;
+use common::container::ContainerNetwork;
+use common::network::Port;
 use common::service::{Mode, Service};
 use std::collections::BTreeSet;
 
@@ -43,6 +45,11 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
         return [takeover.project.node].into();
     }
 
+    let of_localhost = nodes_reached_by_localhost(draft, service);
+    if !of_localhost.is_empty() {
+        return of_localhost;
+    }
+
     let members: Vec<_> = state
         .active_services()
         .filter(|it| it.spec.stack == service.spec.stack && is_single(it))
@@ -76,6 +83,24 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
         .filter(|it| allowed.contains(it))
         .collect();
     if in_use.is_empty() { allowed } else { in_use }
+}
+
+/// For a service on the host's network, returns the nodes of its dependencies that publish a port
+/// such as `127.0.0.1:3306`. It cannot reach them from any other node.
+fn nodes_reached_by_localhost(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
+    if service.spec.task.container.network != ContainerNetwork::Host {
+        return BTreeSet::new();
+    }
+    let is_on_loopback = |port: &Port| port.host_ip.is_some_and(|it| it.is_loopback());
+
+    let dependencies = service.spec.depends_on.iter();
+    dependencies
+        .filter_map(|it| draft.state.service_named(it.service.as_str()))
+        .filter(|it| it.spec.ports.iter().any(is_on_loopback))
+        .flat_map(|it| draft.tasks_of(it.id))
+        .filter(|it| it.is_live())
+        .filter_map(|it| it.placement.node())
+        .collect()
 }
 
 /// Whether the service is a single replica that depends on one whose data is on the node.

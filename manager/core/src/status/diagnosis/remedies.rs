@@ -568,6 +568,7 @@ impl Remedies<'_> {
             | Refusal::VolumeInUse
             | Refusal::VolumeMoving { .. }
             | Refusal::UnsuitableForGroup { .. }
+            | Refusal::WithoutGpu
             | Refusal::WithoutNetwork(_)
             | Refusal::WithoutNetworkOwner { .. }
             | Refusal::UnsuitableForSidecar { .. }

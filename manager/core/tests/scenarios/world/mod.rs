@@ -397,6 +397,8 @@ impl World {
         let machine = get("machine", "x86_64");
         node.description.platform = Platform::from_machine("linux", machine);
         node.description.generic = generic(given.get("generic").copied());
+        let gpu = given.get("gpu").map(ToString::to_string);
+        node.description.engine.gpu_drivers.extend(gpu);
         node.description.hostname = given.get("hostname").unwrap_or(&name).to_string();
         node.status.state = NodeState::Ready;
         self.reported.set_up_to_date(id, true);

@@ -1,7 +1,8 @@
 //! Parses the settings of services in a scenario.
 
 use common::container::{
-    Access, BindMount, ContainerNetwork, Device, ImageShare, Mount, MountSource, VolumeMount,
+    Access, BindMount, ContainerNetwork, Device, DeviceChoice, DeviceRequest, ImageShare, Mount,
+    MountSource, VolumeMount,
 };
 use common::formats::units::{parse_bytes, parse_duration};
 use common::network::{Port, PortMode, Protocol};
@@ -32,8 +33,12 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     if let Some(published) = number("port") {
         let published = u16::try_from(published).ok();
         let protocol = Protocol::Tcp;
-        let mode = PortMode::Ingress;
-        let host_ip = None;
+        let mode = if given.contains_key("host-ip") {
+            PortMode::Host
+        } else {
+            PortMode::Ingress
+        };
+        let host_ip = get("host-ip").map(|it| it.parse().expect("an address"));
         spec.ports = vec![Port {
             target: 80,
             published,
@@ -55,6 +60,14 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     task.container.image = get("image").map_or(task.container.image.clone(), |it| {
         it.parse().expect("an image")
     });
+    if let Some(driver) = get("gpu") {
+        task.container.kernel.device_requests = vec![DeviceRequest {
+            capabilities: vec!["gpu".to_owned()],
+            driver: Some(driver.to_owned()),
+            choice: DeviceChoice::All,
+            options: BTreeMap::new(),
+        }];
+    }
     if given.contains_key("host-network") {
         task.container.network = ContainerNetwork::Host;
     }

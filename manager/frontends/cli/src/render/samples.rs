@@ -369,6 +369,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
                 api_version: "1.41".to_owned(),
                 labels: labels("gpu", "none"),
                 unsupported_limits: vec![UnsupportedLimit::MemoryLimit],
+                gpu_drivers: Default::default(),
             },
             program_version: "0.1.0".to_owned(),
             public_key: None,
