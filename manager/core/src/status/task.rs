@@ -9,7 +9,7 @@ use crate::state::obstacles;
 use common::Stamp;
 use common::network::{Port, PortMode};
 use common::node::{Node, NodeState, UnsupportedLimit};
-use common::service::TaskSpec;
+use common::service::{RestartCondition, Service, TaskSpec};
 use common::status::TaskView;
 use common::task::{DesiredState, Observation, Task, TaskState};
 
@@ -133,9 +133,37 @@ fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
     format!("crash loop, no restart for {wait} s: {cause}")
 }
 
+/// Whether the task and an earlier one of its slot have ended soon, and without an error. Docker
+/// Compose runs a service without `restart` once, but a cluster keeps it running.
+fn keeps_completing(view: ClusterView<'_>, task: &Task) -> bool {
+    let has_completed_soon = |it: &Task| {
+        let lifetime = it.status.since.at.since(it.ran.unwrap_or(it.created.at));
+        it.status.state == TaskState::Complete
+            && it.desired <= DesiredState::Running
+            && lifetime < crash_loop::STABLE_AFTER
+    };
+    let is_kept_running = |it: &Service| {
+        !it.spec.mode.is_job() && it.spec.task.restart.condition == RestartCondition::Any
+    };
+
+    let service = view.state.service(task.service);
+    if !has_completed_soon(task) || !service.is_some_and(|it| is_kept_running(it)) {
+        return false;
+    }
+
+    let mut of_slot = view
+        .state
+        .tasks_of(task.service)
+        .filter(|it| it.slot == task.slot);
+    of_slot.any(|it| it.created.at < task.created.at && has_completed_soon(it))
+}
+
 fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String {
     if let Some(failure) = &observed.failure {
         return failure.to_string();
+    }
+    if keeps_completing(view, task) {
+        return r#"it keeps exiting with 0; if it should run once, set `restart: "no"`"#.to_owned();
     }
     if let Some(overload) = view.reported.delaying_overload(task)
         && task.placement.node().is_some_and(|it| view.state.is_up(it))

@@ -113,3 +113,16 @@ fn the_first_failure_of_the_last_series_is_kept_and_named() {
         assert_eq!(ended.count(), 6, "{until_first}");
     }
 }
+
+#[test]
+fn a_service_that_keeps_exiting_with_0_gets_the_advice_to_run_once() {
+    let status_after = |runs: usize| {
+        let run = "advance 10s\nsettle\ninit.1 complete\n".repeat(runs);
+        play(&format!(
+            "node a\nservice init replicas=1\n{run}status init"
+        ))
+    };
+
+    assert!(!status_after(1).contains(r#"restart: "no""#));
+    assert!(status_after(2).contains(r#"restart: "no""#));
+}
