@@ -4,7 +4,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 26] = [
+const FILES: [&str; 27] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
     "skep/v1/backups.proto",
@@ -24,6 +24,7 @@ const FILES: [&str; 26] = [
     "skep/v1/alerts.proto",
     "skep/v1/forecast.proto",
     "skep/v1/compose_projects.proto",
+    "skep/v1/git.proto",
     "skep/v1/control.proto",
     "skep/v1/images.proto",
     "skep/v1/inventory.proto",

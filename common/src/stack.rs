@@ -1,6 +1,7 @@
 //! Stacks: services, configs, secrets and networks that are deployed and removed together.
 
 pub mod compose_project;
+pub mod git;
 
 use crate::config::NewConfig;
 use crate::id::{NodeId, ServiceId, TaskId};
@@ -41,6 +42,8 @@ pub struct ComposeFile {
     /// The values of the variables in the text. They are apart from it, so that an editor can
     /// deploy the file again without showing a password.
     pub variables: BTreeMap<String, String>,
+    /// It is set if the file is from a git repository.
+    pub commit: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

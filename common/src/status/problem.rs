@@ -4,6 +4,7 @@
 use super::Remedy;
 use crate::Name;
 use crate::domains::DomainName;
+use crate::stack::git::GitSource;
 use crate::volume::VolumeName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -66,6 +67,8 @@ pub enum Subject {
     /// A receiver of alerts.
     Receiver(Name),
     Stack(Name),
+    /// A followed git repository, or a folder in it.
+    Repository(GitSource),
 }
 
 string_enum! {
@@ -135,6 +138,8 @@ string_enum! {
         Backup = "backup",
         /// A receiver of alerts or heartbeats does not accept them.
         Receiver = "receiver",
+        /// A commit of a followed repository is not deployed, or the repository cannot be read.
+        NotDeployed = "not-deployed",
         /// Something that must happen regularly has not happened, although nothing has failed.
         Overdue = "overdue",
         /// An operation is under way, such as an update, a job, a move or a first copy.
@@ -275,6 +280,7 @@ impl ProblemKind {
             | Kind::Overdue
             | Kind::Standby
             | Kind::Receiver
+            | Kind::NotDeployed
             | Kind::Unbalanced
             | Kind::NoRoom
             | Kind::Overloaded
@@ -328,6 +334,7 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Subject::Cluster => Ok(()),
+            Subject::Repository(source) => source.fmt(f),
             Subject::Node(name)
             | Subject::Service(name)
             | Subject::Receiver(name)

@@ -1,6 +1,7 @@
 //! Stacks and their versions, as shown to users.
 
 use crate::service::ServiceSpec;
+use crate::stack::git::GitSource;
 use crate::{Name, Stamp};
 use std::collections::BTreeMap;
 
@@ -8,6 +9,12 @@ use std::collections::BTreeMap;
 pub struct StackView {
     pub name: Name,
     pub services: u32,
+    /// The commit of its current version, if that is from git.
+    pub commit: Option<String>,
+    /// The folder whose commits the cluster deploys.
+    pub follows: Option<GitSource>,
+    /// The cluster does not do that now, because a user has intervened.
+    pub is_paused: bool,
 }
 
 /// A deployment or a rollback in the history of a stack.
@@ -16,6 +23,7 @@ pub struct StackVersionView {
     pub number: u32,
     pub since: Stamp,
     pub author: String,
+    pub commit: Option<String>,
     /// The number of the version that a rollback has restored.
     pub restored: Option<u32>,
     pub services: Vec<ServiceSpec>,

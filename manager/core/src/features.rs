@@ -10,6 +10,7 @@ pub mod compose_takeovers;
 pub mod deployments;
 pub mod domains;
 pub mod forecast;
+pub mod git;
 pub mod image_search;
 pub mod image_updates;
 pub mod log_reader;

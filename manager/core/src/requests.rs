@@ -11,6 +11,7 @@ pub mod dashboard;
 pub mod domains;
 mod edit;
 pub mod floating_addresses;
+pub mod git;
 pub mod image_updates;
 pub mod image_versions;
 pub mod images;

@@ -16,6 +16,7 @@ pub mod domains;
 mod event_log;
 mod feature_level;
 mod floating_addresses;
+pub mod git;
 pub mod homes;
 pub mod image_updates;
 pub mod kept_copies;
@@ -120,6 +121,7 @@ pub struct Tables {
     /// The latest deployment of each stack.
     pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,
     pub(crate) compose_takeovers: BTreeMap<Name, Arc<compose_takeovers::ComposeTakeover>>,
+    pub(crate) git: Arc<git::Git>,
     pub(crate) operators: BTreeMap<Name, Operator>,
     pub(crate) alerts: Arc<alerts::Alerts>,
     pub(crate) domains: Arc<domains::Domains>,

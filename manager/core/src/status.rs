@@ -12,6 +12,7 @@ mod drain;
 mod expectations;
 mod failover;
 mod floating_addresses;
+pub mod git;
 mod kept_copies;
 mod machines;
 pub(crate) mod network;

@@ -14,6 +14,7 @@ enums! {
     "problem.kind": v1::ProblemKind = ProblemKind {
         Quorum OldState FailoverDelayed FailoverPossible DataMissing DataLost WritesLost OldData
         SecondWriter StaleMount Receiver SplitBrain PortClosed PathBlocked WrongClock Stolen
+        NotDeployed
         NodeCloned NodeDown Firewall CrashLoop UpdateFailed JobFailed ReplicasMissing
         Stalled Address Proxy Domain Standby Backup Overdue Progressing Unbalanced NoRoom Overloaded
         DiskFull TooHot UnderVoltage Certificate NodeWarning Versions
@@ -42,6 +43,7 @@ oneofs! {
         [Backup(part)] = [Backup(part)] part;
         [Receiver(receiver)] = [Receiver(receiver)] receiver;
         [Stack(stack)] = [Stack(stack)] stack;
+        [Repository(source)] = [Repository(source)] source;
     }
 }
 

@@ -44,6 +44,7 @@ use common::network::{PublicKey, Subnet};
 use common::secret::Secret;
 use common::service::constraint::Constraint;
 use common::service::update::Ratio;
+use common::stack::git::GitSource;
 use common::time::cron::Cron;
 use common::time::millis;
 use common::{
@@ -124,7 +125,7 @@ macro_rules! texts {
 
 texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, Registry, SnapshotId, Subnet }
 texts! { AllowedClients, DnsProvider, DomainName, ForwardAuth, Ipv4Addr, RoutePath }
-texts! { RedirectTarget, ResponseHeaderName, ResponseHeaderValue }
+texts! { GitSource, RedirectTarget, ResponseHeaderName, ResponseHeaderValue }
 
 impl Field<u64> for Duration {
     fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {

@@ -114,6 +114,7 @@ fn stacks() {
         prune: true,
         is_partial: true,
         file: common::stack::ComposeFile {
+            commit: Some("5e0b3c1".to_owned()),
             text: "name: $A".to_owned(),
             variables: [("A".to_owned(), "a".to_owned())].into(),
         },

@@ -6,6 +6,7 @@ use common::image::ResolveImage;
 use common::stack::compose_project::{
     ComposeContainer, ComposeData, ComposeProject, ReplacedContainer,
 };
+use common::stack::git::{GitDeployment, GitKeys, GitOrigin, RepositoryCheck, RepositoryView};
 use common::stack::{
     ComposeFile, NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan,
     ServiceRevision, StackSpec,
@@ -22,6 +23,11 @@ same_messages! {
     "compose_project.container": ComposeContainer;
     "compose_project.data": ComposeData;
     "replaced_container": ReplacedContainer;
+    "git": GitDeployment;
+    "git.origin": GitOrigin;
+    "repository": RepositoryView;
+    "repository.keys": GitKeys;
+    "repository.check": RepositoryCheck;
 }
 
 enums! {

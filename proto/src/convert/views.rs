@@ -41,7 +41,7 @@ messages! {
     "domains": v1::ListDomainsResponse = DomainOverview { domains proxy acme local_ca_pem traffic }
     "move": v1::PlannedMove = MoveView { task from to }
     "stack_version": v1::StackVersion = StackVersionView {
-        number since author restored services failed_services
+        number since author commit restored services failed_services
     }
 }
 

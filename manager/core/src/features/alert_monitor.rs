@@ -128,7 +128,10 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
     let (fire, resolve) = match kind {
         ProblemKind::SplitBrain => (0, 60),
         ProblemKind::OldState | ProblemKind::Quorum | ProblemKind::NodeDown => (10, 10),
-        ProblemKind::UpdateFailed | ProblemKind::JobFailed | ProblemKind::Backup => (0, 10),
+        ProblemKind::UpdateFailed
+        | ProblemKind::JobFailed
+        | ProblemKind::Backup
+        | ProblemKind::NotDeployed => (0, 10),
         ProblemKind::CrashLoop => (0, 60),
         ProblemKind::ReplicasMissing => (120, 30),
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),

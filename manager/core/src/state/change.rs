@@ -8,6 +8,7 @@ use crate::state::compose_takeovers::TakeoverChange;
 use crate::state::dashboard::DashboardChange;
 use crate::state::deployments::DeploymentChange;
 use crate::state::domains::DomainChange;
+use crate::state::git::GitChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::operators::Operator;
 use crate::state::rebalancing::RebalancingChange;
@@ -258,6 +259,7 @@ pub enum Change {
         stack: Name,
         change: TakeoverChange,
     },
+    Git(Box<GitChange>),
 }
 
 /// Changes to configs and secrets.

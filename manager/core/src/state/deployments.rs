@@ -154,6 +154,7 @@ impl State {
                     return Err(Conflict::Outdated);
                 }
                 self.tables.compose_takeovers.remove(stack);
+                self.override_commit(stack);
 
                 let deployment = Deployment {
                     number,

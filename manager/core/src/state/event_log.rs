@@ -10,6 +10,7 @@ use crate::state::compose_takeovers::{TakeoverChange, TakeoverStep};
 use crate::state::dashboard::DashboardChange;
 use crate::state::deployments::DeploymentChange;
 use crate::state::domains::DomainChange;
+use crate::state::git::GitChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::replications::ReplicationChange;
@@ -267,6 +268,7 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
             of_rebalancing(state, state.service(*service)?, change)?
         }
         Change::ComposeTakeover { stack, change } => of_takeover(stack, change)?,
+        Change::Git(change) => of_git(change)?,
         Change::Deployment { stack, change, .. } => of_deployment(stack, change)?,
         Change::AddFloatingAddress(it) => entry(Cluster, "add-address", it.address.to_string()),
         Change::RemoveFloatingAddress(it) => entry(Cluster, "remove-address", it.to_string()),
@@ -788,5 +790,16 @@ fn of_takeover(stack: &Name, change: &TakeoverChange) -> Option<Entry> {
             ..
         } => Some(event("give-back").with(reason)),
         TakeoverChange::Continue { .. } => None,
+    }
+}
+
+fn of_git(change: &GitChange) -> Option<Entry> {
+    match change {
+        GitChange::Follow { source, .. } => Some(entry(ObjectKind::Stack, "follow", source)),
+        GitChange::Unfollow(source) => Some(entry(ObjectKind::Stack, "unfollow", source)),
+        GitChange::Deployed { stack, origin } => {
+            Some(entry(ObjectKind::Stack, "commit", stack).with(&origin.commit))
+        }
+        GitChange::Checked { .. } => None,
     }
 }

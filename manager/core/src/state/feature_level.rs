@@ -77,6 +77,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::RecordStack { .. }
         | Change::Deployment { .. }
         | Change::ComposeTakeover { .. }
+        | Change::Git(_)
         | Change::SetOperator { .. }
         | Change::Autoscaling { .. }
         | Change::Schedule { .. }

@@ -145,6 +145,7 @@ impl State {
         self.tables.reboots = Arc::default();
         // They may have ended long ago, and must not start old containers on newer data.
         self.tables.compose_takeovers.clear();
+        self.override_all_commits();
 
         let volumes: BTreeSet<VolumeName> = self
             .volumes()

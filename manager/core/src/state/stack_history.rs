@@ -93,6 +93,7 @@ impl State {
         {
             self.tables.stacks.remove(stack);
             self.tables.deployments.remove(stack);
+            self.forget_commit(stack);
         }
     }
 }

@@ -14,6 +14,7 @@ use common::config::{ConfigKind, Digest};
 use common::image::registry::Registry;
 use common::node::Role;
 use common::secret::Secret;
+use common::stack::git::{GitKeys, GitSource};
 use common::task::Task;
 use common::{ConfigId, Name, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,7 @@ pub(crate) enum Exposed {
         name: Name,
         since: Timestamp,
     },
+    GitKeys(GitSource),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,6 +138,7 @@ impl State {
             | Exposed::BackupTarget(_)
             | Exposed::BasicAuth(_)
             | Exposed::Login(_)
+            | Exposed::GitKeys(_)
             | Exposed::LocalCa
             | Exposed::PublicCertificates
             | Exposed::OtherPasswords => true,
@@ -205,6 +208,12 @@ impl State {
     fn exposed_only_by_managers(&self) -> Vec<Exposed> {
         let mut exposed = vec![Exposed::Cluster];
         exposed.extend(self.unlock_key().cloned().map(Exposed::UnlockKey));
+
+        for (source, repository) in &self.git().repositories {
+            if repository.keys != GitKeys::default() {
+                exposed.push(Exposed::GitKeys(source.clone()));
+            }
+        }
 
         for (name, receiver) in &self.alerts().receivers {
             exposed.push(Exposed::Receiver {

@@ -6,8 +6,8 @@
 
 use super::{
     ClusterView, Quorum, backups, compose_takeovers, data, deployment, domains, failover,
-    floating_addresses, kept_copies, machines, network, problems, reboots, receivers, replications,
-    thefts,
+    floating_addresses, git, kept_copies, machines, network, problems, reboots, receivers,
+    replications, thefts,
 };
 use crate::state::deployments::Deployment;
 use crate::state::volume_groups::VolumeGroup;
@@ -16,6 +16,7 @@ use common::formats::units::display_age;
 use common::network::floating::FloatingAddress;
 use common::node::Node;
 use common::service::{Service, ServiceSpec};
+use common::stack::git::GitSource;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::{Name, Timestamp, WallTime};
 use std::collections::BTreeSet;
@@ -33,6 +34,8 @@ pub(super) enum Expectation<'a> {
     Deployment(&'a Name, &'a Deployment),
     /// The stack replaces the containers of Docker Compose, or else these run again.
     Takeover(&'a Name),
+    /// The newest commit of the repository is deployed.
+    Repository(&'a GitSource),
     Replicas(&'a Service),
     Schedule(&'a Service),
     /// The leader finds out whether there is a newer image.
@@ -96,6 +99,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         recovery: _,
         deployments,
         compose_takeovers: _,
+        git,
         domains: _,
         floating_addresses,
         dashboard: _,
@@ -135,6 +139,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
     ];
     all.extend(alerts.receivers.keys().map(Expectation::Receiver));
     all.extend(state.stacks_taking_over().map(Expectation::Takeover));
+    all.extend(git.repositories.keys().map(Expectation::Repository));
     all.extend(groups.iter().map(Expectation::Data));
     all.extend(groups.iter().map(Expectation::Standbys));
     all.extend(
@@ -228,6 +233,7 @@ impl Expectation<'_> {
                 Vec::from_iter(deployment::problem(view, stack, deployment))
             }
             Self::Takeover(stack) => Vec::from_iter(compose_takeovers::problem(view, stack)),
+            Self::Repository(source) => git::problems(view, source),
             Self::Replicas(service) => problems::of_service(view, service),
             Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
             Self::AutomaticUpdates(service) => {
@@ -277,7 +283,7 @@ impl Expectation<'_> {
             | Self::Copyable
             | Self::Reboots
             | Self::Credentials => Evidence::StoredResult,
-            Self::Receiver(_) => Evidence::Attempts,
+            Self::Receiver(_) | Self::Repository(_) => Evidence::Attempts,
             Self::Schedule(service) => Evidence::Periodic {
                 subject: Subject::Service(service.spec.name.clone()),
                 what: format!("the next run of job {}", service.spec.name),

@@ -136,6 +136,11 @@ fn of_exposed(exposed: &Exposed) -> TheftStep {
             format!("the URL of the receiver {name}"),
             format!("revoke it, run `skep alert rm {name}`, and add a new one"),
         ),
+        Exposed::GitKeys(source) => step(
+            format!("the keys for the repository {source}"),
+            "before you commit new passwords, remove the deploy key at the server, and encrypt the \
+             files for a new age key. Then run `skep stack unfollow` and `skep stack follow`",
+        ),
         Exposed::LocalCa => step(
             "the old local CA",
             "remove it from all devices, and install the new one from `skep domain ca`",

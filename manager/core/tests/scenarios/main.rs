@@ -15,6 +15,7 @@ mod failed_updates;
 mod failover;
 mod feature_levels;
 mod forecast;
+mod git;
 mod health;
 mod homes;
 mod hostile_nodes;

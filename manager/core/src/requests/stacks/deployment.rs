@@ -64,7 +64,8 @@ pub fn deploy(
     ids: &mut IdGen,
 ) -> Answer<StackPlan> {
     if spec.file.size_bytes() > FILE_BYTES_MAX {
-        spec.file = ComposeFile::default();
+        spec.file.text.clear();
+        spec.file.variables.clear();
     }
 
     check_not_busy(state, &spec.name)?;

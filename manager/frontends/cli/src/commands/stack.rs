@@ -312,6 +312,7 @@ async fn deployed_config(
     let file = ComposeFile {
         text: deployed.text,
         variables: deployed.variables,
+        commit: None,
     };
     let mut loaded = compose::load_stored(stack.as_str(), &file).map_err(client::Error::Compose)?;
     if !shows_values && loaded.hide_values() {

@@ -543,6 +543,9 @@ mod tests {
     #[test]
     fn stacks() {
         let stacks = [StackView {
+            commit: None,
+            follows: None,
+            is_paused: false,
             name: "shop".parse().expect("a name"),
             services: 5,
         }];

@@ -28,6 +28,7 @@ impl Client {
         let edited = ComposeFile {
             text: file.text.clone(),
             variables: self.deployed_variables(&file.stack).await?,
+            commit: None,
         };
         let loaded = compose::load_stored(file.stack.as_str(), &edited)
             .map_err(|it| self.compose_error(it))?;

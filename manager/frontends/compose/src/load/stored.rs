@@ -102,6 +102,7 @@ impl Loaded {
         let file = ComposeFile {
             text: text.clone(),
             variables,
+            commit: None,
         };
         let alone = load_stored(&self.project.name, &file).ok()?;
         (alone.render_portable() == render::yaml(&tree)).then_some(file)
@@ -118,6 +119,7 @@ impl Loaded {
         ComposeFile {
             text: render::yaml(&tree),
             variables: hidden.0,
+            commit: None,
         }
     }
 

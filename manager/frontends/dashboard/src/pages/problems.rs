@@ -139,7 +139,9 @@ pub(super) fn render(session: &Session, card: &Entry<'_>, answers: &mut Answers)
 /// Links to the page with the subject of the problem.
 fn title(problem: &Problem) -> Markup {
     let path = match &problem.subject {
-        Subject::Cluster | Subject::Receiver(_) | Subject::Stack(_) => None,
+        Subject::Cluster | Subject::Receiver(_) | Subject::Stack(_) | Subject::Repository(_) => {
+            None
+        }
         Subject::Node(name) => Some(format!("nodes/{name}")),
         Subject::Service(name) => Some(format!("services/{name}")),
         Subject::Volume(_) | Subject::Backup(_) => Some("data".to_owned()),
