@@ -1,6 +1,7 @@
 //! Starts all parts of a manager. They run for as long as this node has the manager role.
 
 use crate::cluster::ClusterHandle;
+use crate::features::git::{self, GitPaths};
 use crate::features::measurements::{self, KeptMeasurements};
 use crate::features::{
     alerts, backups, compose_takeovers, domains, floating_addresses, images, reboots, split_brain,
@@ -53,6 +54,12 @@ impl Manager {
         let dashboard = dashboard_server::run(backend.clone());
         scope.spawn_until_cancelled("dashboard", OnFailure::Log, dashboard);
         Ok(Manager { backend })
+    }
+
+    /// Lets this manager deploy the commits of followed repositories whenever it leads.
+    pub fn follow_repositories(&self, paths: GitPaths) {
+        let run = move |cluster, _| git::run(cluster, paths.clone());
+        self.cluster().spawn_while_leading("git", run);
     }
 
     pub fn cluster(&self) -> &ClusterHandle {

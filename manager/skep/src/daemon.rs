@@ -33,6 +33,7 @@ pub async fn purge(options: DaemonOptions) -> anyhow::Result<()> {
     let node = NodeOptions::new(&options, data.keys.clone());
     let local_role = watch::Sender::default();
     let full_node = FullNode::new(
+        &options,
         data,
         local_role,
         node.unresponsive_peers.clone(),
@@ -58,6 +59,7 @@ where
     let data = DataDir::lock(&options.data_dir)?;
     let node = NodeOptions::new(&options, data.keys.clone());
     let full_node = FullNode::new(
+        &options,
         data,
         local_role,
         node.unresponsive_peers.clone(),

@@ -9,10 +9,12 @@ use agent::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
 use agent::node::member::MemberRecord;
+use command_line::DaemonOptions;
 use common::IdGen;
 use common::cluster::CertificateAuthority;
 use common::node::{NodeKind, Role};
 use common::secret::Secret;
+use manager::features::git::GitPaths;
 use manager::features::{backup_files, certificates, demotion, joining};
 use manager::grpc::local_role::LocalRole;
 use manager::manager::Manager;
@@ -42,6 +44,7 @@ const FIRST_ELECTION_LIMIT: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(crate) struct FullNode {
     data_dir: DataDir,
+    git_paths: GitPaths,
     local_role: watch::Sender<LocalRole>,
     unresponsive_peers: UnresponsivePeers,
     snapshot_threshold: SnapshotThreshold,
@@ -54,6 +57,7 @@ pub(crate) struct FullNode {
 
 impl FullNode {
     pub(crate) fn new(
+        options: &DaemonOptions,
         data_dir: DataDir,
         local_role: watch::Sender<LocalRole>,
         unresponsive_peers: UnresponsivePeers,
@@ -61,6 +65,11 @@ impl FullNode {
     ) -> FullNode {
         FullNode {
             data_dir,
+            git_paths: GitPaths {
+                socket: options.socket(),
+                on_disk: options.data_dir.join("git-checkout"),
+                in_memory: options.run_dir.join("git-keys"),
+            },
             local_role,
             unresponsive_peers,
             snapshot_threshold,
@@ -134,6 +143,7 @@ impl FullNode {
             self.data_dir.keys.clone(),
         );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
+        manager.follow_repositories(self.git_paths.clone());
 
         self.local_role.send_replace(manager.local_role());
         self.running = Some((scope, manager.clone()));

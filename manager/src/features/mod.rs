@@ -23,6 +23,7 @@ pub mod error;
 pub(crate) mod events;
 pub(crate) mod floating_addresses;
 pub(crate) mod forecast;
+pub mod git;
 pub(crate) mod images;
 pub mod joining;
 pub mod keys;

@@ -15,9 +15,11 @@ use super::services;
 use super::writers::SecondWriters;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::image::{ImageRef, ResolveImage};
+use common::stack::git::GitDeployment;
 use common::stack::{NetworkPlan, ServicePlan, ServiceRevision, StackSpec};
 use common::{Name, ServiceId};
 use manager_core::features::deployments;
+use manager_core::requests;
 use manager_core::requests::stacks::{self, StackPlan, TakeoverPlan};
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -29,6 +31,24 @@ use std::time::Duration;
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// How often it checks a failed rollout. Its tasks may recover without a change of the state.
 const CHECK_PERIOD_AFTER_FAILURE: Duration = Duration::from_secs(30);
+
+/// What a user wants to deploy.
+#[derive(Debug)]
+pub(crate) struct StackRequest {
+    pub(crate) spec: StackSpec,
+    pub(crate) resolve: ResolveImage,
+    /// The images that the stack builds itself.
+    pub(crate) own_images: Vec<ImageRef>,
+    pub(crate) git: Option<GitDeployment>,
+}
+
+/// A request whose images have their versions.
+struct Resolved {
+    spec: StackSpec,
+    git: Option<GitDeployment>,
+    takeover: Option<TakeoverPlan>,
+    warnings: Vec<String>,
+}
 
 /// What a deployment does, for the user.
 #[derive(Debug)]
@@ -121,27 +141,20 @@ async fn commit_next_steps(cluster: &ClusterHandle) -> Result<(), ClusterError> 
 /// Returns what [`deploy`] would do, and changes nothing.
 pub(crate) async fn plan(
     cluster: &ClusterHandle,
-    mut spec: StackSpec,
-    resolve: ResolveImage,
+    request: StackRequest,
     images_to_build: Vec<ImageRef>,
 ) -> OperationResult<Planned> {
-    let mut warnings = Vec::new();
-    let takeover = compose_takeovers::plan(cluster, &mut spec, &mut warnings).await?;
-    let takeover = takeover.as_ref();
-
-    let resolver = Resolver::new(cluster).before_building(images_to_build);
-    warnings.extend(services::resolve_specs(resolver, &mut spec.services, resolve).await?);
+    let resolved = resolve(cluster, request, images_to_build).await?;
 
     let state = cluster.state();
-    let mut preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
-    add_takeover(&state, &mut preview, takeover)?;
+    let (preview, _) = resolved.preview(&state)?;
+    let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
 
-    let mut risks = risks::describe(&state, &preview.changes, &spec.services);
-    let writers = second_writers(cluster, &state, &preview, takeover).await;
+    let mut risks = risks::describe(&state, &preview.changes, &resolved.spec.services);
     risks.extend(writers.describe());
 
     let mut plan = describe(cluster, &state, &preview).await?;
-    plan.warnings.splice(..0, warnings);
+    plan.warnings.splice(..0, resolved.warnings);
 
     let baseline = Baseline::take(cluster).await;
     plan.warnings
@@ -152,17 +165,12 @@ pub(crate) async fn plan(
 /// Returns once the cluster has stored the deployment.
 pub(crate) async fn deploy(
     cluster: &ClusterHandle,
-    mut spec: StackSpec,
-    resolve: ResolveImage,
+    request: StackRequest,
     confirmation: Confirmation,
 ) -> OperationResult<Deployed> {
-    let mut warnings = Vec::new();
-    let takeover = compose_takeovers::plan(cluster, &mut spec, &mut warnings).await?;
-    let takeover = takeover.as_ref();
-
     // The images are resolved only here, so the migrations and the rollout use the same digests.
-    let resolver = Resolver::new(cluster);
-    warnings.extend(services::resolve_specs(resolver, &mut spec.services, resolve).await?);
+    let resolved = resolve(cluster, request, Vec::new()).await?;
+    let spec = &resolved.spec;
 
     // The planner may just have removed a config or network that the stack needs again.
     let attempt = || async {
@@ -171,21 +179,69 @@ pub(crate) async fn deploy(
         let mut first_step = stacks::deploy(&state, spec.clone(), is_confirmed, &mut new_ids())?;
 
         // The user confirms the whole deployment, before a migration changes anything.
-        let mut preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
-        let of_takeover = add_takeover(&state, &mut preview, takeover)?;
-        first_step.changes.extend(of_takeover);
-
-        let writers = second_writers(cluster, &state, &preview, takeover).await;
+        let (preview, records) = resolved.preview(&state)?;
+        let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
         writers.check(&state, &preview.changes, &spec.services, confirmation)?;
+
+        if let Some(git) = &resolved.git {
+            first_step
+                .changes
+                .splice(..0, requests::git::guard(&spec.name, git));
+        }
+        first_step.changes.extend(records);
         first_step.changes.extend(writers.acceptances());
 
         let mut plan = describe(cluster, &state, &preview).await?;
-        plan.warnings.splice(..0, warnings.clone());
+        plan.warnings.splice(..0, resolved.warnings.clone());
 
         let deployment = commit(cluster, &state, &spec.name, first_step).await?;
         Ok(Deployed { plan, deployment })
     };
     retry_on_conflict(attempt).await
+}
+
+async fn resolve(
+    cluster: &ClusterHandle,
+    request: StackRequest,
+    images_to_build: Vec<ImageRef>,
+) -> OperationResult<Resolved> {
+    let mut spec = request.spec;
+    let mut warnings = Vec::new();
+    let takeover = compose_takeovers::plan(cluster, &mut spec, &mut warnings).await?;
+
+    let resolver = Resolver::new(cluster)
+        .before_building(images_to_build)
+        .with_own_images(request.own_images);
+    warnings.extend(services::resolve_specs(resolver, &mut spec.services, request.resolve).await?);
+
+    if request.git.is_none() {
+        warnings.extend(requests::git::pause_warning(&cluster.state(), &spec.name));
+    }
+    Ok(Resolved {
+        spec,
+        git: request.git,
+        takeover,
+        warnings,
+    })
+}
+
+impl Resolved {
+    /// Returns the whole deployment, and those of its changes that record a takeover or a commit.
+    /// These belong to the first step, also if that is a migration.
+    fn preview(&self, state: &State) -> OperationResult<(StackPlan, Vec<Change>)> {
+        let mut records = Vec::new();
+        if let Some(git) = &self.git {
+            records.push(requests::git::record_commit(state, &self.spec.name, git)?);
+        }
+
+        let mut preview = StackPlan::preview(state, &self.spec, &mut new_ids())?;
+        if let Some(takeover) = &self.takeover {
+            records.extend(takeover.changes(&dry_run::apply_changes(state, &preview.changes))?);
+        }
+
+        preview.changes.extend_from_slice(&records);
+        Ok((preview, records))
+    }
 }
 
 pub(crate) async fn roll_back(
@@ -200,7 +256,10 @@ pub(crate) async fn roll_back(
     writers.check(&state, &rollback.changes, &[], confirmation)?;
     rollback.changes.extend(writers.acceptances());
 
-    let plan = describe(cluster, &state, &rollback).await?;
+    let mut plan = describe(cluster, &state, &rollback).await?;
+    plan.warnings
+        .extend(requests::git::pause_warning(&state, stack));
+
     let deployment = commit(cluster, &state, stack, rollback).await?;
     Ok(Deployed { plan, deployment })
 }
@@ -291,21 +350,6 @@ async fn second_writers(
     SecondWriters::find(cluster, state, &plan.changes, plan.deployed(), takeover).await
 }
 
-/// Adds the changes that begin a takeover to the preview of its deployment, and returns them.
-fn add_takeover(
-    state: &State,
-    preview: &mut StackPlan,
-    takeover: Option<&TakeoverPlan>,
-) -> OperationResult<Vec<Change>> {
-    let Some(takeover) = takeover else {
-        return Ok(Vec::new());
-    };
-
-    let changes = takeover.changes(&dry_run::apply_changes(state, &preview.changes))?;
-    preview.changes.extend_from_slice(&changes);
-    Ok(changes)
-}
-
 /// Commits a plan that was made for `state`, and returns the deployment that it starts.
 async fn commit(
     cluster: &ClusterHandle,
@@ -316,7 +360,8 @@ async fn commit(
     // The state of the cluster could already have a later deployment.
     let after = dry_run::apply_changes(state, &plan.changes);
 
-    let deployment = if plan.changes.is_empty() || after.deployment(stack).is_none() {
+    let is_unchanged = after.deployment(stack) == state.deployment(stack);
+    let deployment = if is_unchanged || after.deployment(stack).is_none() {
         // No deployment is stored if nothing changes, or if no service is left.
         DeploymentView::not_stored(stack, plan.revisions(state)?)
     } else {

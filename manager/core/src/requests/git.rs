@@ -5,6 +5,7 @@ use crate::state::State;
 use crate::state::change::Change;
 use crate::state::git::{GitChange, Repository};
 use common::Name;
+use common::formats::text::quoted;
 use common::stack::git::{GitDeployment, GitKeys, GitOrigin, GitSource, RepositoryCheck};
 
 /// For a repository that is followed already, this replaces the keys, and causes another look.
@@ -76,6 +77,18 @@ pub fn record_check(
         base: before.version,
         check,
     }))
+}
+
+/// Returns the warning for a deployment by hand or a rollback, if the stack follows a repository.
+pub fn pause_warning(state: &State, stack: &Name) -> Option<String> {
+    let source = &state.git().stacks.get(stack)?.origin.source;
+
+    state.git().is_followed(source).then(|| {
+        format!(
+            "after a change by hand, {stack} gets no commits until you run `skep stack deploy {}`",
+            quoted(source)
+        )
+    })
 }
 
 fn check_automatic(state: &State, stack: &Name, deployment: &GitDeployment) -> Answer<()> {

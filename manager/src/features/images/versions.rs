@@ -35,6 +35,7 @@ pub(crate) struct Resolver<'a> {
     answers: RegistryAnswers,
     has_refreshed: bool,
     images_to_build: Vec<ImageRef>,
+    own_images: Vec<ImageRef>,
 }
 
 impl<'a> Resolver<'a> {
@@ -44,6 +45,7 @@ impl<'a> Resolver<'a> {
             answers: RegistryAnswers::new(),
             has_refreshed: false,
             images_to_build: Vec::new(),
+            own_images: Vec::new(),
         }
     }
 
@@ -54,6 +56,11 @@ impl<'a> Resolver<'a> {
             images_to_build: images,
             ..self
         }
+    }
+
+    /// Counts these tags as changed, because a stack builds them. Its new code has the same tag.
+    pub(crate) fn with_own_images(self, own_images: Vec<ImageRef>) -> Resolver<'a> {
+        Resolver { own_images, ..self }
     }
 
     /// Replaces the images in the specs by their versions. Returns warnings.
@@ -70,11 +77,16 @@ impl<'a> Resolver<'a> {
 
         let given = specs.to_vec();
         let images_to_build = self.images_to_build.clone();
+        let own_images = self.own_images.clone();
         let found = self.cluster.read(move |view| {
             let find = |spec: &ServiceSpec| {
                 let image = spec.task.container.image.full();
                 let resolve = if images_to_build.iter().any(|it| it.full() == image) {
                     ResolveImage::Never
+                } else if resolve == ResolveImage::Changed
+                    && own_images.iter().any(|it| it.full() == image)
+                {
+                    ResolveImage::Always
                 } else {
                     resolve
                 };

@@ -85,6 +85,12 @@ table::calls! {
             = stacks::list, Users, LeaderOrStale, OnlyReads;
         list_compose_projects(ListComposeProjectsRequest) -> ComposeProjects
             = stacks::list_compose_projects, Users, Leader, OnlyReads;
+        follow_repository(FollowRepositoryRequest) -> Empty
+            = git::follow, Users, Leader, Privileged;
+        unfollow_repository(UnfollowRepositoryRequest) -> Empty
+            = git::unfollow, Users, Leader, Privileged;
+        list_repositories(Empty) -> Repositories
+            = git::list, Users, Leader, Privileged;
         list_stack_versions(ListStackVersionsRequest) -> ListStackVersionsResponse
             = stacks::history, Users, LeaderOrStale, OnlyReads;
 

@@ -15,6 +15,7 @@ pub(super) mod doctor;
 pub(super) mod domains;
 pub(super) mod events;
 pub(super) mod forecast;
+pub(super) mod git;
 pub(super) mod image_updates;
 pub(super) mod images;
 pub(super) mod joining;

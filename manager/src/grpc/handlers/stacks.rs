@@ -2,27 +2,30 @@
 
 use super::convert::{confirmation, read_name, read_spec, service_ids};
 use crate::features::compose_takeovers;
-use crate::features::stacks::{self, Deployed, DeploymentView, Plan};
+use crate::features::stacks::{self, Deployed, DeploymentView, Plan, StackRequest};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid, refused};
 use common::NodeId;
-use common::image::ResolveImage;
-use manager_core::requests;
+use common::image::{ImageRef, ResolveImage};
+use manager_core::{requests, status};
 use proto::v1;
 
 pub(crate) async fn deploy(
     call: &Context,
     request: v1::DeployStackRequest,
 ) -> Reply<v1::DeployStackResponse> {
-    let resolve = ResolveImage::try_from(request.resolve_image())?;
-    let spec = read_spec(request.spec)?;
+    let stack = StackRequest {
+        resolve: ResolveImage::try_from(request.resolve_image())?,
+        spec: read_spec(request.spec)?,
+        own_images: read_images(&request.own_images)?,
+        git: request.git.map(TryInto::try_into).transpose()?,
+    };
 
     if request.plan_only {
-        let images = request.images_to_build.iter().map(|it| it.parse());
-        let images_to_build = images.collect::<Result<_, _>>().map_err(invalid)?;
+        let images_to_build = read_images(&request.images_to_build)?;
 
-        let planned = stacks::plan(call.cluster(), spec, resolve, images_to_build).await?;
+        let planned = stacks::plan(call.cluster(), stack, images_to_build).await?;
         return Ok(v1::DeployStackResponse {
             risks: planned.risks,
             ..write_plan(planned.plan)
@@ -30,7 +33,7 @@ pub(crate) async fn deploy(
     }
 
     let confirmation = confirmation(request.is_confirmed);
-    let deployed = stacks::deploy(call.cluster(), spec, resolve, confirmation).await?;
+    let deployed = stacks::deploy(call.cluster(), stack, confirmation).await?;
     Ok(write_deployed(deployed))
 }
 
@@ -89,15 +92,9 @@ pub(crate) async fn remove(
 }
 
 pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListStacksResponse> {
-    let state = call.cluster().state();
+    let views = status::git::stack_views(&call.cluster().state());
 
-    let mut stacks = Vec::new();
-    for (name, services) in requests::stacks::list(&state) {
-        stacks.push(v1::StackView {
-            name: name.to_string(),
-            services,
-        });
-    }
+    let stacks = views.iter().map(Into::into).collect();
     Ok(v1::ListStacksResponse { stacks })
 }
 
@@ -124,6 +121,7 @@ pub(crate) async fn history(
         number: version.number,
         since: Some((&version.since).into()),
         author: version.author.clone(),
+        commit: version.file.commit.clone(),
         restored: version.restored,
         services: version.services.iter().map(v1::ServiceSpec::from).collect(),
         failed_services: requests::stacks::failed_services(&state, version)
@@ -155,6 +153,10 @@ pub(crate) async fn read_file(
         variables: file.variables.clone(),
         is_outdated: requests::stacks::is_file_outdated(&state, &stack),
     })
+}
+
+fn read_images(names: &[String]) -> Reply<Vec<ImageRef>> {
+    names.iter().map(|it| it.parse().map_err(invalid)).collect()
 }
 
 fn write_deployed(deployed: Deployed) -> v1::DeployStackResponse {

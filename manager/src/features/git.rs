@@ -1,0 +1,158 @@
+//! Looks at the followed git repositories while this manager leads.
+//!
+//! Each look is a child process, which deploys through the socket like a user's command line. So
+//! the daemon never holds a checkout, a build context or a decrypted file.
+
+use super::error::OperationResult;
+use crate::cluster::ClusterHandle;
+use common::formats::text::one_line;
+use common::stack::git::{GitKeys, GitSource, RepositoryCheck};
+use manager_core::features::git::{Look, Polling};
+use manager_core::requests;
+use manager_core::state::git::Repository;
+use manager_core::state::{State, lookup};
+use runtime::files::if_exists;
+use runtime::threads::run_blocking;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::process::Command;
+
+/// A look includes the builds of all stacks, on small boards.
+const LOOK_LIMIT: Duration = Duration::from_secs(3 * 3_600);
+/// After an election, the nodes first have to connect, and to report their images.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+
+/// What the child process needs of its machine.
+#[derive(Debug, Clone)]
+pub struct GitPaths {
+    pub socket: PathBuf,
+    /// The folder for the checkout. It exists only while a commit is read.
+    pub on_disk: PathBuf,
+    /// The folder for the keys.
+    pub in_memory: PathBuf,
+}
+
+pub(crate) async fn follow(
+    cluster: &ClusterHandle,
+    source: GitSource,
+    keys: GitKeys,
+) -> OperationResult {
+    let change = requests::git::follow(&cluster.state(), source, keys)?;
+    Ok(cluster.commit(vec![change]).await?)
+}
+
+pub(crate) async fn unfollow(cluster: &ClusterHandle, source: &GitSource) -> OperationResult {
+    let changes = requests::git::unfollow(&cluster.state(), source)?;
+    Ok(cluster.commit(changes).await?)
+}
+
+pub(crate) async fn run(cluster: ClusterHandle, paths: GitPaths) {
+    let mut states = cluster.states();
+    let mut pollings: BTreeMap<GitSource, Polling> = BTreeMap::new();
+    tokio::time::sleep(SETTLE_TIME).await;
+
+    loop {
+        let repositories = cluster.state().git().repositories.clone();
+        pollings.retain(|it, _| repositories.contains_key(it));
+
+        for (source, repository) in &repositories {
+            let polling = pollings.entry(source.clone()).or_default();
+            look_if_due(&cluster, &paths, source, repository, polling).await;
+        }
+
+        let next = pollings.values().map(Polling::look_at).min();
+        let pause = next.map_or(Duration::MAX, |it| it.since(cluster.now().at));
+        let requested = states.wait_for(|it| is_look_requested(it));
+        if let Ok(Err(_)) = tokio::time::timeout(pause, requested).await {
+            return;
+        }
+    }
+}
+
+fn is_look_requested(state: &State) -> bool {
+    let mut repositories = state.git().repositories.values();
+    repositories.any(|it| it.check.is_none())
+}
+
+async fn look_if_due(
+    cluster: &ClusterHandle,
+    paths: &GitPaths,
+    source: &GitSource,
+    repository: &Repository,
+    polling: &mut Polling,
+) {
+    let Some(look) = polling.due(repository, cluster.now().at) else {
+        return;
+    };
+
+    // The cause may be this machine, which lacks git, for example.
+    let leader = lookup::node_name(&cluster.state(), cluster.node());
+    let result = run_child(paths, source, look).await;
+    let result = result.map_err(|it| shortened(&format!("on {leader}: {it}")));
+
+    let check = polling.finish(repository, look, result, cluster.now().at);
+    if let Some(change) = requests::git::record_check(source, repository, check)
+        && let Err(error) = cluster.commit(vec![change]).await
+    {
+        tracing::info!(%error, %source, "cannot store the result of a look at a repository");
+        tokio::time::sleep(SETTLE_TIME).await;
+    }
+}
+
+async fn run_child(
+    paths: &GitPaths,
+    source: &GitSource,
+    look: Look,
+) -> Result<RepositoryCheck, String> {
+    let _cleanup = Cleanup(paths);
+
+    let mut command = Command::from(runtime::child_process::command("stack"));
+    command.args(["look-at", &source.to_string()]);
+    if look == Look::AtAllFolders {
+        command.arg("--all-folders");
+    }
+    command.env("SKEP_HOST", &paths.socket);
+    command.env("TMPDIR", &paths.on_disk);
+    command.env("XDG_RUNTIME_DIR", &paths.in_memory);
+    command.stdin(Stdio::null());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+
+    let child = command
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(|it| it.to_string())?;
+    child.id().into_iter().for_each(runtime::oom_killer::prefer);
+
+    let ended = tokio::time::timeout(LOOK_LIMIT, child.wait_with_output()).await;
+    let ended = ended.map_err(|_| "the deployment takes too long".to_owned())?;
+    let output = ended.map_err(|it| it.to_string())?;
+
+    let Ok(mut check) = serde_json::from_slice::<RepositoryCheck>(&output.stdout) else {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let reason = errors.trim().trim_start_matches("error: ");
+        return Err(format!("{reason} ({})", output.status));
+    };
+    for reason in check.refused.values_mut() {
+        *reason = shortened(reason);
+    }
+    Ok(check)
+}
+
+fn shortened(text: &str) -> String {
+    proto::limits::text(one_line(text))
+}
+
+/// Removes the checkout and the keys, also if the child was killed.
+struct Cleanup<'a>(&'a GitPaths);
+
+impl Drop for Cleanup<'_> {
+    fn drop(&mut self) {
+        for folder in [&self.0.on_disk, &self.0.in_memory] {
+            if let Err(error) = run_blocking(|| if_exists(std::fs::remove_dir_all(folder))) {
+                tracing::warn!(%error, folder = %folder.display(), "cannot remove a checkout");
+            }
+        }
+    }
+}
