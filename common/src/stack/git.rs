@@ -76,7 +76,7 @@ pub struct RepositoryCheck {
 }
 
 /// A followed repository, as an administrator gets it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepositoryView {
     pub source: GitSource,
     pub keys: GitKeys,
@@ -84,6 +84,15 @@ pub struct RepositoryView {
     pub check: Option<RepositoryCheck>,
     /// The stacks that were deployed from it, also those that a user has removed since.
     pub stacks: BTreeMap<Name, GitOrigin>,
+}
+
+impl GitOrigin {
+    /// Whether the two commits differ only in files that do not concern the stack.
+    pub fn has_same_files(&self, other: &GitOrigin) -> bool {
+        self.source == other.source
+            && self.inputs == other.inputs
+            && self.initial_data == other.initial_data
+    }
 }
 
 impl GitSource {

@@ -6,17 +6,18 @@
 use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
 use common::formats::text::one_line;
-use common::stack::git::{GitKeys, GitSource, RepositoryCheck};
+use common::stack::git::{GitKeys, GitSource, RepositoryCheck, RepositoryView};
 use manager_core::features::git::{Look, Polling};
-use manager_core::requests;
 use manager_core::state::git::Repository;
 use manager_core::state::{State, lookup};
+use manager_core::{requests, status};
 use runtime::files::if_exists;
 use runtime::threads::run_blocking;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 /// A look includes the builds of all stacks, on small boards.
@@ -87,9 +88,14 @@ async fn look_if_due(
         return;
     };
 
+    let mut view = status::git::repository(&cluster.state(), source, repository);
+    if look == Look::AtAllFolders {
+        view.check = None;
+    }
+
     // The cause may be this machine, which lacks git, for example.
     let leader = lookup::node_name(&cluster.state(), cluster.node());
-    let result = run_child(paths, source, look).await;
+    let result = run_child(paths, &view).await;
     let result = result.map_err(|it| shortened(&format!("on {leader}: {it}")));
 
     let check = polling.finish(repository, look, result, cluster.now().at);
@@ -101,29 +107,30 @@ async fn look_if_due(
     }
 }
 
+/// The child gets the repository as its input. A call for it would fill the audit log.
 async fn run_child(
     paths: &GitPaths,
-    source: &GitSource,
-    look: Look,
+    repository: &RepositoryView,
 ) -> Result<RepositoryCheck, String> {
     let _cleanup = Cleanup(paths);
 
     let mut command = Command::from(runtime::child_process::command("stack"));
-    command.args(["look-at", &source.to_string()]);
-    if look == Look::AtAllFolders {
-        command.arg("--all-folders");
-    }
+    command.arg("look-at-repository");
     command.env("SKEP_HOST", &paths.socket);
     command.env("TMPDIR", &paths.on_disk);
     command.env("XDG_RUNTIME_DIR", &paths.in_memory);
-    command.stdin(Stdio::null());
+    command.stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
 
-    let child = command
+    let mut child = command
         .kill_on_drop(true)
         .spawn()
         .map_err(|it| it.to_string())?;
     child.id().into_iter().for_each(runtime::oom_killer::prefer);
+
+    let json = runtime::child_process::json_line(repository).map_err(|it| it.to_string())?;
+    let input = child.stdin.as_mut().expect("it is a pipe");
+    input.write_all(&json).await.map_err(|it| it.to_string())?;
 
     let ended = tokio::time::timeout(LOOK_LIMIT, child.wait_with_output()).await;
     let ended = ended.map_err(|_| "the deployment takes too long".to_owned())?;

@@ -58,6 +58,10 @@ const TEXTS: &[(&str, &[&str])] = &[
     ("ResponseHeaderValue", &["", "web"]),
     ("Ipv4Addr", &["10.0.0.50", "192.168.1.50"]),
     ("AllowedClients", &["local", "all", "10.0.0.0/8"]),
+    (
+        "GitSource",
+        &["git@nas:apps.git#main", "git@nas:apps.git#main:new"],
+    ),
     ("Registry", &["docker.io", "ghcr.io"]),
     ("Cron", &["* * * * *", "0 3 * * 1", "0 0 29 2 *"]),
     (

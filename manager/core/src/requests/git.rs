@@ -106,7 +106,7 @@ fn check_automatic(state: &State, stack: &Name, deployment: &GitDeployment) -> A
         return conflict(format!("the stack {stack} {pause}"));
     }
 
-    let is_repeated = known.is_some_and(|it| it.inputs == new.inputs && it.commit == new.commit);
+    let is_repeated = known.is_some_and(|it| it.has_same_files(new));
     if is_repeated || known.map(|it| &it.commit) != deployment.previous_commit.as_ref() {
         return conflict(format!("the stack {stack} was deployed meanwhile"));
     }

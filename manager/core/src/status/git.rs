@@ -4,6 +4,7 @@ use super::{ClusterView, deployment};
 use crate::requests::stacks;
 use crate::state::State;
 use crate::state::deployments::DeploymentStep;
+use crate::state::git::Repository;
 use common::Name;
 use common::formats::text::quoted;
 use common::stack::git::{GitSource, RepositoryView, short_commit};
@@ -12,20 +13,22 @@ use common::status::problem::{Problem, ProblemKind, Subject};
 use common::status::stack::StackView;
 
 pub fn repositories(state: &State) -> Vec<RepositoryView> {
-    let mut views = Vec::new();
+    let all = state.git().repositories.iter();
+    all.map(|(source, it)| repository(state, source, it))
+        .collect()
+}
 
-    for (source, repository) in &state.git().repositories {
-        let stacks = state.git().stacks_of(source);
-        views.push(RepositoryView {
-            source: source.clone(),
-            keys: repository.keys.clone(),
-            check: repository.check.clone(),
-            stacks: stacks
-                .map(|(name, it)| (name.clone(), it.clone()))
-                .collect(),
-        });
+pub fn repository(state: &State, source: &GitSource, stored: &Repository) -> RepositoryView {
+    let stacks = state.git().stacks_of(source);
+
+    RepositoryView {
+        source: source.clone(),
+        keys: stored.keys.clone(),
+        check: stored.check.clone(),
+        stacks: stacks
+            .map(|(name, it)| (name.clone(), it.clone()))
+            .collect(),
     }
-    views
 }
 
 /// Returns all stacks, each with its commit if it has one.

@@ -141,6 +141,21 @@ pub enum Error {
     Download { url: String, reason: String },
     #[error("{NO_LOCAL_FILES}")]
     DownloadUsesLocalFiles,
+
+    // Repositories.
+    #[error("git: {0}")]
+    Git(String),
+    #[error("cannot use a temporary folder: {0}")]
+    TemporaryFolder(#[source] io::Error),
+    #[error("{0} has no Compose file: name the folder of a stack with URL#BRANCH:FOLDER")]
+    NoStackInRepository(String),
+    #[error("{} leads out of the repository", .0.display())]
+    OutsideOfRepository(PathBuf),
+    #[error(
+        "the folder of another stack is gone. If this is that one, keep its data with `name:` in \
+         its file"
+    )]
+    MayBeRenamed,
 }
 
 /// The causes that callers treat differently.
@@ -177,6 +192,9 @@ impl Error {
             | Error::NoComposeFile
             | Error::Compose(_)
             | Error::InsecureUrl { .. }
+            | Error::NoStackInRepository(_)
+            | Error::OutsideOfRepository(_)
+            | Error::MayBeRenamed
             | Error::DownloadUsesLocalFiles => ErrorKind::Invalid,
             Error::NoSuchStack(_) => ErrorKind::NotFound,
             Error::FailoverOutdated { .. } => ErrorKind::Conflict,
@@ -199,6 +217,8 @@ impl Error {
             | Error::ContextIsNoDirectory(_)
             | Error::BuildFailed { .. }
             | Error::BuildInterrupted
+            | Error::Git(_)
+            | Error::TemporaryFolder(_)
             | Error::Download { .. } => ErrorKind::Other,
         }
     }

@@ -10,16 +10,21 @@
 
 mod builds;
 mod changes;
+mod checkout;
 mod compose_files;
 mod deployment;
 mod encrypted_files;
+mod following;
+mod git;
 mod pasted;
 mod prepared;
 
 pub use builds::StackBuildOptions;
 pub use changes::FilesSnapshot;
+pub use checkout::Checkout;
 pub use compose_files::{ComposeFiles, is_url};
 pub use deployment::Deployment;
+pub use git::folder_for_keys;
 pub use pasted::PastedFile;
 pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 

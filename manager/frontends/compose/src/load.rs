@@ -4,7 +4,7 @@ mod default_files;
 pub(crate) mod hidden_values;
 mod stored;
 
-pub use default_files::add_default_files;
+pub use default_files::{MAIN_FILES, add_default_files};
 pub use stored::load_stored;
 
 use crate::environment::Environment;
@@ -90,6 +90,17 @@ impl Loaded {
         }
 
         at
+    }
+
+    /// Fails if a variable without a value has become a blank string.
+    pub fn require_variables(&self) -> Result<(), Problems> {
+        let report = Report::default();
+        for (name, at) in &self.unset_variables {
+            let text = format!("variable {} is not set", quote(name));
+            let hint = format!("add it to `.env`, or write ${{{name}:-}} if it may be empty");
+            report.error(Fault::new(*at, text).hint(hint));
+        }
+        self.finish(report).map(drop)
     }
 
     /// Finishes the report of a later step with the strictness of the request.

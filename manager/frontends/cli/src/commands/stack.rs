@@ -4,6 +4,7 @@ mod builds;
 mod compose_files;
 mod compose_projects;
 mod deploy;
+mod follow;
 mod removal;
 mod watch;
 
@@ -21,6 +22,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use client::{Client, Watched};
 use common::Name;
 use common::stack::ComposeFile;
+use common::stack::git::GitSource;
 pub(super) use compose_files::project_name;
 use compose_files::{ProjectFlags, StackArgument, StackName};
 pub(super) use compose_projects::suggest_takeovers;
@@ -37,6 +39,7 @@ Examples:
   skep stack deploy                              # compose.yml in this directory
   skep stack deploy -c compose.yml shop
   skep stack deploy https://example.com/shop/compose.yml
+  skep stack deploy git@example.com:ann/home.git#main:shop
   skep stack deploy -c compose.yml -c production.yml --prune shop
   skep stack deploy -c compose.yml shop web      # only `web` and what it depends on"
     )]
@@ -44,6 +47,23 @@ Examples:
     /// Show what `stack deploy` would change, without changing anything
     #[command(mut_args(deploy::describe_plan))]
     Plan(Box<deploy::Plan>),
+    /// Deploy each new commit of a git repository, with one stack for each folder
+    #[command(after_help = "\
+A user that can push to the branch is root on all nodes. Run the command again to deploy at once.
+
+Examples:
+  skep stack follow git@example.com:ann/home.git#main:stacks
+  skep stack follow                        # lists the repositories")]
+    Follow(follow::Follow),
+    /// Stop following a git repository, and leave its stacks as they are
+    Unfollow {
+        /// The repository
+        #[arg(value_name = "URL")]
+        source: GitSource,
+    },
+    /// The leader runs this for each followed repository
+    #[command(hide = true)]
+    LookAtRepository,
     /// Show the progress of the latest deployment, and wait until it is complete
     #[command(mut_arg("detach", |flag| flag.hide(true)))]
     Watch {
@@ -173,6 +193,9 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
     match command {
         StackCommand::Deploy(given) => deploy::deploy(client, *given).await,
         StackCommand::Plan(given) => deploy::plan(client, *given).await,
+        StackCommand::Follow(given) => follow::follow(client, given).await,
+        StackCommand::Unfollow { source } => Ok(client.unfollow_repository(&source).await?),
+        StackCommand::LookAtRepository => Box::pin(follow::look_for_leader(client)).await,
         StackCommand::Watch { waiting, stack } => {
             watch::watch(client, &stack.get(client)?, &waiting).await
         }
@@ -275,6 +298,9 @@ async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
         return deployed_config(client, stack, given.show_values).await;
     }
 
+    if let Some(StackArgument::Git(_)) = given.stack {
+        return Err(CliError::usage("for a repository, use `skep stack plan`"));
+    }
     let files = given.project.files(given.stack.as_ref(), &given.services);
 
     if given.skip_interpolation {

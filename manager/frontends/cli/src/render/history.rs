@@ -1,7 +1,7 @@
 //! Output of `service history` and `stack history`.
 
 use super::output::{Column, List};
-use super::{ago, display_version};
+use super::{ago, display_version, stacks};
 use common::formats::text::joined;
 use common::service::update::UpdateState;
 use common::service::{Service, ServiceSpec};
@@ -90,11 +90,15 @@ pub(crate) fn of_stack(history: &[StackVersionView], now: Stamp) -> List {
     }
     rows.reverse();
 
+    let commit_heading = stacks::commit_heading(history.iter().map(|it| &it.commit));
     let columns: &[Column<'_, StackRow<'_>>] = &[
         ("VERSION", "Version", &|it| it.version.number.into()),
         ("SINCE", "", &|it| ago(it.version.since.age(now)).into()),
         ("", "Since", &|it| rfc3339(it.version.since.wall).into()),
         ("USER", "User", &|it| it.version.author.as_str().into()),
+        (commit_heading, "Commit", &|it| {
+            stacks::commit(it.version.commit.as_deref()).into()
+        }),
         ("SERVICES", "Services", &|it| {
             it.version.services.len().into()
         }),

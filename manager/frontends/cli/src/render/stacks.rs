@@ -8,21 +8,66 @@ use client::spec_diff::{Difference, differences};
 use client::views::ServiceView;
 use common::image::ImageRef;
 use common::network::PortMode;
+use common::stack::git::{RepositoryView, short_commit};
 use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan};
 use common::status::Progress;
 use common::status::stack::StackView;
 use serde_json::{Value, json};
 
 pub(crate) fn list(stacks: &[StackView], services: &[ServiceView]) -> List {
+    let commit_heading = commit_heading(stacks.iter().map(|it| &it.commit));
     let columns: &[Column<'_, StackView>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
         // Docker prints the number as a string.
         ("SERVICES", "Services", &|it| it.services.to_string().into()),
         ("STATUS", "Status", &|it| {
-            status(it.name.as_str(), services).into()
+            let pause = if it.is_paused {
+                " (gets no commits)"
+            } else {
+                ""
+            };
+            (status(it.name.as_str(), services) + pause).into()
+        }),
+        (commit_heading, "Commit", &|it| {
+            commit(it.commit.as_deref()).into()
         }),
     ];
     List::new(stacks, columns)
+}
+
+/// The column of the commits has a heading, and so is in the table, only for users of git.
+pub(super) fn commit_heading<'a>(
+    mut commits: impl Iterator<Item = &'a Option<String>>,
+) -> &'static str {
+    if commits.any(Option::is_some) {
+        "COMMIT"
+    } else {
+        ""
+    }
+}
+
+pub(super) fn commit(hash: Option<&str>) -> String {
+    hash.map(short_commit).unwrap_or_default()
+}
+
+pub(crate) fn repositories(all: &[RepositoryView]) -> List {
+    let status = |it: &RepositoryView| match &it.check {
+        None => "being read",
+        Some(check) if check.failure.is_some() => "cannot be read (see `skep status`)",
+        Some(check) if !check.refused.is_empty() => "not all accepted (see `skep status`)",
+        Some(_) => "accepted",
+    };
+
+    let columns: &[Column<'_, RepositoryView>] = &[
+        ("REPOSITORY", "Repository", &|it| {
+            it.source.to_string().into()
+        }),
+        ("COMMIT", "Commit", &|it| {
+            commit(it.check.as_ref().and_then(|it| it.commit.as_deref())).into()
+        }),
+        ("STATUS", "Status", &|it| status(it).into()),
+    ];
+    List::new(all, columns)
 }
 
 /// Names the services that are not in their desired state.
@@ -552,7 +597,7 @@ mod tests {
         expect![[r#"
             NAME      SERVICES   STATUS
             shop      5          converged
-            {"Name":"shop","Services":"5","Status":"converged"}
+            {"Commit":"","Name":"shop","Services":"5","Status":"converged"}
         "#]]
         .assert_eq(&(list(&stacks, &[]).table() + &list(&stacks, &[]).json()));
     }

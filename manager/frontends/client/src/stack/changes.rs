@@ -50,7 +50,7 @@ impl FilesSnapshot {
 
         for service in project.services.values() {
             // Tasks write to the other mounts, which is no reason to deploy.
-            for mount in &service.task.container.mounts {
+            for mount in &service.mounts {
                 if let MountSource::Bind(bind) = &mount.source
                     && bind.is_relative
                     && mount.access == Access::ReadOnly

@@ -2,6 +2,7 @@
 //!
 //! A downloaded file is not trusted: it gets neither the user's variables nor their files.
 
+use super::checkout::check_is_inside;
 use super::encrypted_files::Encryption;
 use crate::connection::Client;
 use crate::error::{Error, NO_LOCAL_FILES};
@@ -39,6 +40,10 @@ pub struct ComposeFiles {
     pub stack: Option<Name>,
     /// Warnings count as errors.
     pub is_strict: bool,
+    /// The top of the git repository that has the project. No file outside of it is read.
+    pub checkout: Option<PathBuf>,
+    /// Replaces the user's keys for encrypted env files.
+    pub age_key_file: Option<PathBuf>,
     /// Opens the file `-`. Without this function, there is no such file.
     pub standard_input: Option<fn() -> Box<dyn Read>>,
 }
@@ -107,8 +112,11 @@ fn uses_local_files(project: &Project) -> bool {
 
 /// Downloads the files with a URL, and returns the input of the loader.
 fn open(given: &ComposeFiles) -> Result<(Request, LocalFiles), Error> {
-    let current_directory = std::env::current_dir()
-        .map_err(|it| Error::unreadable(Path::new("the current directory"), it))?;
+    let current_directory = match (&given.checkout, &given.project_directory) {
+        (Some(_), Some(directory)) => directory.clone(),
+        _ => std::env::current_dir()
+            .map_err(|it| Error::unreadable(Path::new("the current directory"), it))?,
+    };
 
     let strictness = if given.is_strict {
         Strictness::Strict
@@ -138,6 +146,8 @@ fn open(given: &ComposeFiles) -> Result<(Request, LocalFiles), Error> {
     let reader = LocalFiles {
         downloaded,
         named: named.filter_map(|it| it.canonicalize().ok()).collect(),
+        checkout: given.checkout.clone(),
+        age_key_file: given.age_key_file.clone(),
         standard_input: given.standard_input,
         read_once: RefCell::default(),
     };
@@ -233,6 +243,8 @@ struct LocalFiles {
     downloaded: BTreeMap<PathBuf, Vec<u8>>,
     /// The files that the user has named. A downloaded file cannot read others.
     named: Vec<PathBuf>,
+    checkout: Option<PathBuf>,
+    age_key_file: Option<PathBuf>,
     standard_input: Option<fn() -> Box<dyn Read>>,
     /// The contents that are read only once. A pipe, as in `--env-file <(command)`, would be empty
     /// the second time, and an encrypted file may need a passphrase each time.
@@ -250,7 +262,7 @@ impl FileReader for LocalFiles {
             return Ok(content);
         };
 
-        let decrypted = encryption.decrypt(&content);
+        let decrypted = encryption.decrypt(&content, self.age_key_file.as_deref());
         let plaintext = decrypted.map_err(|it| FileError::Unreadable(it.to_string()))?;
 
         let mut read_once = self.read_once.borrow_mut();
@@ -268,6 +280,10 @@ impl FileReader for LocalFiles {
         }
         if let Some(content) = self.read_once.borrow().get(path) {
             return read(&content[..], bytes_max);
+        }
+
+        if let Some(root) = &self.checkout {
+            check_is_inside(root, path).map_err(|it| FileError::Unreadable(it.to_string()))?;
         }
 
         let file = std::fs::File::open(path).map_err(|it| file_error(&it))?;

@@ -30,7 +30,10 @@ pub(super) enum DecryptionError {
         program: &'static str,
         source: io::Error,
     },
-    #[error("`{program}` cannot decrypt it ({KEY_FILE_VARIABLE} names the file of keys): {reason}")]
+    #[error(
+        "`{program}` cannot decrypt it (is the key in {KEY_FILE_VARIABLE}, or in `--age-key` of \
+         `stack follow`?): {reason}"
+    )]
     Failed {
         program: &'static str,
         reason: String,
@@ -50,7 +53,12 @@ impl Encryption {
             .then(|| Encryption::Sops(sops_format(text)))
     }
 
-    pub(super) fn decrypt(self, content: &[u8]) -> Result<Zeroizing<Vec<u8>>, DecryptionError> {
+    /// Without a `key_file`, the user's own keys are used.
+    pub(super) fn decrypt(
+        self,
+        content: &[u8],
+        key_file: Option<&Path>,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptionError> {
         let program = match self {
             Encryption::Age => "age",
             Encryption::Sops(_) => "sops",
@@ -58,9 +66,12 @@ impl Encryption {
         let cannot_run = |source| DecryptionError::CannotRun { program, source };
 
         let mut command = Command::new(program);
+        command.envs(key_file.map(|it| (KEY_FILE_VARIABLE, it)));
         command.arg("--decrypt");
         match self {
-            Encryption::Age => command.arg("--identity").arg(age_key_file()),
+            Encryption::Age => command
+                .arg("--identity")
+                .arg(key_file.map_or_else(age_key_file, Path::to_owned)),
             Encryption::Sops(format) => command
                 .args(["--input-type", format, "--output-type", format])
                 .arg("/dev/stdin"),

@@ -12,6 +12,7 @@ use common::config::{ConfigKind, NewConfig};
 use common::container::ImageShare;
 use common::image::{ImageRef, ResolveImage};
 use common::service::placeholder::secrets::Variables;
+use common::stack::git::GitDeployment;
 use common::stack::{NetworkPlan, ServicePlan, StackSpec};
 use common::status::VolumeLocation;
 use common::{Name, NodeId};
@@ -25,7 +26,7 @@ use std::path::Path;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct DeployOptions {
     /// The deployment removes the services that are no longer in the files.
     pub prune: bool,
@@ -34,6 +35,8 @@ pub struct DeployOptions {
     pub resolve_image: ResolveImage,
     /// Replaces `x-image-share` in all services.
     pub image_share: Option<ImageShare>,
+    /// It is set for the files of a [`super::Checkout`].
+    pub git: Option<GitDeployment>,
 }
 
 /// Why a stack is prepared.
@@ -51,7 +54,9 @@ pub struct PreparedStack {
     client: Client,
     spec: StackSpec,
     remarks: Vec<PathRemark>,
-    resolve_image: ResolveImage,
+    /// The images of the services with `build`.
+    own_images: Vec<String>,
+    options: DeployOptions,
 }
 
 /// What a deployment or a rollback changes.
@@ -80,6 +85,7 @@ impl Default for DeployOptions {
             is_partial: false,
             resolve_image: ResolveImage::Always,
             image_share: None,
+            git: None,
         }
     }
 }
@@ -99,7 +105,12 @@ impl Client {
         }
         let mut configs = self.read_configs(declared, purpose).await?;
 
-        let mut specs = self.specs(loaded).await?;
+        // A checkout is temporary, so no task may mount its files.
+        let node = match options.git {
+            Some(_) => None,
+            None => self.own_node().await?,
+        };
+        let mut specs = self.specs(loaded, node).await?;
         self.report_compose_warnings(&specs.warnings);
         if let Some(share) = options.image_share {
             for service in &mut specs.services {
@@ -109,6 +120,7 @@ impl Client {
         configs.extend(self.seal_contents(specs.files, specs.variables).await?);
 
         let mut file = loaded.file_to_store();
+        file.commit = options.git.as_ref().map(|it| it.origin.commit.clone());
         if options.is_partial {
             file.text.insert_str(
                 0,
@@ -128,15 +140,24 @@ impl Client {
             node: specs.node,
             file,
         };
+
+        let with_build = loaded
+            .project
+            .services
+            .values()
+            .filter(|it| it.build.is_some());
         Ok(PreparedStack {
             client: self.clone(),
             spec,
             remarks: specs.remarks,
-            resolve_image: options.resolve_image,
+            own_images: with_build
+                .map(|it| it.task.container.image.to_string())
+                .collect(),
+            options,
         })
     }
 
-    async fn specs(&self, loaded: &Loaded) -> Result<Specs, Error> {
+    async fn specs(&self, loaded: &Loaded, node: Option<NodeId>) -> Result<Specs, Error> {
         let views = self.services().await?.value;
         let services: Vec<_> = views.into_iter().map(|it| it.service.spec).collect();
 
@@ -148,7 +169,7 @@ impl Client {
         }
 
         let surroundings = Surroundings {
-            node: self.own_node().await?,
+            node,
             services: &services,
             paths_with_data: &paths_with_data,
             read: runtime::file_tree::read,
@@ -266,7 +287,7 @@ impl PreparedStack {
         let request = v1::DeployStackRequest {
             plan_only: true,
             images_to_build: images_to_build.iter().map(ToString::to_string).collect(),
-            ..request(&self.spec, self.resolve_image, Risks::Refuse)
+            ..self.request(Risks::Refuse)
         };
         let mut plan = StackPlan::read(self.client.send_stack(request).await?)?;
 
@@ -276,11 +297,23 @@ impl PreparedStack {
 
     /// Hands the stack to the cluster, which then runs its migrations and replaces its tasks.
     pub async fn deploy(&self, risks: Risks) -> Result<Accepted, Error> {
-        let request = request(&self.spec, self.resolve_image, risks);
+        let request = self.request(risks);
         let mut accepted = Accepted::read(self.client.send_stack(request).await?)?;
 
         self.add_remarks(&mut accepted.plan);
         Ok(accepted)
+    }
+
+    fn request(&self, risks: Risks) -> v1::DeployStackRequest {
+        v1::DeployStackRequest {
+            spec: Some(v1::StackSpec::from(&self.spec)),
+            plan_only: false,
+            images_to_build: Vec::new(),
+            resolve_image: v1::ResolveImage::from(self.options.resolve_image).into(),
+            is_confirmed: risks.are_accepted(),
+            own_images: self.own_images.clone(),
+            git: self.options.git.as_ref().map(Into::into),
+        }
     }
 
     /// Only the client has the relative paths as the Compose files name them.
@@ -323,16 +356,6 @@ impl Accepted {
     }
 }
 
-fn request(spec: &StackSpec, resolve_image: ResolveImage, risks: Risks) -> v1::DeployStackRequest {
-    v1::DeployStackRequest {
-        spec: Some(v1::StackSpec::from(spec)),
-        plan_only: false,
-        images_to_build: Vec::new(),
-        resolve_image: v1::ResolveImage::from(resolve_image).into(),
-        is_confirmed: risks.are_accepted(),
-    }
-}
-
 fn encode(content: &impl Serialize) -> Zeroizing<Vec<u8>> {
     let encoded = runtime::codec::encode(content);
     Zeroizing::new(encoded.expect("it has only texts, numbers and bytes"))
@@ -340,7 +363,7 @@ fn encode(content: &impl Serialize) -> Zeroizing<Vec<u8>> {
 
 fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error> {
     match content {
-        Content::File(path) if kind == ConfigKind::Secret => read_secret_file(path),
+        Content::File(path) if kind == ConfigKind::Secret => read_secret_file(path, None),
         Content::File(path) => configs::read_file(kind, path),
         Content::GeneratedPassword => {
             // Hexadecimal digits need no escaping in URLs and configuration files.
@@ -355,14 +378,17 @@ fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error
 }
 
 /// Only secrets are decrypted, because viewers can read a config.
-fn read_secret_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
+pub(super) fn read_secret_file(
+    path: &Path,
+    age_key_file: Option<&Path>,
+) -> Result<Zeroizing<Vec<u8>>, Error> {
     let content = configs::read_file(ConfigKind::Secret, path)?;
     let Some(encryption) = Encryption::of(&content) else {
         return Ok(content);
     };
 
     encryption
-        .decrypt(&content)
+        .decrypt(&content, age_key_file)
         .map_err(|it| Error::InvalidFile {
             path: path.to_owned(),
             reason: it.to_string(),

@@ -6,7 +6,7 @@ use crate::request::{FileError, FileReader, Request};
 use std::path::{Path, PathBuf};
 
 // In each list, the first file that exists counts. The order is that of Docker Compose.
-const MAIN_FILES: [&str; 4] = [
+pub const MAIN_FILES: [&str; 4] = [
     "compose.yaml",
     "compose.yml",
     "docker-compose.yml",

@@ -571,8 +571,15 @@ impl<'a> RelativePaths<'a> {
         }
     }
 
+    /// The name does not depend on where the project is, such as in a temporary checkout.
     fn name(&self, path: &str) -> Name {
-        names::of_path(&stack(self.loaded), &self.shown(path))
+        let mut ancestors = self.loaded.directory.ancestors().enumerate();
+        let relative = ancestors.find_map(|(levels, ancestor)| {
+            let rest = Path::new(path).strip_prefix(ancestor).ok()?;
+            Some(format!("./{}{}", "../".repeat(levels), rest.display()))
+        });
+
+        names::of_path(&stack(self.loaded), relative.as_deref().unwrap_or(path))
     }
 }
 

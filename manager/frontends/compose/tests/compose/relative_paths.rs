@@ -145,7 +145,7 @@ fn the_first_deployment_on_a_node() {
             bind /pi/app/large at /a
         ../shared:/a:ro
           /pi/shared: a copy is sent along, so it ties the tasks to no node
-            files demo_-pi-shared-4386194a at /a
+            files demo_..-shared-2db3eeba at /a
         ../.ssh/file:/a:ro
           /pi/.ssh/file: stays on its node, because it is a hidden path outside the project directory
             bind /pi/.ssh/file at /a
@@ -196,7 +196,7 @@ fn the_first_deployment_from_a_laptop() {
           compose.yml:2:28: `./large` exceeds the 2 MiB that a deployment can send; build it into an image, or mount an absolute path of the nodes
         ../shared:/a:ro
           /laptop/shared: a copy is sent along, so it ties the tasks to no node
-            files demo_-laptop-shared-2efa327a at /a
+            files demo_..-shared-2db3eeba at /a
         ../.ssh/file:/a:ro
           compose.yml:2:28: `/laptop/.ssh/file` is a hidden path outside the project directory; use a secret, or an absolute path of the nodes
         ./file:/a

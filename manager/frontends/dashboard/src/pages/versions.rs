@@ -7,6 +7,7 @@ use crate::session::Session;
 use client::spec_diff::differences;
 use common::image::short_digest;
 use common::service::{Service, ServiceSpec};
+use common::stack::git::short_commit;
 use common::status::stack::StackVersionView;
 use common::{Name, Stamp};
 use maud::{Markup, html};
@@ -78,6 +79,7 @@ pub(super) fn of_stack(
         let before = previous.map_or(&[][..], |it: &StackVersionView| &it.services);
         let changes = html! {
             @if let Some(number) = it.restored { p.muted { "restores version " (number) } }
+            @if let Some(commit) = &it.commit { p.muted { "commit " (short_commit(commit)) } }
             (stack_changes(session, before, &it.services))
         };
         versions.push(Version {

@@ -4,8 +4,7 @@ use super::with_progress;
 use crate::error::CliError;
 use clap::Args;
 use common::backup::{
-    BackupRepository, Location, S3_VARIABLES, STATE_FILE, STATE_TAG, SftpServer, SnapshotId,
-    SshAccess,
+    BackupRepository, Location, S3_VARIABLES, STATE_FILE, STATE_TAG, SnapshotId, SshAccess,
 };
 use common::secret::Secret;
 use restic::Restic;
@@ -45,7 +44,7 @@ pub(in crate::commands) fn repository(
             private_key: Secret::new(
                 std::fs::read(key).map_err(|it| CliError::unreadable(key, it))?,
             ),
-            known_hosts: known_hosts(server, flags.known_hosts.as_deref())?,
+            known_hosts: known_hosts(server.host, server.port, flags.known_hosts.as_deref())?,
         }),
         (Some(_), None) => return Err(CliError::usage("--ssh-key needs a target with sftp:")),
         (None, _) => None,
@@ -81,9 +80,12 @@ fn s3_credentials() -> Result<BTreeMap<String, Secret>, CliError> {
 }
 
 /// Returns the server's keys that the user has accepted.
-fn known_hosts(server: SftpServer<'_>, file: Option<&Path>) -> Result<String, CliError> {
-    let host = server.host;
-    let name = match server.port {
+pub(in crate::commands) fn known_hosts(
+    host: &str,
+    port: Option<u16>,
+    file: Option<&Path>,
+) -> Result<String, CliError> {
+    let name = match port {
         None | Some(SSH_PORT) => host.to_owned(),
         Some(port) => format!("[{host}]:{port}"),
     };
@@ -107,16 +109,6 @@ fn known_hosts(server: SftpServer<'_>, file: Option<&Path>) -> Result<String, Cl
     Ok(String::from_utf8_lossy(&found.stdout).into_owned())
 }
 
-/// A copy of the key for SSH should not reach the disk. macOS has no folder in memory, but gives
-/// each user a private one.
-fn folder_for_key() -> PathBuf {
-    if cfg!(target_os = "macos") {
-        std::env::temp_dir()
-    } else {
-        PathBuf::from("/dev/shm")
-    }
-}
-
 /// Returns the cluster state of the snapshot, or the newest one.
 pub(in crate::commands) async fn read_state(
     repository: BackupRepository,
@@ -124,7 +116,8 @@ pub(in crate::commands) async fn read_state(
 ) -> Result<Vec<u8>, CliError> {
     let passphrase = repository.password.clone();
     let spawn = tokio::process::Command::spawn;
-    let restic = Restic::new(repository, &folder_for_key(), spawn);
+    let for_key = client::stack::folder_for_keys().map_err(CliError::failed)?;
+    let restic = Restic::new(repository, for_key.path(), spawn);
     let restic = restic.map_err(CliError::failed)?;
 
     let download = async {

@@ -5,7 +5,7 @@ use clap::Args;
 use client::Client;
 use client::stack::{ComposeFiles, is_url};
 use common::Name;
-use common::name::BadName;
+use common::stack::git::GitSource;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -67,15 +67,19 @@ pub(super) fn default_stack(client: &Client) -> Result<Name, CliError> {
 pub(super) enum StackArgument {
     Name(Name),
     Url(String),
+    Git(GitSource),
 }
 
 impl FromStr for StackArgument {
-    type Err = BadName;
-    fn from_str(text: &str) -> Result<StackArgument, BadName> {
-        if is_url(text) {
+    type Err = Box<dyn std::error::Error + Send + Sync>;
+
+    fn from_str(text: &str) -> Result<StackArgument, Self::Err> {
+        if GitSource::is_meant_by(text) {
+            Ok(StackArgument::Git(text.parse()?))
+        } else if is_url(text) {
             Ok(StackArgument::Url(text.to_owned()))
         } else {
-            text.parse().map(StackArgument::Name)
+            Ok(StackArgument::Name(text.parse()?))
         }
     }
 }
@@ -94,13 +98,15 @@ impl ProjectFlags {
             services: services.to_vec(),
             stack: None,
             is_strict: self.strict,
+            checkout: None,
+            age_key_file: None,
             standard_input: Some(|| Box::new(std::io::stdin().lock())),
         };
 
         match stack {
             Some(StackArgument::Name(name)) => files.stack = Some(name.clone()),
             Some(StackArgument::Url(url)) => files.files.insert(0, url.into()),
-            None => {}
+            Some(StackArgument::Git(_)) | None => {}
         }
         files
     }
@@ -109,7 +115,7 @@ impl ProjectFlags {
     pub(super) fn is_named_by_download(&self, stack: Option<&StackArgument>) -> bool {
         match stack {
             Some(StackArgument::Name(_)) => false,
-            Some(StackArgument::Url(_)) => true,
+            Some(StackArgument::Url(_) | StackArgument::Git(_)) => true,
             None => self
                 .compose_file
                 .iter()

@@ -5,6 +5,7 @@ use super::compose_files::{ProjectFlags, StackArgument};
 use super::{compose_projects, watch};
 use crate::args::choices::choice;
 use crate::args::format::Format;
+use crate::commands::backup::with_progress;
 use crate::commands::confirmation::ConfirmFlag;
 use crate::commands::context;
 use crate::commands::login::RegistryAuthFlag;
@@ -17,11 +18,13 @@ use crate::terminal::progress::Verbosity;
 use clap::{Arg, Args};
 use client::Client;
 use client::stack::{
-    Accepted, ComposeFiles, DeployOptions, FilesSnapshot, PreparedStack, Purpose, StackPlan, is_url,
+    Accepted, Checkout, ComposeFiles, DeployOptions, FilesSnapshot, PreparedStack, Purpose,
+    StackPlan, is_url,
 };
 use common::Name;
 use common::container::ImageShare;
 use common::image::ResolveImage;
+use common::stack::git::GitSource;
 use compose::Loaded;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,16 +40,16 @@ pub(crate) struct StackFlags {
     #[arg(long)]
     prune: bool,
     /// When to resolve image tags to their newest digest: always, changed (only if a service's
-    /// `image:` is new or changed) or never
-    #[arg(long, value_name = "WHEN", default_value = "always")]
+    /// `image:` is new or changed) or never [default: always, but changed for a repository]
+    #[arg(long, value_name = "WHEN")]
     #[arg(value_parser = choice(ResolveImage::VALUES))]
-    resolve_image: ResolveImage,
+    resolve_image: Option<ResolveImage>,
     /// Whether nodes copy images from other nodes, for all services: prefer (other nodes first,
     /// then the registry), only (other nodes only) or never (registry only)
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
-    /// Name of the stack, or the URL of a Compose file [default: `name` in the Compose file, or the
-    /// name of its directory]
+    /// Name of the stack, or the URL of a Compose file or of a git repository [default: `name` in
+    /// the Compose file, or the name of its directory]
     #[arg(value_name = "STACK|URL")]
     stack: Option<StackArgument>,
     /// Only deploy these services and their dependencies
@@ -105,43 +108,83 @@ fn check_prune(prune: bool, services: &[String]) -> Result<(), CliError> {
     Ok(())
 }
 
+/// The loaded files of a stack, and how to deploy them.
+struct Project {
+    loaded: Loaded,
+    options: DeployOptions,
+    /// The files of a repository exist only as long as this does.
+    _checkout: Option<Checkout>,
+}
+
 impl StackFlags {
-    async fn load(&self, client: &Client) -> Result<Loaded, CliError> {
-        check_prune(self.prune, &self.services)?;
+    async fn load(&self, client: &Client) -> Result<Project, CliError> {
+        let mut project = match &self.stack {
+            Some(StackArgument::Git(source)) => self.load_from_git(client, source).await?,
+            Some(_) | None => self.load_files(client)?,
+        };
+        if let Some(resolve_image) = self.resolve_image {
+            project.options.resolve_image = resolve_image;
+        }
+        project.options.image_share = self.image_share;
 
-        let files = self.project.files(self.stack.as_ref(), &self.services);
-        let loaded = client.load_compose_files(&files)?;
-
-        if let Some(context) = &loaded.project.context {
+        if let Some(context) = &project.loaded.project.context {
             context::require(context, client.address())?;
         }
         if self.stack.is_none() {
-            compose_projects::check_defaults(client, &loaded).await?;
+            compose_projects::check_defaults(client, &project.loaded).await?;
         }
-        Ok(loaded)
+        Ok(project)
     }
 
-    async fn prepare(
+    fn load_files(&self, client: &Client) -> Result<Project, CliError> {
+        check_prune(self.prune, &self.services)?;
+        let files = self.project.files(self.stack.as_ref(), &self.services);
+
+        Ok(Project {
+            loaded: client.load_compose_files(&files)?,
+            options: DeployOptions {
+                prune: self.prune,
+                is_partial: !self.services.is_empty(),
+                ..DeployOptions::default()
+            },
+            _checkout: None,
+        })
+    }
+
+    async fn load_from_git(
         &self,
         client: &Client,
-        loaded: &Loaded,
-        purpose: Purpose,
-    ) -> Result<PreparedStack, CliError> {
-        let options = DeployOptions {
-            prune: self.prune,
-            is_partial: !self.services.is_empty(),
-            resolve_image: self.resolve_image,
-            image_share: self.image_share,
-        };
-        Ok(client.prepare_stack(loaded, options, purpose).await?)
+        source: &GitSource,
+    ) -> Result<Project, CliError> {
+        if self.project != ProjectFlags::default() || !self.services.is_empty() {
+            return Err(CliError::usage(
+                "a commit is deployed as it is: choose files and profiles in its `.env`, with \
+                 COMPOSE_FILE and COMPOSE_PROFILES",
+            ));
+        }
+
+        let checkout = with_progress("reading the repository", client.check_out(source)).await?;
+        let (loaded, options) = checkout.load(client, source).await?;
+        Ok(Project {
+            loaded,
+            options,
+            _checkout: Some(checkout),
+        })
+    }
+}
+
+impl Project {
+    async fn prepare(&self, client: &Client, purpose: Purpose) -> Result<PreparedStack, CliError> {
+        let options = self.options.clone();
+        Ok(client.prepare_stack(&self.loaded, options, purpose).await?)
     }
 }
 
 pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
-    let loaded = given.flags.load(client).await?;
-    let stack = given.flags.prepare(client, &loaded, Purpose::Plan).await?;
+    let project = given.flags.load(client).await?;
+    let stack = project.prepare(client, Purpose::Plan).await?;
 
-    let builds = given.builds.due(client, &loaded).await?;
+    let builds = given.builds.due(client, &project.loaded).await?;
     let tags = builds.iter().filter_map(|it| it.options.tags.first());
     let images: Vec<_> = tags.collect();
     let plan = stack.plan(&images).await?;
@@ -171,7 +214,7 @@ async fn deploy_on_changes(client: &Client, given: &Deploy) -> Result<(), CliErr
     let files = flags.project.files(flags.stack.as_ref(), &flags.services);
 
     let is_local = |path: &PathBuf| path.to_str().is_none_or(|it| it != "-" && !is_url(it));
-    if !files.files.iter().all(is_local) {
+    if !files.files.iter().all(is_local) || matches!(flags.stack, Some(StackArgument::Git(_))) {
         return Err(CliError::usage(
             "--watch needs Compose files on this machine",
         ));
@@ -219,15 +262,15 @@ async fn deploy_once(client: &Client, given: &Deploy) -> Result<(), CliError> {
         watch: _,
     } = given;
 
-    let loaded = flags.load(client).await?;
+    let project = flags.load(client).await?;
     if flags.project.is_named_by_download(flags.stack.as_ref()) {
-        confirm_existing_stack(client, flags, &loaded, *confirm).await?;
+        confirm_existing_stack(client, &project, *confirm).await?;
     }
 
     builds
-        .run(client, &loaded, registry_auth, waiting.verbosity())
+        .run(client, &project.loaded, registry_auth, waiting.verbosity())
         .await?;
-    let stack = flags.prepare(client, &loaded, Purpose::Deploy).await?;
+    let stack = project.prepare(client, Purpose::Deploy).await?;
     registry_auth.apply(client, stack.images()).await?;
 
     let send = async |risks| stack.deploy(risks).await;
@@ -252,24 +295,27 @@ pub(super) async fn roll_back(
 /// With the name of an existing stack, a file replaces its services and gets its volumes.
 async fn confirm_existing_stack(
     client: &Client,
-    flags: &StackFlags,
-    loaded: &Loaded,
+    project: &Project,
     confirm: ConfirmFlag,
 ) -> Result<(), CliError> {
-    let name = &loaded.project.name;
+    let name = &project.loaded.project.name;
     let stacks = client.stacks().await?;
     if stacks.iter().all(|it| it.name.as_str() != name) {
         return Ok(());
     }
 
-    let stack = flags.prepare(client, loaded, Purpose::Plan).await?;
+    let stack = project.prepare(client, Purpose::Plan).await?;
     let plan = stack.plan(&[]).await?;
     print_plan(&plan, Format::Table)?;
 
     let mut risks = plan.risks;
-    risks.push(format!(
-        "the downloaded file changes the existing stack {name}; `-c URL NAME` chooses another name"
-    ));
+    risks.push(match project.options.git {
+        Some(_) => format!("the commit changes the existing stack {name}"),
+        None => format!(
+            "the downloaded file changes the existing stack {name}; `-c URL NAME` chooses another \
+             name"
+        ),
+    });
     confirm.confirm(&risks)
 }
 
