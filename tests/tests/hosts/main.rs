@@ -42,6 +42,7 @@ mod no_failed_connection;
 mod offline;
 mod operators;
 mod outages;
+mod passwords;
 mod placement;
 mod power_cuts;
 mod quickstart;
