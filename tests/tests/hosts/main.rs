@@ -11,6 +11,7 @@ mod bug_report;
 mod build;
 mod certificates;
 mod clocks;
+mod compose_takeovers;
 mod daily_loop;
 mod dashboard;
 mod deployments;
