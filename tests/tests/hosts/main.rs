@@ -24,6 +24,7 @@ mod engine;
 mod failover;
 mod failures;
 mod floating_addresses;
+mod git;
 mod home_network;
 mod homes;
 mod hostile;
