@@ -22,6 +22,10 @@ const NODES_LIMIT: Duration = Duration::from_secs(120);
 /// A standby that reports no point in this time is incomplete.
 const STANDBYS_LIMIT: Duration = Duration::from_secs(20);
 
+const OUTDATED_KEYS: &str = "the cluster has replaced its keys without this node, as after a \
+    theft. This would begin a second cluster with old data, which accepts the stolen node: use \
+    `skep rejoin` instead. If all others are lost, run `skep node rm --stolen` right afterwards";
+
 #[derive(Debug, Args)]
 pub(super) struct Takeover {
     #[command(flatten)]
@@ -66,6 +70,9 @@ async fn become_only_manager(client: &Client, confirm: ConfirmFlag) -> Result<()
         risks.push(format!(
             "a manager has answered, so the cluster may still run: {refusal}"
         ));
+    }
+    if offline.are_keys_outdated {
+        risks.push(OUTDATED_KEYS.to_owned());
     }
     confirm.confirm(&risks)?;
 

@@ -23,6 +23,10 @@ pub(crate) fn page(
             let table = forecast.map(|it| super::forecast::table(it, columns));
             as_text(status, columns) + &table.unwrap_or_default()
         }
+        // The usual advice is `skep takeover`, which would begin a cluster with the stolen keys.
+        (Format::Table, Some(offline)) if offline.are_keys_outdated => {
+            offline_page(offline, format, columns)
+        }
         (Format::Table, Some(offline)) => {
             // The counts of nodes and services are those from when there last was a leader.
             let problems = entries(&status.problems);
@@ -53,8 +57,8 @@ pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
         return format!(
             "This node has had no leader for at least {time}, and has seen that its managers have \
              another CA. Its keys may be stolen, so it serves no domains, holds no floating \
-             address, and restarts no task with data. That ends with `skep rejoin`, or with `skep \
-             restore` if the manager has a new card."
+             address, and restarts no task with data. If the manager has a new card, run `skep \
+             restore` there. Otherwise run `skep rejoin --manager-token TOKEN MANAGER` here."
         );
     }
 
