@@ -624,8 +624,14 @@ impl<C: ContainerEngine> Agent<C> {
     /// an event too, leads to another attempt.
     fn report(&mut self) {
         if let Ok(permit) = self.session.reports.try_reserve()
-            && let Some(batch) = self.outbox.next_batch()
+            && let Some(mut batch) = self.outbox.next_batch()
         {
+            for report in &mut batch.reports {
+                if let Some(assignment) = self.worker.assignment(report.task) {
+                    let configs = &self.executor.configs;
+                    configs.hide_secrets(assignment, &mut report.observation);
+                }
+            }
             permit.send(batch);
         }
     }

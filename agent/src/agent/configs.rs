@@ -11,6 +11,7 @@ use common::container::{Access, BindMount, Mount, MountSource};
 use common::file_tree::FileTree;
 use common::service::placeholder::secrets::{self, SecretPlaceholder, Variables};
 use common::task::assignment::Assignment;
+use common::task::{Failure, Observation};
 use common::{ConfigId, TaskId, secret::Secret};
 use runtime::codec::{self, CodecError};
 use runtime::sealing::{SealingError, SecretsKey};
@@ -91,14 +92,42 @@ impl ConfigStore {
             self.tasks.insert(assignment.task);
         }
 
-        let delivery = |it: &ConfigRef| (it.clone(), self.held.get(&it.file).cloned());
         Some(ConfigMounts {
+            storage,
+            ..self.configs_of(assignment)
+        })
+    }
+
+    /// Takes the passwords of a task out of its report. The engine quotes a command that it cannot
+    /// run, and the output of a health check can have anything.
+    pub(crate) fn hide_secrets(&self, assignment: &Assignment, observation: &mut Observation) {
+        let mut texts = vec![&mut observation.message];
+        if let Some(Failure::Unhealthy { detail } | Failure::EngineRefused { detail }) =
+            &mut observation.failure
+        {
+            texts.push(detail);
+        }
+        texts.retain(|it| !it.is_empty());
+
+        for text in texts {
+            let configs = self.configs_of(assignment);
+            secrets::hide(text, &assignment.spec.container, |placeholder, source| {
+                configs.value_of(placeholder, source).ok()
+            });
+        }
+    }
+
+    fn configs_of(&self, assignment: &Assignment) -> ConfigMounts {
+        let config_refs = &assignment.spec.container.config_refs;
+        let delivery = |it: &ConfigRef| (it.clone(), self.held.get(&it.file).cloned());
+
+        ConfigMounts {
             root: self.root.clone(),
             task: assignment.task,
             configs: config_refs.iter().map(delivery).collect(),
             key: self.key.clone(),
-            storage,
-        })
+            storage: Ok(()),
+        }
     }
 
     /// Removes the folders of all tasks that cannot read them any more.

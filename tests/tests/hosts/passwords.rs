@@ -108,3 +108,20 @@ fn passwords_reach_the_container_and_no_output() {
         containers(worker, "shop_web").len() == 1
     });
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn an_error_of_the_engine_does_not_quote_a_password() {
+    let lab = boot("pwerror", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+
+    let file = r#"services: {web: {image: "box:1", entrypoint: ["serve -p ${PASSWORD}"]}}"#;
+    host.shell("mkdir shop").ok();
+    host.write_file("/root/shop/compose.yml", file.as_bytes());
+    run(host, r#"PASSWORD='planted"1' skep stack deploy --detach"#);
+
+    lab.wait_for("the task fails", WAIT_LIMIT, || {
+        run(host, "skep ps --no-trunc shop_web").contains("serve -p ***")
+    });
+}

@@ -7,7 +7,11 @@ use super::{Part, split_placeholder};
 use crate::config::{ConfigKind, ConfigRef};
 use crate::container::ContainerSpec;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt;
+
+/// Shorter values, such as `1` or `on`, are no passwords, and would be found in every message.
+const HIDDEN_BYTES_MIN: usize = 4;
 
 /// The content of [`ConfigKind::Variables`]: values by their names.
 pub type Variables = BTreeMap<String, String>;
@@ -52,9 +56,9 @@ impl fmt::Display for SecretPlaceholder<'_> {
 /// Returns the container with its passwords. `value` gets each placeholder with its source.
 pub fn fill_in<E>(
     container: &ContainerSpec,
-    value: impl Fn(SecretPlaceholder<'_>, &ConfigRef) -> Result<String, E>,
+    mut value: impl FnMut(SecretPlaceholder<'_>, &ConfigRef) -> Result<String, E>,
 ) -> Result<ContainerSpec, E> {
-    let fill_text = |mut rest: &str| {
+    let mut fill_text = |mut rest: &str| {
         let mut filled = String::new();
 
         while let Some(found) = find(rest) {
@@ -83,6 +87,30 @@ pub fn fill_in<E>(
         *text = fill_text(text)?;
     }
     Ok(filled)
+}
+
+/// Replaces the passwords of the container with `***` in a message about it.
+pub fn hide(
+    message: &mut String,
+    container: &ContainerSpec,
+    value: impl Fn(SecretPlaceholder<'_>, &ConfigRef) -> Option<String>,
+) {
+    let mut values = Vec::new();
+    let Ok(_) = fill_in::<Infallible>(container, |placeholder, source| {
+        values.extend(value(placeholder, source));
+        Ok(String::new())
+    });
+    values.retain(|it| it.len() >= HIDDEN_BYTES_MIN);
+
+    // The longest one comes first, because the name of a user may be a part of the password.
+    values.sort_by_key(String::len);
+    for value in values.iter().rev() {
+        // The engine quotes a command, and so escapes some characters.
+        let quoted = format!("{value:?}");
+        let escaped = &quoted[1..quoted.len() - 1];
+
+        *message = message.replace(escaped, "***").replace(value, "***");
+    }
 }
 
 pub(super) fn find(text: &str) -> Option<Found<'_>> {

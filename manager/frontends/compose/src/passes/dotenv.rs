@@ -2,7 +2,7 @@
 
 use crate::environment::Assignment;
 use crate::passes::interpolate::{Lookup, expand_at};
-use crate::problem::{Fault, Report, quote};
+use crate::problem::{Fault, Report};
 use crate::source::{Position, SourceId};
 use std::collections::BTreeMap;
 
@@ -98,10 +98,9 @@ impl Reader<'_> {
         };
         let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
         if name.is_empty() || !name.chars().all(is_name) {
-            return Err(
-                Fault::new(at, format!("{} is not a valid variable name", quote(name)))
-                    .hint("write NAME=value, or start a comment with #"),
-            );
+            // The line is not quoted, because it may be the rest of a password.
+            return Err(Fault::new(at, "this is not a valid variable name")
+                .hint("write NAME=value, or start a comment with #"));
         }
 
         if !is_set {
@@ -167,8 +166,7 @@ impl Reader<'_> {
         let end = line_end(text, after);
         let tail = text[after..end].trim();
         if !tail.is_empty() && !tail.starts_with('#') {
-            let text = format!("unexpected {} after the closing quote", quote(tail));
-            return Err(Fault::new(at, text));
+            return Err(Fault::new(at, "unexpected text after the closing quote"));
         }
 
         if quote_mark == '\'' {

@@ -95,10 +95,9 @@ impl Fields<'_> {
         let node = self.node(key)?;
         match &node.value {
             Value::Text(line) => {
-                let words = shell_words::split(&line.text).map_err(|reason| {
-                    let text = format!("`{key}`: {reason} in {}", quote(&line.text));
-                    Fault::new(node.at, text)
-                });
+                // The error does not quote the command, which may have a password.
+                let words = shell_words::split(&line.text)
+                    .map_err(|reason| Fault::new(node.at, format!("`{key}`: {reason}")));
                 self.report.ok(words)
             }
             Value::List(_) => Some(self.texts(key)),

@@ -304,7 +304,7 @@ const CASES: &[(&str, &str, &str)] = &[
     (
         "a command with an unclosed quote",
         "services: {a: {image: a, command: \"it's\"}}",
-        "compose.yml:1:35: `command`: missing closing single quote in `it's`",
+        "compose.yml:1:35: `command`: missing closing single quote",
     ),
     (
         "a mapping for text",
@@ -394,7 +394,7 @@ const CASES: &[(&str, &str, &str)] = &[
     (
         "an invalid env file",
         "{services: {a: {image: a, env_file: compose.yml}}}",
-        "compose.yml:1:1: `{services` is not a valid variable name; write NAME=value, or start a comment with #",
+        "compose.yml:1:1: this is not a valid variable name; write NAME=value, or start a comment with #",
     ),
     (
         "a bad health check",
