@@ -17,6 +17,8 @@ pub enum Event {
     ComposeFilesFound(Vec<String>),
     /// No node has an image with a `build:` section, and the nodes pull it instead of building it.
     ImageIsPulled(ImageRef),
+    /// An image with a `build:` section was not built by skep, so it stays when its files change.
+    ImageIsFromElsewhere(ImageRef),
     /// A deployment has created a secret with a random password.
     SecretGenerated(Name),
     /// A login was not tested, because operators cannot call the daemon that would test it.

@@ -117,6 +117,7 @@ fn warning_of(event: Event) -> Option<String> {
         Event::Warning(text) | Event::Stale { reason: text } => Some(text),
         Event::ComposeWarning(problem) => Some(problem.to_string()),
         Event::ImageIsPulled(_)
+        | Event::ImageIsFromElsewhere(_)
         | Event::ComposeFilesFound(_)
         | Event::SecretGenerated(_)
         | Event::LoginNotVerified

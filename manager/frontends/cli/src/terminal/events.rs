@@ -12,6 +12,9 @@ pub(crate) fn print(event: Event) {
         Event::ImageIsPulled(image) => out::note(&format!(
             "Image {image} is on no node, so the nodes pull it; `--build` builds it instead"
         )),
+        Event::ImageIsFromElsewhere(image) => out::note(&format!(
+            "Image {image} was not built by skep, and stays as it is; `--build` builds it"
+        )),
         Event::SecretGenerated(name) => out::note(&format!("Generated the secret {name}")),
         Event::LoginNotVerified => {
             out::note("Operators cannot test a login: the next pull shows whether it works.");

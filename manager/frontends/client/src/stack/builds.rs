@@ -58,7 +58,11 @@ impl Client {
         for due in builds.due_if_changed {
             // An image from elsewhere stays, and so does one whose source is on another machine.
             let current = newest_by_platform(&images, due.image);
-            if current.iter().all(|it| it.built_from.is_empty()) || !has_dockerfile(due.build) {
+            if !has_dockerfile(due.build) {
+                continue;
+            }
+            if current.iter().all(|it| it.built_from.is_empty()) {
+                self.report(Event::ImageIsFromElsewhere(due.image.clone()));
                 continue;
             }
 
