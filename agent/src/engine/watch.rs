@@ -352,6 +352,12 @@ impl<C: ContainerEngine> EngineWatch<C> {
             EngineEvent::Container(event) => {
                 self.first_files_until = Instant::now() + FIRST_FILES_WITHIN;
                 self.look_for_first_files();
+
+                // The task may follow a writer that was still listed after its exit.
+                if !self.other_writers.borrow().is_empty() {
+                    self.schedule
+                        .request(EngineQuery::OtherWriters, Instant::now());
+                }
                 return self.send(EngineWatchEvent::Container(event)).await;
             }
             EngineEvent::Images => EngineQuery::Images,
