@@ -9,6 +9,8 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// Each further attempt at a refused commit needs a clone, and perhaps a build.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+/// A look that fails may have filled the disk with its clone.
+const LOOK_AFTER_FAILURE_MAX: Duration = Duration::from_secs(900);
 /// The internet of a home is often away for a minute. That is not worth an alert.
 const FAILURES_TOLERATED: u32 = 2;
 
@@ -63,6 +65,9 @@ impl Polling {
                 if self.failures > FAILURES_TOLERATED || before.check.is_none() {
                     known.failure = Some(failure);
                 }
+
+                let excess = self.failures.saturating_sub(FAILURES_TOLERATED);
+                self.look_at = now + backoff::doubled(LOOK_EVERY, LOOK_AFTER_FAILURE_MAX, excess);
                 return known;
             }
         };

@@ -53,6 +53,12 @@ pub fn record_commit(state: &State, stack: &Name, deployment: &GitDeployment) ->
     }))
 }
 
+/// Returns the change that must come before all others of the deployment.
+pub fn guard(stack: &Name, deployment: &GitDeployment) -> Option<Change> {
+    let guard = GitChange::RequireNoPause(stack.clone());
+    deployment.is_automatic.then(|| change(guard))
+}
+
 /// Returns the change that stores the result of a look, unless that says nothing new. `before` is
 /// the repository as it was when the look began.
 pub fn record_check(
@@ -61,12 +67,12 @@ pub fn record_check(
     check: RepositoryCheck,
 ) -> Option<Change> {
     // Errors such as "no answer after 3012 ms" must not cause a write each minute.
-    let essence = |it: &RepositoryCheck| RepositoryCheck {
-        failure: it
-            .failure
-            .as_ref()
-            .map(|it| it.replace(char::is_numeric, "")),
-        ..it.clone()
+    let essence = |check: &RepositoryCheck| {
+        let mut check = check.clone();
+        for reason in check.failure.iter_mut().chain(check.refused.values_mut()) {
+            reason.retain(|it| !it.is_numeric());
+        }
+        check
     };
     if before.check.as_ref().map(essence) == Some(essence(&check)) {
         return None;
@@ -113,8 +119,24 @@ fn check_automatic(state: &State, stack: &Name, deployment: &GitDeployment) -> A
 
     match known {
         Some(old) => check_initial_data(old, new),
-        None => check_not_renamed(state, stack, new),
+        None => {
+            check_not_forgotten(state, new)?;
+            check_not_renamed(state, stack, new)
+        }
     }
+}
+
+fn check_not_forgotten(state: &State, new: &GitOrigin) -> Answer<()> {
+    for (source, repository) in &state.git().repositories {
+        if repository.is_recovered && source.includes(&new.source) {
+            return conflict(format!(
+                "the cluster was recovered, and may have forgotten this stack and its data. To get \
+                 all new folders again, run `skep stack follow {}`",
+                quoted(source)
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Data is never overwritten, so such a commit would count as deployed without having an effect.

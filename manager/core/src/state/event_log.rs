@@ -800,6 +800,6 @@ fn of_git(change: &GitChange) -> Option<Entry> {
         GitChange::Deployed { stack, origin } => {
             Some(entry(ObjectKind::Stack, "commit", stack).with(&origin.commit))
         }
-        GitChange::Checked { .. } => None,
+        GitChange::RequireNoPause(_) | GitChange::Checked { .. } => None,
     }
 }

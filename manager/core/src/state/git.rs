@@ -25,6 +25,8 @@ pub struct Repository {
     pub check: Option<RepositoryCheck>,
     /// The log entry of that request.
     pub version: Version,
+    /// The cluster was recovered since, so it may have forgotten stacks that it has deployed.
+    pub is_recovered: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +48,8 @@ pub enum GitChange {
         base: Version,
         check: RepositoryCheck,
     },
+    /// Begins the batch of an automatic deployment, which fails if a user has just intervened.
+    RequireNoPause(Name),
     /// It follows the changes of the deployment.
     Deployed {
         stack: Name,
@@ -75,6 +79,17 @@ impl Git {
     ) -> impl Iterator<Item = (&'a Name, &'a GitOrigin)> {
         let origins = self.stacks.iter().map(|(name, it)| (name, &it.origin));
         origins.filter(|(_, it)| repository.includes(&it.source))
+    }
+
+    /// The look may never store its result. A forced push back to the checked commit is new then.
+    fn forget_other_commit(&mut self, origin: &GitOrigin) {
+        for (source, repository) in &mut self.repositories {
+            if source.includes(&origin.source)
+                && let Some(check) = &mut repository.check
+            {
+                check.commit.take_if(|it| *it != origin.commit);
+            }
+        }
     }
 
     fn forget_refusal(&mut self, folder: &GitSource) {
@@ -107,6 +122,12 @@ impl State {
 // Mutations: only `apply` and the recovery of a cluster call these methods.
 impl State {
     pub(super) fn change_git(&mut self, change: &GitChange) -> Outcome {
+        if let GitChange::RequireNoPause(stack) = change
+            && self.pause_of(stack).is_some()
+        {
+            return Err(Conflict::Outdated);
+        }
+
         let version = self.version();
         let git = Arc::make_mut(&mut self.tables.git);
 
@@ -116,6 +137,7 @@ impl State {
                     keys,
                     check: None,
                     version,
+                    is_recovered: false,
                 };
                 git.repositories.insert(source, repository);
             }
@@ -136,8 +158,10 @@ impl State {
                 let repository = known.filter(|it| it.version == base);
                 repository.ok_or(Conflict::Outdated)?.check = Some(check);
             }
+            GitChange::RequireNoPause(_) => {}
             GitChange::Deployed { stack, origin } => {
                 git.forget_refusal(&origin.source);
+                git.forget_other_commit(&origin);
 
                 let deployed = GitStack {
                     origin,
@@ -162,6 +186,9 @@ impl State {
     pub(super) fn override_all_commits(&mut self) {
         for known in self.git_mut().stacks.values_mut() {
             known.is_overridden = true;
+        }
+        for repository in self.git_mut().repositories.values_mut() {
+            repository.is_recovered = true;
         }
     }
 

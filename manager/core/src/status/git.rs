@@ -4,7 +4,7 @@ use super::{ClusterView, deployment};
 use crate::requests::stacks;
 use crate::state::State;
 use crate::state::deployments::DeploymentStep;
-use crate::state::git::Repository;
+use crate::state::git::{Pause, Repository};
 use common::Name;
 use common::formats::text::quoted;
 use common::stack::git::{GitSource, RepositoryView, short_commit};
@@ -80,10 +80,20 @@ pub(super) fn problems(view: ClusterView<'_>, source: &GitSource) -> Vec<Problem
     }
 
     for (stack, origin) in git.stacks_of(source) {
-        if !check.refused.contains_key(&origin.source)
-            && let Some(reason) = failure_of(view, stack)
-        {
-            let command = format!("skep stack watch {stack}");
+        if check.refused.contains_key(&origin.source) {
+            continue;
+        }
+
+        let (reason, command) = match view.state.pause_of(stack) {
+            None => (failure_of(view, stack), format!("skep stack watch {stack}")),
+            Some(pause @ Pause::Overridden) => (
+                Some(format!("the stack {stack} {pause}")),
+                format!("skep stack deploy {}", quoted(&origin.source)),
+            ),
+            // A user wants that nothing runs.
+            Some(Pause::Stopped | Pause::Removed) => continue,
+        };
+        if reason.is_some() {
             problems.push(not_deployed(&origin.source, &origin.commit, command).because(reason));
         }
     }
@@ -101,10 +111,6 @@ fn not_deployed(folder: &GitSource, commit: &str, command: String) -> Problem {
 
 /// Returns why a commit that the cluster has accepted does not run.
 fn failure_of(view: ClusterView<'_>, stack: &Name) -> Option<String> {
-    if view.state.pause_of(stack).is_some() {
-        return None;
-    }
-
     match &view.state.deployment(stack)?.step {
         DeploymentStep::Migration(_) => None,
         DeploymentStep::Stopped(reason) => Some(reason.to_string()),

@@ -134,7 +134,9 @@ fn clones_and_writes(result: impl Fn(u32) -> Result<RepositoryCheck, String>) ->
     for minute in 0..24 * 60 {
         let now = world.now + Duration::from_secs(60) * minute;
         let before = world.state.git().repositories[&source()].clone();
-        let look = polling.due(&before, now).expect("a minute has passed");
+        let Some(look) = polling.due(&before, now) else {
+            continue;
+        };
         clones += usize::from(look == Look::AtAllFolders);
 
         let check = polling.finish(&before, look, result(minute), now);
