@@ -40,6 +40,7 @@ string_enum! {
         Found = "found on another node than the home",
         Recovered = "found after a recovery of the cluster, and may be newer",
         MoveForgotten = "may be newer, because a home has forgotten a move",
+        Upgraded = "from before an upgrade",
     }
 }
 
@@ -51,6 +52,9 @@ impl KeptReason {
 
     /// Whether the data in use had all content of the copy at the time when it was kept.
     pub fn continues_timeline(self) -> bool {
-        matches!(self, Self::Moved | Self::Regrouped | Self::Interrupted)
+        matches!(
+            self,
+            Self::Moved | Self::Regrouped | Self::Interrupted | Self::Upgraded
+        )
     }
 }

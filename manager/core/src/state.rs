@@ -34,6 +34,7 @@ pub mod reboots;
 mod recovery;
 pub mod registries;
 pub mod replications;
+pub mod restore_points;
 pub mod schedule;
 mod shared_map;
 pub(crate) mod sidecars;
@@ -121,6 +122,7 @@ pub struct Tables {
     /// The latest deployment of each stack.
     pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,
     pub(crate) compose_takeovers: BTreeMap<Name, Arc<compose_takeovers::ComposeTakeover>>,
+    pub(crate) restore_points: Arc<BTreeMap<Name, restore_points::RestorePoints>>,
     pub(crate) git: Arc<git::Git>,
     pub(crate) operators: BTreeMap<Name, Operator>,
     pub(crate) alerts: Arc<alerts::Alerts>,

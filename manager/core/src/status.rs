@@ -23,6 +23,7 @@ mod rebalancing;
 pub mod reboots;
 mod receivers;
 mod replications;
+pub(crate) mod restore_points;
 mod service;
 mod stale_mounts;
 mod stall_reason;

@@ -30,7 +30,7 @@ enums! {
     "copy.health": v1::CopyHealth = CopyHealth { Ready InProgress Failing }
     "kept_copy.reason": v1::KeptReason = KeptReason {
         Moved Regrouped Interrupted FailedOver Missing Restored HomeChanged Emptied WentBack Found
-        Recovered MoveForgotten
+        Recovered MoveForgotten Upgraded
     }
 }
 

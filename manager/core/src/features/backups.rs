@@ -1,6 +1,7 @@
 //! Decides what the leader does next for the backups.
 
 use crate::state::backups::{BackupChange, BackupPart, PartResult};
+use crate::state::restore_points::PointCopy;
 use crate::state::volume_groups::{self, VolumeGroup};
 use crate::state::{State, lookup};
 use common::backup::{
@@ -181,6 +182,10 @@ impl Assignment {
 
 fn start_if_due(state: &State, now: WallTime) -> Step {
     let backups = state.backups();
+    if !backups.are_held() && !state.snapshots_due().is_empty() {
+        return Step::Commit(BackupChange::StartForRestorePoints);
+    }
+
     let Some(scheduled_at) = backups.scheduled_at(now) else {
         return Step::Wait(None);
     };
@@ -207,7 +212,7 @@ fn plan_volumes(
     volume: &VolumeName,
     assignment: &mut Assignment,
 ) -> Planned {
-    let group = volume_groups::group_of(state, volume).ok_or_else(Box::default)?;
+    let group = state.group_for_snapshot(volume).ok_or_else(Box::default)?;
 
     let mut volumes = &group.volumes - &state.backups().excluded;
     volumes.retain(|it| state.phase_on(it, group.home) == Some(VolumeHolderPhase::Kept));
@@ -263,7 +268,8 @@ fn plan_check(state: &State, assignment: &mut Assignment) -> Planned {
 
 fn plan_cleanup(state: &State, settings: &BackupSettings, assignment: &mut Assignment) -> Planned {
     let backups = state.backups();
-    let snapshots = settings.retention.expired(&backups.snapshots);
+    let mut snapshots = settings.retention.expired(&backups.snapshots);
+    snapshots.retain(|it| !state.is_part_of_restore_point(&PointCopy::Snapshot(it.clone())));
 
     // The last state in the repository may list expired snapshots as the newest ones.
     let is_state_saved = !backups.failures.contains_key(&BackupPart::State);

@@ -7,6 +7,7 @@ use crate::requests::stacks;
 use crate::state::State;
 use crate::state::change::Change;
 use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
+use crate::state::restore_points::PointChange;
 use crate::status::{self, ClusterView};
 use common::status::Progress;
 use common::{IdGen, Name};
@@ -22,6 +23,10 @@ pub struct NextStep {
 /// Whether a deployment may have a next step. Otherwise there is nothing to check until the state
 /// changes.
 pub fn any_unfinished(state: &State) -> bool {
+    if state.points_being_saved().next().is_some() {
+        return true;
+    }
+
     state
         .deployments()
         .any(|(_, deployment)| match deployment.step {
@@ -35,6 +40,9 @@ pub fn any_unfinished(state: &State) -> bool {
 /// its jobs and usually waits for a user.
 pub fn any_in_progress(view: ClusterView<'_>) -> bool {
     let state = view.state;
+    if state.points_being_saved().next().is_some() {
+        return true;
+    }
 
     state
         .deployments()
@@ -49,9 +57,20 @@ pub fn any_in_progress(view: ClusterView<'_>) -> bool {
         })
 }
 
-/// Returns the steps that are due now, at most one for each stack.
+/// Returns the steps that are due now.
 pub fn next_steps(view: ClusterView<'_>, ids: &mut IdGen) -> Vec<NextStep> {
     let mut steps = Vec::new();
+
+    for (stack, point) in view.state.points_being_saved() {
+        if status::restore_points::delay(view, point).is_none() {
+            let since = point.since.at;
+            steps.push(NextStep {
+                author: String::new(),
+                changes: PointChange::Finish { since }.with_updates(view.state, stack),
+            });
+        }
+    }
+
     for (stack, deployment) in view.state.deployments() {
         if let Some(changes) = next_step(view, stack, deployment, ids) {
             steps.push(NextStep {
@@ -78,6 +97,7 @@ fn next_step(
         DeploymentStep::Migration(_) if job_count < deployment.jobs.len() => {
             stop(StopReason::JobRemoved)
         }
+        DeploymentStep::Migration(_) if state.point_being_saved(stack).is_some() => None,
         DeploymentStep::Migration(rollout) => match status::deployment::jobs(view, deployment) {
             Progress::Progressing { .. } => None,
             Progress::Failed { reason, .. } => stop(StopReason::MigrationFailed(reason)),

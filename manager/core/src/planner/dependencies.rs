@@ -23,10 +23,9 @@ pub(crate) fn hold_back(
     tasks: &mut Vec<TaskId>,
     waiting: &mut BTreeMap<TaskId, PendingReason>,
 ) {
-    let takeover = draft.state.takeover_of(service);
-    if takeover.is_some_and(|it| it.step != TakeoverStep::Starting) {
+    if let Some(step) = awaited_step(draft.state, service) {
         let why = PendingReason::Dependencies {
-            unmet: ["the containers of Docker Compose to stop".to_owned()].into(),
+            unmet: [step.to_owned()].into(),
             until: None,
         };
         waiting.extend(tasks.drain(..).map(|it| (it, why.clone())));
@@ -76,6 +75,19 @@ pub(crate) fn hold_back(
         waiting.insert(*id, why);
         false
     });
+}
+
+/// Returns what the deployment must do before the service may start.
+fn awaited_step(state: &State, service: &Service) -> Option<&'static str> {
+    let takeover = state.takeover_of(service);
+
+    if takeover.is_some_and(|it| it.step != TakeoverStep::Starting) {
+        Some("the containers of Docker Compose to stop")
+    } else if state.awaits_restore_point(service) {
+        Some("the restore point to be saved")
+    } else {
+        None
+    }
 }
 
 /// Returns what a task waits for, such as `db to be healthy (its last task failed)`.

@@ -10,6 +10,7 @@ mod lag;
 pub(crate) mod leases;
 pub(crate) mod moves;
 pub(crate) mod removal;
+mod restore_points;
 mod restores;
 pub(crate) mod shutdown;
 pub(crate) mod standbys;

@@ -31,6 +31,9 @@ pub fn edit_service(
         serde_json::from_value(merged).map_err(|it| RequestError::Invalid(it.to_string()))?;
     let (mut changes, mut warnings) = update_service(state, id, base, spec)?;
     warnings.extend(super::bypasses::after(state, &changes, id));
+    warnings.extend(super::stacks::restore_points::warning_for_service(
+        state, old, new,
+    ));
 
     let is_scaled_by_hand = old.mode != new.mode && old.autoscale == new.autoscale;
     if is_scaled_by_hand {

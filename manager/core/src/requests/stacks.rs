@@ -3,10 +3,12 @@
 mod deployment;
 mod migrations;
 mod plan;
+pub(crate) mod restore_points;
 pub(crate) mod takeover;
 
 pub use deployment::{cancel, deploy, remove_jobs, roll_back, roll_out, stop};
 pub use plan::StackPlan;
+pub use restore_points::skip_restore_point;
 pub use takeover::TakeoverPlan;
 
 use crate::requests::{Answer, conflict};

@@ -206,6 +206,7 @@ impl State {
                 change,
             } => self.change_deployment(stack, *number, change, author),
             Change::ComposeTakeover { stack, change } => self.change_takeover(stack, change),
+            Change::RestorePoint { stack, change } => self.change_restore_point(stack, *change),
             Change::Git(change) => self.change_git(change),
             Change::SetOperator { name, operator } => self.set_operator(name, operator.as_ref()),
             Change::Autoscaling { service, change } => self.change_autoscaling(*service, change),

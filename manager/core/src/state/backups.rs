@@ -121,6 +121,9 @@ pub enum BackupChange {
     MarkLost(Vec<SnapshotId>),
     /// The repository has these lost snapshots again.
     MarkFound(Vec<SnapshotId>),
+    /// Starts a run of only the volumes for which a restore point waits. It saves no state, whose
+    /// recovery would repeat the deployment.
+    StartForRestorePoints,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -357,7 +360,7 @@ impl State {
     /// Returns the group that the current part saves.
     pub(crate) fn group_in_backup(&self) -> Option<volume_groups::VolumeGroup> {
         match self.backups().current_part()? {
-            BackupPart::Volumes(volume) => volume_groups::group_of(self, volume),
+            BackupPart::Volumes(volume) => self.group_for_snapshot(volume),
             BackupPart::State | BackupPart::Check | BackupPart::Cleanup => None,
         }
     }
@@ -376,7 +379,7 @@ impl State {
             .collect()
     }
 
-    fn excluded_from_backups(&self) -> BTreeSet<VolumeName> {
+    pub(crate) fn excluded_from_backups(&self) -> BTreeSet<VolumeName> {
         let mut excluded = self.backups().excluded.clone();
         excluded.retain(|it| {
             self.volume(it).is_some() && self.services_with_volume(it).next().is_none()
@@ -399,10 +402,13 @@ impl State {
     pub(crate) fn change_backups(&mut self, change: &BackupChange) -> Outcome {
         match change {
             BackupChange::Configure(settings) => self.configure_backups(settings),
-            BackupChange::Start | BackupChange::Retry if self.backups().are_held() => {
+            BackupChange::Start | BackupChange::Retry | BackupChange::StartForRestorePoints
+                if self.backups().are_held() =>
+            {
                 return Err(Conflict::Outdated);
             }
             BackupChange::Start => self.start_backup()?,
+            BackupChange::StartForRestorePoints => self.start_for_restore_points()?,
             BackupChange::Retry => {
                 let parts = self.backups().parts_to_retry().cloned().collect();
                 if !self.backups().pending.is_empty() {
@@ -509,17 +515,33 @@ impl State {
         Ok(())
     }
 
-    fn start_parts(&mut self, parts: BTreeSet<BackupPart>) {
+    fn start_for_restore_points(&mut self) -> Result<(), Conflict> {
+        if !self.backups().pending.is_empty() {
+            return Err(Conflict::Outdated);
+        }
+
+        self.backups_mut().excluded = self.excluded_from_backups();
+        self.start_run(BTreeSet::new());
+        Ok(())
+    }
+
+    fn start_parts(&mut self, mut parts: BTreeSet<BackupPart>) {
+        // Only a saved state makes the new snapshots known to `skep restore`.
+        parts.insert(BackupPart::State);
+        // A new snapshot may refer to damaged files of earlier ones.
+        parts.insert(BackupPart::Check);
+
+        self.start_run(parts);
+    }
+
+    fn start_run(&mut self, mut parts: BTreeSet<BackupPart>) {
+        parts.extend(self.snapshots_due());
+
         let now = self.clock().wall;
         let backups = self.backups_mut();
         backups.run += 1;
         backups.ended_at = now;
         backups.pending = parts;
-
-        // Only a saved state makes the new snapshots known to `skep restore`.
-        backups.pending.insert(BackupPart::State);
-        // A new snapshot may refer to damaged files of earlier ones.
-        backups.pending.insert(BackupPart::Check);
     }
 
     fn end_part(
@@ -544,6 +566,10 @@ impl State {
         let backups = self.backups_mut();
         backups.pending.remove(part);
         backups.record(part, result, now);
+
+        if let Some(snapshot) = &result.snapshot {
+            self.add_snapshot_to_points(run, snapshot);
+        }
         Ok(())
     }
 

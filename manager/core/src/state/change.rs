@@ -13,6 +13,7 @@ use crate::state::image_updates::ImageUpdateChange;
 use crate::state::operators::Operator;
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::replications::ReplicationChange;
+use crate::state::restore_points::PointChange;
 use crate::state::schedule::ScheduleChange;
 use crate::state::thefts::TheftChange;
 use common::cluster::{CertificateAuthority, Cluster, KeyDigest};
@@ -260,6 +261,11 @@ pub enum Change {
         change: TakeoverChange,
     },
     Git(Box<GitChange>),
+    /// Saves the data of a stack before an upgrade.
+    RestorePoint {
+        stack: Name,
+        change: PointChange,
+    },
 }
 
 /// Changes to configs and secrets.

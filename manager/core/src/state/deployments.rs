@@ -1,7 +1,9 @@
 //! The latest deployment of each stack, stored so that any leader can continue it.
 //!
 //! A deployment with migrations (`x-before-update`) has two steps: the migrations run as jobs, and
-//! then the services are rolled out. A deployment without migrations begins at the second step.
+//! then the services are rolled out. A deployment without migrations begins at the second step,
+//! unless it must wait for a restore point.
+//!
 //! `requests::stacks` plans the steps, and `features::deployments` decides when the next is due.
 
 use crate::state::State;
@@ -27,8 +29,8 @@ pub struct Deployment {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeploymentStep {
-    /// The jobs run, and the existing services are unchanged. The stack accepts no other
-    /// deployment in this step.
+    /// The restore point is saved, and then the jobs run. The existing services are unchanged. The
+    /// stack accepts no other deployment in this step.
     Migration(Box<PendingRollout>),
     /// The services have their new specs, and the planner replaces their tasks.
     Rollout(Vec<ServiceRevision>),
@@ -155,6 +157,7 @@ impl State {
                 }
                 self.tables.compose_takeovers.remove(stack);
                 self.override_commit(stack);
+                self.drop_postponed_updates(stack);
 
                 let deployment = Deployment {
                     number,
@@ -179,6 +182,7 @@ impl State {
                     return Err(Conflict::Outdated);
                 }
                 self.end_migration(stack, number, DeploymentStep::Stopped(reason.clone()))?;
+                self.drop_unsaved_point(stack);
             }
         }
         Ok(Event::DeploymentChanged)

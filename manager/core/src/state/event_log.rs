@@ -14,6 +14,7 @@ use crate::state::git::GitChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::replications::ReplicationChange;
+use crate::state::restore_points::PointChange;
 use crate::state::schedule::ScheduleChange;
 use crate::state::thefts::TheftChange;
 use crate::state::volume_groups::main_volume;
@@ -268,6 +269,7 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
             of_rebalancing(state, state.service(*service)?, change)?
         }
         Change::ComposeTakeover { stack, change } => of_takeover(stack, change)?,
+        Change::RestorePoint { stack, change } => of_restore_point(stack, *change)?,
         Change::Git(change) => of_git(change)?,
         Change::Deployment { stack, change, .. } => of_deployment(stack, change)?,
         Change::AddFloatingAddress(it) => entry(Cluster, "add-address", it.address.to_string()),
@@ -533,6 +535,7 @@ fn of_backup(change: &BackupChange) -> Option<Entry> {
         }
         BackupChange::Start
         | BackupChange::Retry
+        | BackupChange::StartForRestorePoints
         | BackupChange::Checked { .. }
         | BackupChange::MarkLost(_)
         | BackupChange::MarkFound(_) => None,
@@ -691,6 +694,15 @@ fn of_deployment(stack: &Name, change: &DeploymentChange) -> Option<Entry> {
         DeploymentChange::Stop { reason, .. } => Some(event("stop").with(reason)),
         DeploymentChange::Start { .. } | DeploymentChange::RollOut(_) => None,
     }
+}
+
+fn of_restore_point(stack: &Name, change: PointChange) -> Option<Entry> {
+    let action = match change {
+        PointChange::Begin | PointChange::StartUpdate(_) => return None,
+        PointChange::Finish { .. } => "save",
+        PointChange::Skip => "skip",
+    };
+    Some(entry(ObjectKind::Stack, action, stack).with("restore point"))
 }
 
 fn of_domain(change: &DomainChange) -> Option<Entry> {

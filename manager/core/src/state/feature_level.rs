@@ -78,6 +78,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Deployment { .. }
         | Change::ComposeTakeover { .. }
         | Change::Git(_)
+        | Change::RestorePoint { .. }
         | Change::SetOperator { .. }
         | Change::Autoscaling { .. }
         | Change::Schedule { .. }

@@ -45,6 +45,11 @@ impl State {
                 if service.schedule.is_running() || service.number != *number {
                     return Err(Conflict::Outdated);
                 }
+                if let Some(stack) = &service.spec.stack
+                    && !self.parts_of_new_point(stack).is_empty()
+                {
+                    return self.postpone_update(stack, &service, image);
+                }
                 return self.update_image(service, image);
             }
         }
@@ -53,7 +58,7 @@ impl State {
         Ok(Event::ServiceChanged(id))
     }
 
-    fn update_image(&mut self, service: Service, image: &ImageRef) -> Outcome {
+    pub(super) fn update_image(&mut self, service: Service, image: &ImageRef) -> Outcome {
         let mut spec = service.spec;
         Arc::make_mut(&mut spec.task).container.image = image.clone();
         let event = self.set_service_spec(service.id, service.version, &spec)?;

@@ -360,6 +360,9 @@ impl State {
                 if standby.step != ReplicationStep::Standby {
                     return Err(Conflict::Outdated);
                 }
+                if *reason == KeptReason::Upgraded {
+                    self.add_copy_to_points(&standby);
+                }
                 self.keep(standby, *reason);
             }
             ReplicationChange::StartRescue { id, base, rescue } => {

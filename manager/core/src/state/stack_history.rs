@@ -9,7 +9,8 @@ use common::{Name, Stamp};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-const VERSIONS_MAX: usize = 10;
+/// The versions of restore points stay in addition to these.
+const VERSIONS_MAX: u32 = 10;
 
 /// A stack right after a deployment or a rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +70,8 @@ impl State {
             file: file.clone(),
         };
 
+        let of_points =
+            Vec::from_iter(self.restore_points(stack).iter().map(|it| it.stack_version));
         let versions = self.tables.stacks.entry(stack.clone()).or_default();
 
         // An edit that changes no service, such as one of a comment, is no version of its own.
@@ -81,7 +84,7 @@ impl State {
         }
 
         versions.push(Arc::new(version));
-        versions.drain(..versions.len().saturating_sub(VERSIONS_MAX));
+        versions.retain(|it| number - it.number < VERSIONS_MAX || of_points.contains(&it.number));
         Ok(Event::ClusterChanged)
     }
 
@@ -93,6 +96,7 @@ impl State {
         {
             self.tables.stacks.remove(stack);
             self.tables.deployments.remove(stack);
+            Arc::make_mut(&mut self.tables.restore_points).remove(stack);
             self.forget_commit(stack);
         }
     }

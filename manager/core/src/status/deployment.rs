@@ -1,7 +1,7 @@
 //! How far the deployment of a stack is, for the clients that watch it and for `skep status`.
 
 use super::operations::{Operation, progress_of_service};
-use super::{ClusterView, Goal, combined, compose_takeovers};
+use super::{ClusterView, Goal, combined, compose_takeovers, restore_points};
 use crate::requests::stacks;
 use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
 use crate::state::lookup::{self, NotFound};
@@ -60,7 +60,7 @@ pub fn watch<'a>(view: ClusterView<'a>, step: &WatchedStep) -> Result<StepStatus
         DeploymentStep::Migration(_) | DeploymentStep::Rollout(_) | DeploymentStep::Stopped(_) => {
             return Ok(StepStatus {
                 services: jobs.into_iter().map(|job| (&**job, Goal::Spec)).collect(),
-                progress: migration(view, deployment),
+                progress: migration(view, &step.stack, deployment),
             });
         }
     };
@@ -81,7 +81,15 @@ pub fn watch<'a>(view: ClusterView<'a>, step: &WatchedStep) -> Result<StepStatus
 }
 
 /// Returns the progress of the migrations. It is `Converged` once the rollout has begun.
-fn migration(view: ClusterView<'_>, deployment: &Deployment) -> Progress {
+fn migration(view: ClusterView<'_>, stack: &Name, deployment: &Deployment) -> Progress {
+    if deployment.is_migrating()
+        && let Some(point) = view.state.point_being_saved(stack)
+        && let Some(delay) = restore_points::delay(view, point)
+    {
+        let reason = delay.describe(stack);
+        return Progress::Progressing { reason };
+    }
+
     match &deployment.step {
         DeploymentStep::Rollout(_) => Progress::Converged,
         DeploymentStep::Stopped(reason) => Progress::Failed {
@@ -144,8 +152,10 @@ pub(super) fn problem(
     };
 
     match &deployment.step {
+        // The point has a problem of its own.
+        DeploymentStep::Migration(_) if view.state.point_being_saved(stack).is_some() => None,
         DeploymentStep::Migration(_) => {
-            let Progress::Progressing { reason } = migration(view, deployment) else {
+            let Progress::Progressing { reason } = migration(view, stack, deployment) else {
                 return None;
             };
             let summary = format!("the deployment of stack {stack} waits for its migration");

@@ -7,9 +7,10 @@
 use super::{
     ClusterView, Quorum, backups, compose_takeovers, data, deployment, domains, failover,
     floating_addresses, git, kept_copies, machines, network, problems, reboots, receivers,
-    replications, thefts,
+    replications, restore_points, thefts,
 };
 use crate::state::deployments::Deployment;
+use crate::state::restore_points::RestorePoint;
 use crate::state::volume_groups::VolumeGroup;
 use crate::state::{State, Tables};
 use common::formats::units::display_age;
@@ -34,6 +35,8 @@ pub(super) enum Expectation<'a> {
     Deployment(&'a Name, &'a Deployment),
     /// The stack replaces the containers of Docker Compose, or else these run again.
     Takeover(&'a Name),
+    /// The point is saved, so that the upgrade of the stack can begin.
+    RestorePoint(&'a Name, &'a RestorePoint),
     /// The newest commit of the repository is deployed.
     Repository(&'a GitSource),
     Replicas(&'a Service),
@@ -99,6 +102,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         recovery: _,
         deployments,
         compose_takeovers: _,
+        restore_points: _,
         git,
         domains: _,
         floating_addresses,
@@ -148,6 +152,10 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
             .copied()
             .map(Expectation::Address),
     );
+
+    for (stack, point) in state.points_being_saved() {
+        all.push(Expectation::RestorePoint(stack, point));
+    }
 
     let has_domains = state.routes().next().is_some() || state.dashboard_domain().is_some();
     for node in state.nodes() {
@@ -233,6 +241,9 @@ impl Expectation<'_> {
                 Vec::from_iter(deployment::problem(view, stack, deployment))
             }
             Self::Takeover(stack) => Vec::from_iter(compose_takeovers::problem(view, stack)),
+            Self::RestorePoint(stack, point) => {
+                Vec::from_iter(restore_points::problem(view, stack, point))
+            }
             Self::Repository(source) => git::problems(view, source),
             Self::Replicas(service) => problems::of_service(view, service),
             Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
@@ -279,6 +290,7 @@ impl Expectation<'_> {
             Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
             Self::Deployment(..)
             | Self::Takeover(_)
+            | Self::RestorePoint(..)
             | Self::AutomaticUpdates(_)
             | Self::Copyable
             | Self::Reboots

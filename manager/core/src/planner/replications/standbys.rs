@@ -1,6 +1,6 @@
 //! Keeps the number of standbys that a policy asks for, while the home is up.
 
-use super::{failover, push, removal, target};
+use super::{failover, push, removal, restore_points, target};
 use crate::planner::draft::Draft;
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup};
@@ -45,6 +45,10 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
         {
             keep_if_in_sync(draft, replication, KeptReason::Regrouped);
         }
+    }
+
+    if restore_points::save(draft, group) {
+        return None;
     }
 
     match group.standby_policy(state) {

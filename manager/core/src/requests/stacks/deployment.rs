@@ -12,13 +12,17 @@
 //! ```
 
 use super::plan::{StackPlan, resolve_configs};
-use super::{failed_services, history, migrations, no_such_stack, removal, services, takeover};
+use super::{
+    failed_services, history, migrations, no_such_stack, removal, restore_points, services,
+    takeover,
+};
 use crate::requests::services::without_restarts;
 use crate::requests::{Answer, conflict, invalid, risks};
 use crate::state::change::Change;
 use crate::state::deployments::{
     Deployment, DeploymentChange, DeploymentStep, PendingRollout, StopReason,
 };
+use crate::state::restore_points::PointChange;
 use crate::state::{State, lookup};
 use common::service::{Service, ServicePhase, ServiceSpec};
 use common::stack::{ComposeFile, ServiceRevision, StackSpec};
@@ -48,7 +52,10 @@ impl StackPlan {
             ));
         }
 
-        StackPlan::of_spec(state, spec.clone(), ids)
+        let mut plan = StackPlan::of_spec(state, spec.clone(), ids)?;
+        let warning = restore_points::warning(state, spec, &plan);
+        plan.warnings.extend(warning);
+        Ok(plan)
     }
 }
 
@@ -71,10 +78,18 @@ pub fn deploy(
     check_not_busy(state, &spec.name)?;
     let mut plan = StackPlan::preview(state, &spec, ids)?;
 
-    match migrations::first_step(&spec, &plan)? {
+    let mut first_step = migrations::first_step(&spec, &plan)?;
+    let mut point = None;
+    if restore_points::is_due(state, &spec, &plan) {
+        first_step.get_or_insert_with(|| migrations::with_services(&spec, &plan, Vec::new()));
+        point = Some(PointChange::Begin.of(&spec.name));
+    }
+
+    match first_step {
         Some(first_step) => {
             plan.changes =
                 start_migration(state, spec, first_step, &plan.renamed, is_confirmed, ids)?;
+            plan.changes.splice(..0, point);
         }
         None => {
             record_version(state, &spec.name, &spec.file, &mut plan)?;
@@ -205,13 +220,17 @@ pub(super) fn check_not_busy(state: &State, stack: &Name) -> Answer<()> {
         ));
     }
 
-    match state.deployment(stack) {
-        Some(deployment) if deployment.is_migrating() => conflict(format!(
-            "another deployment of {stack} is running its migration: wait for it with `skep stack \
-             watch {stack}`, or end it with `skep stack cancel {stack}`"
-        )),
-        Some(_) | None => Ok(()),
-    }
+    let activity = match state.deployment(stack).map(|it| &it.step) {
+        Some(DeploymentStep::Migration(_)) if state.point_being_saved(stack).is_some() => {
+            "saving a restore point"
+        }
+        Some(DeploymentStep::Migration(_)) => "running its migration",
+        Some(DeploymentStep::Rollout(_) | DeploymentStep::Stopped(_)) | None => return Ok(()),
+    };
+    conflict(format!(
+        "another deployment of {stack} is {activity}: wait for it with `skep stack watch {stack}`, \
+         or end it with `skep stack cancel {stack}`"
+    ))
 }
 
 /// A migration expects that the previous version runs everywhere, and that it is not rolled back
@@ -251,28 +270,16 @@ fn start_migration(
     ids: &mut IdGen,
 ) -> Answer<Vec<Change>> {
     let stack = spec.name;
-    check_not_rolling_out(state, &stack)?;
+    let mut changes = remove_earlier_jobs(state, &stack)?;
 
-    // The jobs of an earlier deployment make room for the new ones.
-    let mut changes = Vec::new();
-    for job in earlier_jobs(state, &stack) {
-        if let Some(node) = may_run_on(state, job) {
-            let name = &job.spec.name;
-            let node = lookup::node_name(state, node);
-            return conflict(format!(
-                "{name} of an earlier deployment may still run on {node}: wait, or `skep service \
-                 rm {name}`"
-            ));
-        }
-        changes.push(removal(job));
+    // Without services, the step only waits for a restore point.
+    if !first_step.services.is_empty() {
+        check_not_rolling_out(state, &stack)?;
+
+        // The migration needs its database.
+        let all = services(state, &stack);
+        changes.extend(all.into_iter().filter_map(|it| super::start_if_stopped(it)));
     }
-
-    // The migration needs its database.
-    changes.extend(
-        services(state, &stack)
-            .into_iter()
-            .filter_map(|it| super::start_if_stopped(it)),
-    );
 
     // A database that starts under its new name must not run beside its old self.
     for (old, new) in renamed {
@@ -305,6 +312,24 @@ fn start_migration(
         .collect();
     let step = DeploymentStep::Migration(Box::new(rollout));
     changes.push(start(state, &stack, jobs, step));
+    Ok(changes)
+}
+
+/// Fails while the migration of an earlier deployment may still change the data.
+pub(super) fn remove_earlier_jobs(state: &State, stack: &Name) -> Answer<Vec<Change>> {
+    let mut changes = Vec::new();
+
+    for job in earlier_jobs(state, stack) {
+        if let Some(node) = may_run_on(state, job) {
+            let name = &job.spec.name;
+            let node = lookup::node_name(state, node);
+            return conflict(format!(
+                "{name} of an earlier deployment may still run on {node}: wait, or `skep service \
+                 rm {name}`"
+            ));
+        }
+        changes.push(removal(job));
+    }
     Ok(changes)
 }
 

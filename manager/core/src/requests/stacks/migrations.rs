@@ -61,11 +61,20 @@ pub(super) fn first_step(spec: &StackSpec, plan: &StackPlan) -> Answer<Option<St
         }
     }
 
+    Ok(Some(with_services(spec, plan, services)))
+}
+
+/// Returns a first step with the configs and networks of the stack, and only these services.
+pub(super) fn with_services(
+    spec: &StackSpec,
+    plan: &StackPlan,
+    services: Vec<ServiceSpec>,
+) -> StackSpec {
     // The jobs must reach the running services, which are still on the old version of a network.
     let mut networks = spec.networks.clone();
     networks.retain(|network| !replaces_network(plan, &network.name));
 
-    Ok(Some(StackSpec {
+    StackSpec {
         name: spec.name.clone(),
         services,
         migrations: BTreeMap::new(),
@@ -75,7 +84,7 @@ pub(super) fn first_step(spec: &StackSpec, plan: &StackPlan) -> Answer<Option<St
         is_partial: true,
         node: spec.node,
         file: Default::default(),
-    }))
+    }
 }
 
 fn starts_new_tasks(action: &PlannedAction) -> bool {

@@ -1,0 +1,88 @@
+//! Which deployments need a restore point, and what their plans say about it.
+
+use super::plan::StackPlan;
+use crate::requests::{Answer, conflict};
+use crate::state::State;
+use crate::state::change::Change;
+use crate::state::restore_points::{PointChange, PointPart};
+use common::Name;
+use common::formats::text::joined;
+use common::service::ServiceSpec;
+use common::stack::{PlannedAction, StackSpec};
+use common::volume::VolumeName;
+
+/// Lets the upgrade that waits for a point go on without it.
+pub fn skip_restore_point(state: &State, stack: &Name) -> Answer<Vec<Change>> {
+    if state.point_being_saved(stack).is_none() {
+        return conflict(format!("{stack} does not wait for a restore point"));
+    }
+    Ok(PointChange::Skip.with_updates(state, stack))
+}
+
+pub(super) fn is_due(state: &State, spec: &StackSpec, plan: &StackPlan) -> bool {
+    is_upgrade(spec, plan) && !state.parts_of_new_point(&spec.name).is_empty()
+}
+
+/// Names the data that no rollback could bring back after this deployment.
+pub(super) fn warning(state: &State, spec: &StackSpec, plan: &StackPlan) -> Option<String> {
+    if !is_upgrade(spec, plan) {
+        return None;
+    }
+
+    let mut unsaved = left_out(state, &spec.name, &state.parts_of_new_point(&spec.name));
+    let excluded = state.excluded_from_backups();
+    unsaved.retain(|it| !excluded.contains(it));
+
+    (!unsaved.is_empty()).then(|| {
+        format!(
+            "there is no restore point for {}, so a rollback cannot undo what the new image does \
+             to that data: `skep backup setup` or a standby gives you one",
+            joined(&unsaved, ", ")
+        )
+    })
+}
+
+/// The update of a single service begins at once, as Docker's clients expect.
+pub(crate) fn warning_for_service(
+    state: &State,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+) -> Option<String> {
+    let stack = old.stack.as_ref().filter(|_| has_other_image(old, new))?;
+
+    let text = "this saves no restore point of the stack's data: only `skep stack deploy` does";
+    (!state.parts_of_new_point(stack).is_empty()).then(|| text.to_owned())
+}
+
+/// Returns the volumes to which the stack writes, and that are in none of the parts.
+pub(super) fn left_out(state: &State, stack: &Name, parts: &[PointPart]) -> Vec<VolumeName> {
+    let written = state
+        .data_of_stack(stack)
+        .into_iter()
+        .flat_map(|it| it.written);
+    written
+        .filter(|volume| parts.iter().all(|it| !it.volumes.contains(volume)))
+        .collect()
+}
+
+/// Whether code that has not run in the stack yet is going to meet its data.
+fn is_upgrade(spec: &StackSpec, plan: &StackPlan) -> bool {
+    // A service that has no volume of its own may have been renamed without being recognized.
+    let may_be_renamed = plan.services.iter().any(|it| !it.action.is_deployed());
+
+    plan.services.iter().any(|it| match &it.action {
+        PlannedAction::Update { old, new, .. } => has_other_image(old, new),
+        PlannedAction::Create { .. } => may_be_renamed || spec.migrations.contains_key(&it.name),
+        PlannedAction::Keep | PlannedAction::Remove { .. } | PlannedAction::Orphan => false,
+    })
+}
+
+pub(super) fn has_other_image(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let old = &old.task.container.image;
+    let new = &new.task.container.image;
+
+    match old.digest().zip(new.digest()) {
+        Some((old, new)) => old != new,
+        None => old != new,
+    }
+}

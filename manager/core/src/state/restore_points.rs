@@ -1,0 +1,382 @@
+//! Restore points: the data of a stack from just before one of its images has changed.
+//!
+//! Any new image may migrate data, also one without a volume, through the database. So the
+//! deployment or the automatic update waits until the point is saved.
+//!
+//! A point has no storage of its own. Each of its parts names a snapshot of the backups, or a kept
+//! copy on the node of a standby.
+
+use crate::state::State;
+use crate::state::backups::BackupPart;
+use crate::state::change::Change;
+use crate::state::outcome::{Conflict, Event, Outcome};
+use crate::state::volume_groups::{self, VolumeGroup};
+use common::backup::{Snapshot, SnapshotId};
+use common::image::ImageRef;
+use common::service::Service;
+use common::volume::kept::KEPT_FOR;
+use common::volume::replication::Replication;
+use common::volume::{VolumeHolderPhase, VolumeName};
+use common::{Name, NodeId, ReplicationId, ServiceId, Stamp, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The number of points that a stack keeps.
+const POINTS_MAX: usize = 3;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestorePoints {
+    /// The oldest comes first.
+    pub saved: Vec<RestorePoint>,
+    pub saving: Option<RestorePoint>,
+    /// The automatic updates that wait for it, each with the number of the spec that it replaces.
+    pub updates: BTreeMap<ServiceId, (u32, ImageRef)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestorePoint {
+    pub number: u32,
+    /// The version of the stack that has written the data.
+    pub stack_version: u32,
+    pub since: Stamp,
+    pub parts: Vec<PointPart>,
+}
+
+/// Volumes that are saved at the same instant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PointPart {
+    pub volumes: BTreeSet<VolumeName>,
+    pub copy: PointCopy,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PointCopy {
+    /// The run of the backups with this number has begun too early to count.
+    AwaitsSnapshot {
+        after_run: u64,
+    },
+    Snapshot(SnapshotId),
+    AwaitsStandby,
+    Kept(ReplicationId),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PointChange {
+    /// It comes before the other changes of a deployment.
+    Begin,
+    /// All parts of the point that has begun at this time are saved.
+    Finish { since: Timestamp },
+    /// A user lets the upgrade go on without a point.
+    Skip,
+    /// Starts an automatic update that has waited. The same batch ends the wait.
+    StartUpdate(ServiceId),
+}
+
+impl PointChange {
+    pub(crate) fn of(self, stack: &Name) -> Change {
+        Change::RestorePoint {
+            stack: stack.clone(),
+            change: self,
+        }
+    }
+
+    /// Returns the batch in which this change ends the wait. A deployment then goes on by itself.
+    pub(crate) fn with_updates(self, state: &State, stack: &Name) -> Vec<Change> {
+        let points = state.tables.restore_points.get(stack);
+        let services = points.into_iter().flat_map(|it| it.updates.keys().copied());
+
+        let changes = services.map(PointChange::StartUpdate).chain([self]);
+        changes.map(|it| it.of(stack)).collect()
+    }
+}
+
+impl RestorePoints {
+    /// Keeps the oldest point, so that repeated attempts at an upgrade cannot push out the data
+    /// from before the first one.
+    fn add(&mut self, point: RestorePoint, now: Timestamp) {
+        self.saved.retain(|it| !it.has_expired(now));
+        self.saved.push(point);
+
+        if self.saved.len() > POINTS_MAX {
+            self.saved.remove(1);
+        }
+    }
+}
+
+impl RestorePoint {
+    /// After that, its snapshots and copies are removed like any others.
+    pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
+        now.since(self.since.at) > KEPT_FOR
+    }
+}
+
+impl PointPart {
+    pub(crate) fn name(&self) -> &VolumeName {
+        volume_groups::main_volume(&self.volumes)
+    }
+
+    pub(crate) fn backup_part(&self) -> BackupPart {
+        BackupPart::Volumes(self.name().clone())
+    }
+}
+
+impl State {
+    /// The oldest comes first.
+    pub fn restore_points(&self, stack: &Name) -> &[RestorePoint] {
+        self.tables
+            .restore_points
+            .get(stack)
+            .map_or(&[], |it| &it.saved)
+    }
+
+    pub fn point_being_saved(&self, stack: &Name) -> Option<&RestorePoint> {
+        self.tables.restore_points.get(stack)?.saving.as_ref()
+    }
+
+    pub(crate) fn points_being_saved(&self) -> impl Iterator<Item = (&Name, &RestorePoint)> {
+        let all = self.tables.restore_points.iter();
+        all.filter_map(|(stack, it)| Some((stack, it.saving.as_ref()?)))
+    }
+
+    /// Whether the service is a migration, or another new part of a deployment that must wait.
+    pub(crate) fn awaits_restore_point(&self, service: &Service) -> bool {
+        let stack = service.spec.stack.as_ref();
+        let point = stack.and_then(|it| self.point_being_saved(it));
+        point.is_some_and(|it| it.since == service.created)
+    }
+
+    pub(crate) fn is_part_of_restore_point(&self, copy: &PointCopy) -> bool {
+        self.tables
+            .restore_points
+            .values()
+            .flat_map(|it| it.saved.iter().chain(&it.saving))
+            .filter(|it| !it.has_expired(self.clock().at))
+            .any(|point| point.parts.iter().any(|it| it.copy == *copy))
+    }
+
+    /// Returns the parts for which no run of the backups has begun yet.
+    pub(crate) fn snapshots_due(&self) -> BTreeSet<BackupPart> {
+        let after_run = self.backups().run;
+
+        self.points_being_saved()
+            .flat_map(|(_, it)| &it.parts)
+            .filter(|it| it.copy == PointCopy::AwaitsSnapshot { after_run })
+            .map(PointPart::backup_part)
+            .collect()
+    }
+
+    /// Returns the group of the volume, joined with those that a point needs in the same snapshot.
+    pub(crate) fn group_for_snapshot(&self, volume: &VolumeName) -> Option<VolumeGroup> {
+        let groups = volume_groups::groups(self);
+        let mut joined = groups
+            .iter()
+            .find(|it| it.volumes.contains(volume))?
+            .clone();
+
+        let parts = self
+            .points_being_saved()
+            .flat_map(|(_, it)| &it.parts)
+            .filter(|it| matches!(it.copy, PointCopy::AwaitsSnapshot { .. }));
+        for part in parts.filter(|it| it.name() == volume) {
+            for group in &groups {
+                if group.home == joined.home && !group.volumes.is_disjoint(&part.volumes) {
+                    joined.volumes.extend(group.volumes.iter().cloned());
+                    joined.services.extend(&group.services);
+                }
+            }
+        }
+        Some(joined)
+    }
+
+    /// Returns the groups to which a service of the stack may write.
+    pub(crate) fn data_of_stack(&self, stack: &Name) -> Vec<VolumeGroup> {
+        let is_of_stack = |id: &ServiceId| {
+            let service = self.service(*id);
+            service.is_some_and(|it| it.spec.stack.as_ref() == Some(stack))
+        };
+
+        let mut groups = volume_groups::groups(self);
+        groups.retain(|it| it.writers.iter().any(is_of_stack));
+        groups
+    }
+
+    /// Returns what a new point would save. Backups are preferred, because a snapshot needs only
+    /// the time and the space of what has changed.
+    pub(crate) fn parts_of_new_point(&self, stack: &Name) -> Vec<PointPart> {
+        let backups = self.backups();
+        let has_backups = backups.settings.is_some() && !backups.are_held();
+        let excluded = self.excluded_from_backups();
+
+        let mut parts = Vec::new();
+        let mut snapshots: BTreeMap<NodeId, BTreeSet<VolumeName>> = BTreeMap::new();
+
+        for group in self.data_of_stack(stack) {
+            let mut backed_up = &group.volumes - &excluded;
+            backed_up.retain(|it| self.phase_on(it, group.home) == Some(VolumeHolderPhase::Kept));
+
+            if has_backups && !backed_up.is_empty() {
+                snapshots.entry(group.home).or_default().extend(backed_up);
+            } else if group.wants_and_has_standby(self) {
+                parts.push(PointPart {
+                    volumes: group.volumes,
+                    copy: PointCopy::AwaitsStandby,
+                });
+            }
+        }
+
+        let after_run = backups.run;
+        for volumes in snapshots.into_values() {
+            let copy = PointCopy::AwaitsSnapshot { after_run };
+            parts.push(PointPart { volumes, copy });
+        }
+        parts
+    }
+}
+
+impl VolumeGroup {
+    /// The standby may be from before a move or a change of the mounts, with a new one to follow.
+    fn wants_and_has_standby(&self, state: &State) -> bool {
+        let policy = self.standby_policy(state);
+        policy.is_some_and(|(it, _)| it.copies > 0)
+            && self.replications(state).any(|it| it.standby.is_some())
+    }
+}
+
+// Mutations: only `apply` calls these methods.
+impl State {
+    pub(super) fn change_restore_point(&mut self, stack: &Name, change: PointChange) -> Outcome {
+        match change {
+            PointChange::Begin => {
+                self.drop_unsaved_point(stack);
+                self.begin_point(stack)?;
+                Ok(Event::VolumesChanged)
+            }
+            PointChange::Finish { since } => {
+                let saving = self
+                    .point_being_saved(stack)
+                    .filter(|it| it.since.at == since);
+                let point = saving.cloned().ok_or(Conflict::Outdated)?;
+
+                let now = self.clock().at;
+                self.points_mut(stack).add(point, now);
+                self.end_wait(stack)
+            }
+            PointChange::StartUpdate(service) => self.start_update(stack, service),
+            PointChange::Skip => {
+                self.point_being_saved(stack).ok_or(Conflict::Outdated)?;
+                self.end_wait(stack)
+            }
+        }
+    }
+
+    /// Lets an automatic update wait for a point. Updates of the same night share one.
+    pub(super) fn postpone_update(
+        &mut self,
+        stack: &Name,
+        service: &Service,
+        image: &ImageRef,
+    ) -> Outcome {
+        if self.point_being_saved(stack).is_none() {
+            self.begin_point(stack)?;
+        }
+
+        let update = (service.number, image.clone());
+        self.points_mut(stack).updates.insert(service.id, update);
+        Ok(Event::VolumesChanged)
+    }
+
+    /// Call this when a deployment starts. It has its own images, and its own point if it needs one.
+    pub(super) fn drop_postponed_updates(&mut self, stack: &Name) {
+        let points = self.tables.restore_points.get(stack);
+        if points.is_some_and(|it| !it.updates.is_empty()) {
+            self.drop_unsaved_point(stack);
+        }
+    }
+
+    pub(super) fn drop_unsaved_point(&mut self, stack: &Name) {
+        if self.point_being_saved(stack).is_some() {
+            let points = self.points_mut(stack);
+            points.saving = None;
+            points.updates.clear();
+        }
+    }
+
+    pub(super) fn add_snapshot_to_points(&mut self, run: u64, snapshot: &Snapshot) {
+        for part in self.parts_being_saved_mut() {
+            if let PointCopy::AwaitsSnapshot { after_run } = part.copy
+                && run > after_run
+                && part.volumes.is_subset(&snapshot.volumes)
+                && !snapshot.has_failed_hook
+            {
+                part.copy = PointCopy::Snapshot(snapshot.id.clone());
+            }
+        }
+    }
+
+    pub(super) fn add_copy_to_points(&mut self, copy: &Replication) {
+        for part in self.parts_being_saved_mut() {
+            if part.copy == PointCopy::AwaitsStandby && part.volumes.is_subset(&copy.volumes) {
+                part.copy = PointCopy::Kept(copy.id);
+            }
+        }
+    }
+
+    fn begin_point(&mut self, stack: &Name) -> Result<(), Conflict> {
+        // After an automatic update or a change by hand, no version has the specs that run.
+        let last = self.stack_history(stack).last();
+        let file = last.map(|it| it.file.clone()).unwrap_or_default();
+        self.record_stack(stack, None, &file, "")?;
+
+        let version = self
+            .stack_history(stack)
+            .last()
+            .expect("it was just recorded");
+        let point = RestorePoint {
+            number: self
+                .restore_points(stack)
+                .last()
+                .map_or(1, |it| it.number + 1),
+            stack_version: version.number,
+            since: self.clock(),
+            parts: self.parts_of_new_point(stack),
+        };
+        self.points_mut(stack).saving = Some(point);
+        Ok(())
+    }
+
+    fn start_update(&mut self, stack: &Name, id: ServiceId) -> Outcome {
+        let postponed = self.points_mut(stack).updates.remove(&id);
+        let (number, image) = postponed.ok_or(Conflict::Outdated)?;
+
+        if let Ok(service) = self.active_service(id, None)
+            && service.number == number
+            && !service.stop.is_stopped
+            && !service.schedule.is_running()
+        {
+            return self.update_image(service, &image);
+        }
+        Ok(Event::DeploymentChanged)
+    }
+
+    fn end_wait(&mut self, stack: &Name) -> Outcome {
+        let points = self.points_mut(stack);
+        if !points.updates.is_empty() {
+            return Err(Conflict::Outdated);
+        }
+
+        points.saving = None;
+        Ok(Event::VolumesChanged)
+    }
+
+    fn parts_being_saved_mut(&mut self) -> impl Iterator<Item = &mut PointPart> {
+        let all = Arc::make_mut(&mut self.tables.restore_points).values_mut();
+        all.flat_map(|it| &mut it.saving)
+            .flat_map(|it| &mut it.parts)
+    }
+
+    fn points_mut(&mut self, stack: &Name) -> &mut RestorePoints {
+        let all = Arc::make_mut(&mut self.tables.restore_points);
+        all.entry(stack.clone()).or_default()
+    }
+}
