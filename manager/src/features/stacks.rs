@@ -302,7 +302,9 @@ pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<
     let jobs = state.jobs_of(deployment);
     let revisions = match &deployment.step {
         DeploymentStep::Rollout(revisions) => revisions.clone(),
-        DeploymentStep::Migration(_) | DeploymentStep::Stopped(_) => Vec::new(),
+        DeploymentStep::Migration(_)
+        | DeploymentStep::Stopped(_)
+        | DeploymentStep::DataRollback(_) => Vec::new(),
     };
 
     Ok(DeploymentView {

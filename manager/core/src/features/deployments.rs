@@ -30,7 +30,7 @@ pub fn any_unfinished(state: &State) -> bool {
     state
         .deployments()
         .any(|(_, deployment)| match deployment.step {
-            DeploymentStep::Migration(_) => true,
+            DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => true,
             DeploymentStep::Rollout(_) => !state.jobs_of(deployment).is_empty(),
             DeploymentStep::Stopped(_) => false,
         })
@@ -47,7 +47,7 @@ pub fn any_in_progress(view: ClusterView<'_>) -> bool {
     state
         .deployments()
         .any(|(_, deployment)| match &deployment.step {
-            DeploymentStep::Migration(_) => true,
+            DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => true,
             DeploymentStep::Rollout(_) if state.jobs_of(deployment).is_empty() => false,
             DeploymentStep::Rollout(revisions) => {
                 let progress = status::deployment::rollout(view, revisions);
@@ -105,6 +105,9 @@ fn next_step(
             Progress::Converged if !is_result_stored(state, deployment) => None,
             Progress::Converged => Some(stacks::roll_out(state, stack, deployment, rollout, ids)),
         },
+        DeploymentStep::DataRollback(rollback) => {
+            stacks::data_rollback::next_step(state, stack, deployment, rollback, ids)
+        }
         // The jobs stay during the rollout, so that a client can read their logs.
         DeploymentStep::Rollout(revisions) if job_count > 0 => {
             match status::deployment::rollout(view, revisions) {

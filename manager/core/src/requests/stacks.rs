@@ -1,11 +1,13 @@
 //! Requests for stacks: list, deploy, roll back, stop, start and remove.
 
+pub(crate) mod data_rollback;
 mod deployment;
 mod migrations;
 mod plan;
 pub(crate) mod restore_points;
 pub(crate) mod takeover;
 
+pub use data_rollback::{find_point, roll_back_with_data};
 pub use deployment::{cancel, deploy, remove_jobs, roll_back, roll_out, stop};
 pub use plan::StackPlan;
 pub use restore_points::skip_restore_point;
@@ -133,6 +135,7 @@ pub fn stop_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
 
 pub fn start_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
     history(state, stack)?;
+    deployment::check_not_restoring(state, stack)?;
 
     let all = services(state, stack);
     Ok(all

@@ -12,8 +12,10 @@ use common::network::NetworkSpec;
 use common::service::{Service, ServicePhase, ServiceSpec};
 use common::stack::{ComposeFile, ServiceRevision};
 use common::task::DesiredState;
-use common::{Name, NodeId, ServiceId};
+use common::volume::VolumeName;
+use common::{Name, NodeId, ServiceId, Version};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +38,17 @@ pub enum DeploymentStep {
     Rollout(Vec<ServiceRevision>),
     /// The rollout will never begin.
     Stopped(StopReason),
+    /// The stack is stopped, and gets the data of a restore point. A rollout follows.
+    DataRollback(DataRollback),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataRollback {
+    /// The version of the stack that starts afterwards.
+    pub stack_version: u32,
+    pub volumes: BTreeSet<VolumeName>,
+    /// The last log entry before the restores.
+    pub requested_at: Version,
 }
 
 /// What the leader deploys once all migrations have succeeded.
@@ -66,6 +79,8 @@ pub enum StopReason {
     /// The cluster has changed during the migration. The text says what stands in the way.
     #[error("the migration has succeeded, but the rollout is no longer possible: {0}")]
     RolloutRefused(String),
+    #[error("the stack stays stopped, because its data may fit neither version: {0}")]
+    DataRollbackFailed(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,8 +105,18 @@ impl Deployment {
     pub fn pending_rollout(&self) -> Option<&PendingRollout> {
         match &self.step {
             DeploymentStep::Migration(rollout) => Some(rollout),
-            DeploymentStep::Rollout(_) | DeploymentStep::Stopped(_) => None,
+            DeploymentStep::Rollout(_)
+            | DeploymentStep::Stopped(_)
+            | DeploymentStep::DataRollback(_) => None,
         }
+    }
+
+    /// Whether it is at a step that no other deployment may replace.
+    pub fn awaits_rollout(&self) -> bool {
+        matches!(
+            self.step,
+            DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_)
+        )
     }
 
     pub fn is_migrating(&self) -> bool {
@@ -147,7 +172,7 @@ impl State {
         match change {
             DeploymentChange::Start { jobs, step } => {
                 if let Some(previous) = self.deployment(stack)
-                    && (previous.is_migrating() || previous.number.wrapping_add(1) != number)
+                    && (previous.awaits_rollout() || previous.number.wrapping_add(1) != number)
                 {
                     return Err(Conflict::Outdated);
                 }
@@ -172,6 +197,10 @@ impl State {
                 self.forget_removed_stack(stack);
             }
             DeploymentChange::RollOut(revisions) => {
+                let step = self.deployment(stack).map(|it| &it.step);
+                if matches!(step, Some(DeploymentStep::DataRollback(_))) {
+                    self.prevent_automatic_rollbacks(revisions)?;
+                }
                 self.end_migration(stack, number, DeploymentStep::Rollout(revisions.clone()))?;
             }
             DeploymentChange::Stop {
@@ -188,6 +217,21 @@ impl State {
         Ok(Event::DeploymentChanged)
     }
 
+    /// If the old version fails, the new one must not return and migrate the restored data.
+    fn prevent_automatic_rollbacks(
+        &mut self,
+        revisions: &[ServiceRevision],
+    ) -> Result<(), Conflict> {
+        for revision in revisions {
+            let mut service = self.active_service(revision.service, None)?;
+            if let Some(update) = &mut service.update {
+                update.base = None;
+                self.put_service(Arc::new(service));
+            }
+        }
+        Ok(())
+    }
+
     fn end_migration(
         &mut self,
         stack: &Name,
@@ -195,7 +239,7 @@ impl State {
         next: DeploymentStep,
     ) -> Result<(), Conflict> {
         match self.tables.deployments.get_mut(stack) {
-            Some(deployment) if deployment.number == number && deployment.is_migrating() => {
+            Some(deployment) if deployment.number == number && deployment.awaits_rollout() => {
                 Arc::make_mut(deployment).step = next;
                 Ok(())
             }

@@ -8,7 +8,7 @@ use crate::state::backups::{BackupChange, BackupPart};
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
 use crate::state::compose_takeovers::{TakeoverChange, TakeoverStep};
 use crate::state::dashboard::DashboardChange;
-use crate::state::deployments::DeploymentChange;
+use crate::state::deployments::{DeploymentChange, DeploymentStep};
 use crate::state::domains::DomainChange;
 use crate::state::git::GitChange;
 use crate::state::image_updates::ImageUpdateChange;
@@ -691,6 +691,10 @@ fn of_deployment(stack: &Name, change: &DeploymentChange) -> Option<Entry> {
 
     match change {
         DeploymentChange::Start { jobs, .. } if !jobs.is_empty() => Some(event("migrate")),
+        DeploymentChange::Start {
+            step: DeploymentStep::DataRollback(rollback),
+            ..
+        } => Some(event("restore").with(format!("the data of version {}", rollback.stack_version))),
         DeploymentChange::Stop { reason, .. } => Some(event("stop").with(reason)),
         DeploymentChange::Start { .. } | DeploymentChange::RollOut(_) => None,
     }

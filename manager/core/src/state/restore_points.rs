@@ -29,6 +29,8 @@ const POINTS_MAX: usize = 3;
 pub struct RestorePoints {
     /// The oldest comes first.
     pub saved: Vec<RestorePoint>,
+    /// An upgrade has gone on without a point since the last one was saved.
+    pub has_skipped: bool,
     pub saving: Option<RestorePoint>,
     /// The automatic updates that wait for it, each with the number of the spec that it replaces.
     pub updates: BTreeMap<ServiceId, (u32, ImageRef)>,
@@ -97,6 +99,7 @@ impl RestorePoints {
     fn add(&mut self, point: RestorePoint, now: Timestamp) {
         self.saved.retain(|it| !it.has_expired(now));
         self.saved.push(point);
+        self.has_skipped = false;
 
         if self.saved.len() > POINTS_MAX {
             self.saved.remove(1);
@@ -128,6 +131,15 @@ impl State {
             .restore_points
             .get(stack)
             .map_or(&[], |it| &it.saved)
+    }
+
+    pub(crate) fn point_of_last_upgrade(&self, stack: &Name) -> Option<u32> {
+        let points = self
+            .tables
+            .restore_points
+            .get(stack)
+            .filter(|it| !it.has_skipped)?;
+        points.saved.last().map(|it| it.number)
     }
 
     pub fn point_being_saved(&self, stack: &Name) -> Option<&RestorePoint> {
@@ -265,6 +277,7 @@ impl State {
             PointChange::StartUpdate(service) => self.start_update(stack, service),
             PointChange::Skip => {
                 self.point_being_saved(stack).ok_or(Conflict::Outdated)?;
+                self.points_mut(stack).has_skipped = true;
                 self.end_wait(stack)
             }
         }

@@ -26,7 +26,9 @@ pub(crate) fn start(view: ClusterView<'_>, stack: &Name, takeover: &ComposeTakeo
     let state = view.state;
     let revisions = match state.deployment(stack).map(|it| &it.step) {
         Some(DeploymentStep::Rollout(revisions)) => revisions,
-        Some(DeploymentStep::Migration(_)) => return waiting("waiting for the migration"),
+        Some(DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_)) => {
+            return waiting("waiting for the migration");
+        }
         Some(DeploymentStep::Stopped(reason)) => return failed(reason),
         None => return failed("a user has removed the stack"),
     };

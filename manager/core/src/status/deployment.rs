@@ -57,7 +57,10 @@ pub fn watch<'a>(view: ClusterView<'a>, step: &WatchedStep) -> Result<StepStatus
     let jobs = state.jobs_of(deployment);
     let revisions = match &deployment.step {
         DeploymentStep::Rollout(revisions) if step.is_rollout => revisions,
-        DeploymentStep::Migration(_) | DeploymentStep::Rollout(_) | DeploymentStep::Stopped(_) => {
+        DeploymentStep::Migration(_)
+        | DeploymentStep::Rollout(_)
+        | DeploymentStep::Stopped(_)
+        | DeploymentStep::DataRollback(_) => {
             return Ok(StepStatus {
                 services: jobs.into_iter().map(|job| (&**job, Goal::Spec)).collect(),
                 progress: migration(view, &step.stack, deployment),
@@ -92,20 +95,29 @@ fn migration(view: ClusterView<'_>, stack: &Name, deployment: &Deployment) -> Pr
 
     match &deployment.step {
         DeploymentStep::Rollout(_) => Progress::Converged,
+        DeploymentStep::Stopped(reason @ StopReason::DataRollbackFailed(_)) => Progress::Failed {
+            reason: reason.to_string(),
+            exit_code: None,
+        },
         DeploymentStep::Stopped(reason) => Progress::Failed {
             reason: format!("no task was replaced: {reason}"),
             exit_code: None,
         },
-        // Only the stored step says that the migration has ended. So a client never reports a
-        // result that the leader has not acted on.
-        DeploymentStep::Migration(_) => {
-            let reason = match jobs(view, deployment) {
-                Progress::Progressing { reason } | Progress::Failed { reason, .. } => reason,
-                Progress::Converged => "the rollout is about to begin".to_owned(),
-            };
-            Progress::Progressing { reason }
+        DeploymentStep::Migration(_) => unfinished(jobs(view, deployment)),
+        DeploymentStep::DataRollback(rollback) => {
+            unfinished(stacks::data_rollback::progress(view.state, stack, rollback))
         }
     }
+}
+
+/// Only the stored deployment says that a step has ended. So a client never reports a result that
+/// the leader has not acted on.
+fn unfinished(progress: Progress) -> Progress {
+    let reason = match progress {
+        Progress::Progressing { reason } | Progress::Failed { reason, .. } => reason,
+        Progress::Converged => "the rollout is about to begin".to_owned(),
+    };
+    Progress::Progressing { reason }
 }
 
 /// Returns the progress of the deployment's jobs together.
@@ -144,6 +156,10 @@ pub(super) fn problem(
     stack: &Name,
     deployment: &Deployment,
 ) -> Option<Problem> {
+    if let DeploymentStep::Stopped(reason @ StopReason::DataRollbackFailed(_)) = &deployment.step {
+        return failed_rollback(view, stack, reason);
+    }
+
     let jobs = view.state.jobs_of(deployment);
     let subject = Subject::Service(jobs.first()?.spec.name.clone());
     let command = format!("skep stack watch {stack}");
@@ -152,7 +168,8 @@ pub(super) fn problem(
     };
 
     match &deployment.step {
-        // The point has a problem of its own.
+        // The restores and the point have problems of their own.
+        DeploymentStep::DataRollback(_) => None,
         DeploymentStep::Migration(_) if view.state.point_being_saved(stack).is_some() => None,
         DeploymentStep::Migration(_) => {
             let Progress::Progressing { reason } = migration(view, stack, deployment) else {
@@ -173,7 +190,10 @@ pub(super) fn problem(
                 StopReason::MigrationFailed(_) => {
                     format!("the migration of stack {stack} has failed")
                 }
-                StopReason::Cancelled | StopReason::JobRemoved | StopReason::RolloutRefused(_) => {
+                StopReason::Cancelled
+                | StopReason::JobRemoved
+                | StopReason::RolloutRefused(_)
+                | StopReason::DataRollbackFailed(_) => {
                     format!("stack {stack} runs its old version, although a migration has started")
                 }
             };
@@ -190,6 +210,22 @@ pub(super) fn problem(
             Some(failure(summary, reason))
         }
     }
+}
+
+/// It is a problem until a user tries again, or starts the stack with the data that it has.
+fn failed_rollback(view: ClusterView<'_>, stack: &Name, reason: &StopReason) -> Option<Problem> {
+    let services = stacks::services(view.state, stack);
+    if services.iter().all(|it| !it.stop.is_stopped) {
+        return None;
+    }
+
+    let problem = Problem::new(
+        ProblemKind::NotDeployed,
+        Subject::Stack(stack.clone()),
+        format!("the rollback of stack {stack} has failed"),
+        format!("skep stack watch {stack}"),
+    );
+    Some(problem.because(reason.to_string()))
 }
 
 fn combined_progress<'a>(

@@ -112,7 +112,7 @@ fn not_deployed(folder: &GitSource, commit: &str, command: String) -> Problem {
 /// Returns why a commit that the cluster has accepted does not run.
 fn failure_of(view: ClusterView<'_>, stack: &Name) -> Option<String> {
     match &view.state.deployment(stack)?.step {
-        DeploymentStep::Migration(_) => None,
+        DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => None,
         DeploymentStep::Stopped(reason) => Some(reason.to_string()),
         DeploymentStep::Rollout(revisions) => match deployment::rollout(view, revisions) {
             Progress::Failed { reason, .. } => Some(reason),

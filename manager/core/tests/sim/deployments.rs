@@ -377,7 +377,10 @@ impl Case {
             DeploymentStep::Stopped(StopReason::Cancelled) => Outcome::Cancelled,
             DeploymentStep::Stopped(StopReason::JobRemoved) => Outcome::JobRemoved,
             DeploymentStep::Stopped(StopReason::MigrationFailed(_)) => Outcome::MigrationFailed,
-            step @ (DeploymentStep::Stopped(StopReason::RolloutRefused(_))
+            step @ (DeploymentStep::Stopped(
+                StopReason::RolloutRefused(_) | StopReason::DataRollbackFailed(_),
+            )
+            | DeploymentStep::DataRollback(_)
             | DeploymentStep::Migration(_)) => panic!("seed {seed}: {step:?}"),
         };
 

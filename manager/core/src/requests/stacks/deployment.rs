@@ -13,8 +13,8 @@
 
 use super::plan::{StackPlan, resolve_configs};
 use super::{
-    failed_services, history, migrations, no_such_stack, removal, restore_points, services,
-    takeover,
+    data_rollback, failed_services, history, migrations, no_such_stack, removal, restore_points,
+    services, takeover,
 };
 use crate::requests::services::without_restarts;
 use crate::requests::{Answer, conflict, invalid, risks};
@@ -130,11 +130,9 @@ pub fn roll_back(
     };
 
     let mut plan = StackPlan::of_version(state, stack, version, ids)?;
-    plan.changes.push(Change::RecordStack {
-        stack: stack.clone(),
-        restored: Some(version.number),
-        file: version.file.clone(),
-    });
+    let warning = data_rollback::warning(state, stack, &plan);
+    plan.warnings.extend(warning);
+
     start_rollout(state, stack, &mut plan)?;
     Ok(plan)
 }
@@ -195,6 +193,7 @@ pub fn cancel(state: &State, stack: &Name) -> Answer<Vec<Change>> {
 
     match &deployment.step {
         DeploymentStep::Migration(_) => Ok(stop(state, stack, deployment, StopReason::Cancelled)),
+        DeploymentStep::DataRollback(_) => restoring(stack),
         DeploymentStep::Rollout(_) => conflict(format!(
             "the services of {stack} have their new specs already: `skep stack rollback {stack}` \
              restores the previous ones"
@@ -225,11 +224,26 @@ pub(super) fn check_not_busy(state: &State, stack: &Name) -> Answer<()> {
             "saving a restore point"
         }
         Some(DeploymentStep::Migration(_)) => "running its migration",
+        Some(DeploymentStep::DataRollback(_)) => return restoring(stack),
         Some(DeploymentStep::Rollout(_) | DeploymentStep::Stopped(_)) | None => return Ok(()),
     };
     conflict(format!(
         "another deployment of {stack} is {activity}: wait for it with `skep stack watch {stack}`, \
          or end it with `skep stack cancel {stack}`"
+    ))
+}
+
+pub(super) fn check_not_restoring(state: &State, stack: &Name) -> Answer<()> {
+    match state.deployment(stack).map(|it| &it.step) {
+        Some(DeploymentStep::DataRollback(_)) => restoring(stack),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn restoring<T>(stack: &Name) -> Answer<T> {
+    conflict(format!(
+        "the data of {stack} is being restored: wait for that with `skep stack watch {stack}`, or \
+         end it with `skep volume mv --cancel VOLUME`"
     ))
 }
 
@@ -352,7 +366,12 @@ fn start_rollout(state: &State, stack: &Name, plan: &mut StackPlan) -> Answer<()
     Ok(())
 }
 
-fn start(state: &State, stack: &Name, jobs: Vec<ServiceId>, step: DeploymentStep) -> Change {
+pub(super) fn start(
+    state: &State,
+    stack: &Name,
+    jobs: Vec<ServiceId>,
+    step: DeploymentStep,
+) -> Change {
     let previous = state.deployment(stack).map_or(0, |it| it.number);
 
     Change::Deployment {

@@ -143,6 +143,11 @@ impl StackPlan {
         }
 
         plan.finish(state)?;
+        plan.changes.push(Change::RecordStack {
+            stack: stack.clone(),
+            restored: Some(version.number),
+            file: version.file.clone(),
+        });
         Ok(plan)
     }
 

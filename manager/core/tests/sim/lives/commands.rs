@@ -146,6 +146,12 @@ pub(super) fn request(
         ["stack", "stop", stack] => stacks::stop_services(state, &name(stack)),
         ["stack", "start", stack] => stacks::start_services(state, &name(stack)),
         ["stack", "rm", stack] => stacks::remove(state, &[stack.to_owned()]),
+        ["stack", "continue", stack] => stacks::skip_restore_point(state, &name(stack)),
+        ["stack", "rollback", "--with-data", stack] => {
+            Ok(stacks::roll_back_with_data(draft, &name(stack), None, ids)?
+                .0
+                .changes)
+        }
         ["stack", "rollback", stack] => {
             Ok(stacks::roll_back(state, &name(stack), None, ids)?.changes)
         }
