@@ -63,7 +63,7 @@ pub(crate) async fn use_kept_copy(
 }
 
 /// Fails if the copy is gone, or on a disk that is not mounted, before any task stops for it.
-async fn check_disks_of_copy(cluster: &ClusterHandle, id: &str) -> OperationResult {
+pub(super) async fn check_disks_of_copy(cluster: &ClusterHandle, id: &str) -> OperationResult {
     let state = cluster.state();
     let streams = cluster.streams();
 

@@ -5,7 +5,7 @@
 
 use super::compose_takeovers;
 use super::dry_run;
-use super::error::OperationResult;
+use super::error::{OperationError, OperationResult};
 use super::forecast::Baseline;
 use super::images::versions::Resolver;
 use super::keys::new_ids;
@@ -24,6 +24,7 @@ use manager_core::requests::stacks::{self, StackPlan, TakeoverPlan};
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use manager_core::state::deployments::DeploymentStep;
+use manager_core::state::restore_points::PointCopy;
 use manager_core::status::{ClusterView, changed_volume_locations};
 use std::time::Duration;
 
@@ -79,7 +80,7 @@ pub(crate) struct Deployed {
 pub(crate) struct DeploymentView {
     pub(crate) stack: Name,
     pub(crate) number: u32,
-    pub(crate) has_migrations: bool,
+    pub(crate) has_first_step: bool,
     pub(crate) is_takeover: bool,
     /// The jobs that exist now.
     pub(crate) jobs: Vec<Name>,
@@ -91,7 +92,7 @@ impl DeploymentView {
         DeploymentView {
             stack: stack.clone(),
             number: 0,
-            has_migrations: false,
+            has_first_step: false,
             is_takeover: false,
             jobs: Vec::new(),
             revisions,
@@ -256,12 +257,54 @@ pub(crate) async fn roll_back(
     writers.check(&state, &rollback.changes, &[], confirmation)?;
     rollback.changes.extend(writers.acceptances());
 
-    let mut plan = describe(cluster, &state, &rollback).await?;
-    plan.warnings
-        .extend(requests::git::pause_warning(&state, stack));
+    commit_rollback(cluster, &state, stack, rollback).await
+}
 
-    let deployment = commit(cluster, &state, stack, rollback).await?;
+/// Returns once the cluster has stored the rollback to the restore point with this number.
+pub(crate) async fn roll_back_with_data(
+    cluster: &ClusterHandle,
+    stack: &Name,
+    point: Option<u32>,
+    confirmation: Confirmation,
+) -> OperationResult<Deployed> {
+    let name = stack.clone();
+    let mut ids = new_ids();
+    let decided = cluster.read(move |view| {
+        let answer = view.with_draft(|it| stacks::roll_back_with_data(it, &name, point, &mut ids));
+        (view.state.clone(), answer)
+    });
+    let (state, answer) = decided.await?;
+    let (rollback, risks) = answer?;
+
+    for part in &stacks::find_point(&state, stack, point)?.parts {
+        if let PointCopy::Kept(id) = part.copy {
+            super::replications::check_disks_of_copy(cluster, &id.to_string()).await?;
+        }
+    }
+    if confirmation != Confirmation::Given {
+        return Err(OperationError::NeedsConfirmation { risks });
+    }
+
+    commit_rollback(cluster, &state, stack, rollback).await
+}
+
+async fn commit_rollback(
+    cluster: &ClusterHandle,
+    state: &State,
+    stack: &Name,
+    rollback: StackPlan,
+) -> OperationResult<Deployed> {
+    let mut plan = describe(cluster, state, &rollback).await?;
+    plan.warnings
+        .extend(requests::git::pause_warning(state, stack));
+
+    let deployment = commit(cluster, state, stack, rollback).await?;
     Ok(Deployed { plan, deployment })
+}
+
+pub(crate) async fn skip_restore_point(cluster: &ClusterHandle, stack: &Name) -> OperationResult {
+    let changes = stacks::skip_restore_point(&cluster.state(), stack)?;
+    Ok(cluster.commit(changes).await?)
 }
 
 /// Ends a deployment that waits for its migrations.
@@ -300,6 +343,7 @@ pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<
     };
 
     let jobs = state.jobs_of(deployment);
+    let is_rolling_out = matches!(deployment.step, DeploymentStep::Rollout(_));
     let revisions = match &deployment.step {
         DeploymentStep::Rollout(revisions) => revisions.clone(),
         DeploymentStep::Migration(_)
@@ -310,7 +354,7 @@ pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<
     Ok(DeploymentView {
         stack: stack.clone(),
         number: deployment.number,
-        has_migrations: !deployment.jobs.is_empty(),
+        has_first_step: !deployment.jobs.is_empty() || !is_rolling_out,
         is_takeover,
         jobs: jobs.iter().map(|job| job.spec.name.clone()).collect(),
         revisions,

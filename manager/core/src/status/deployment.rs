@@ -54,7 +54,10 @@ pub fn watch<'a>(view: ClusterView<'a>, step: &WatchedStep) -> Result<StepStatus
         });
     }
 
-    let jobs = state.jobs_of(deployment);
+    // While the jobs wait for the point, its progress says more than theirs.
+    let mut jobs = state.jobs_of(deployment);
+    jobs.retain(|it| !state.awaits_restore_point(it));
+
     let revisions = match &deployment.step {
         DeploymentStep::Rollout(revisions) if step.is_rollout => revisions,
         DeploymentStep::Migration(_)

@@ -37,6 +37,14 @@ use common::stack::compose_project::ComposeProject;
 use common::status::stack::{StackFile, StackVersionView, StackView};
 use proto::v1;
 
+/// What a rollback restores. Without a number, it is the one from before the last change.
+#[derive(Debug, Clone, Copy)]
+pub enum RollbackTarget {
+    Version(Option<u32>),
+    /// The data, and the version that has written it.
+    RestorePoint(Option<u32>),
+}
+
 impl Client {
     pub async fn stacks(&self) -> Result<Vec<StackView>, Error> {
         let response = self.control().await?.list_stacks(v1::Empty {}).await?;
@@ -121,17 +129,26 @@ impl Client {
     pub async fn roll_back_stack(
         &self,
         stack: &Name,
-        version: Option<u32>,
+        target: RollbackTarget,
         risks: Risks,
     ) -> Result<Accepted, Error> {
+        let (RollbackTarget::Version(to) | RollbackTarget::RestorePoint(to)) = target;
         let request = v1::RollBackStackRequest {
             stack: stack.to_string(),
-            to: version,
+            to,
+            with_data: matches!(target, RollbackTarget::RestorePoint(_)),
             is_confirmed: risks.are_accepted(),
         };
         let response = self.control().await?.roll_back_stack(request).await?;
 
         Accepted::read(self.read(response))
+    }
+
+    /// Lets an upgrade go on without the restore point for which it waits.
+    pub async fn skip_restore_point(&self, stack: &Name) -> Result<(), Error> {
+        let request = deployment::request(stack);
+        self.read(self.control().await?.skip_restore_point(request).await?);
+        Ok(())
     }
 
     /// Ends the tasks of a stack. Its services, addresses and data stay.

@@ -126,8 +126,9 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
         Action::ResumeSchedule => client.resume_schedule(subject).await?,
 
         Action::RollBackStack => {
+            let target = client::stack::RollbackTarget::Version(version()?);
             client
-                .roll_back_stack(&form.parse("subject")?, version()?, risks)
+                .roll_back_stack(&form.parse("subject")?, target, risks)
                 .await?;
         }
         Action::StopStack => drop(client.stop_stack(&form.parse("subject")?, risks).await?),

@@ -70,6 +70,8 @@ table::calls! {
             = stacks::roll_back, Users, Leader, Privileged;
         read_deployment(DeploymentRequest) -> Deployment
             = stacks::read_deployment, Users, Leader, OnlyReads;
+        skip_restore_point(DeploymentRequest) -> Empty
+            = stacks::skip_restore_point, Users, Leader, Privileged;
         cancel_deployment(DeploymentRequest) -> Deployment
             = stacks::cancel_deployment, Users, Leader, Privileged;
         stop_stack(StopStackRequest) -> Empty

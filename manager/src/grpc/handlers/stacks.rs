@@ -44,7 +44,11 @@ pub(crate) async fn roll_back(
     let stack = read_name(&request.stack)?;
     let confirmation = confirmation(request.is_confirmed);
 
-    let deployed = stacks::roll_back(call.cluster(), &stack, request.to, confirmation).await?;
+    let deployed = if request.with_data {
+        stacks::roll_back_with_data(call.cluster(), &stack, request.to, confirmation).await?
+    } else {
+        stacks::roll_back(call.cluster(), &stack, request.to, confirmation).await?
+    };
     Ok(write_deployed(deployed))
 }
 
@@ -66,6 +70,14 @@ pub(crate) async fn cancel_deployment(
 
     let deployment = stacks::cancel(call.cluster(), &stack).await?;
     Ok(write_deployment(deployment))
+}
+
+pub(crate) async fn skip_restore_point(
+    call: &Context,
+    request: v1::DeploymentRequest,
+) -> Reply<v1::Empty> {
+    stacks::skip_restore_point(call.cluster(), &read_name(&request.stack)?).await?;
+    Ok(v1::Empty {})
 }
 
 pub(crate) async fn stop(call: &Context, request: v1::StopStackRequest) -> Reply<v1::Empty> {
@@ -170,7 +182,7 @@ fn write_deployment(deployment: DeploymentView) -> v1::Deployment {
     v1::Deployment {
         stack: deployment.stack.to_string(),
         number: deployment.number,
-        has_migrations: deployment.has_migrations,
+        has_first_step: deployment.has_first_step,
         is_takeover: deployment.is_takeover,
         jobs: deployment.jobs.iter().map(ToString::to_string).collect(),
         revisions: deployment.revisions.iter().map(Into::into).collect(),

@@ -5,6 +5,7 @@ use crate::planner::previous_writer;
 use crate::planner::replications::failover;
 use crate::planner::scheduler::filter;
 use crate::requests;
+use crate::state::deployments::{DeploymentStep, StopReason};
 use crate::state::volume_groups;
 use crate::status::{ClusterView, data, kept_copies};
 use common::container::MountSource;
@@ -266,8 +267,18 @@ impl Remedies<'_> {
     }
 
     pub(super) fn start_stack(&self) -> Option<Remedy> {
-        let stack = self.service.spec.stack.as_ref()?.to_string();
-        Some(RemedyAction::StartStack { stack }.remedy("start it"))
+        let stack = self.service.spec.stack.as_ref()?;
+
+        let purpose = match self.view.state.deployment(stack).map(|it| &it.step) {
+            Some(DeploymentStep::DataRollback(_)) => return None,
+            Some(DeploymentStep::Stopped(StopReason::DataRollbackFailed(_))) => {
+                "give up the rollback, and start the new version on data that may be partly old"
+            }
+            Some(_) | None => "start it",
+        };
+
+        let stack = stack.to_string();
+        Some(RemedyAction::StartStack { stack }.remedy(purpose))
     }
 
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {

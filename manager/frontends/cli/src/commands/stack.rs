@@ -19,6 +19,7 @@ use crate::error::CliError;
 use crate::render::{history, stacks};
 use crate::terminal::out;
 use clap::{Args, Subcommand, ValueEnum};
+use client::stack::RollbackTarget;
 use client::{Client, Watched};
 use common::Name;
 use common::stack::ComposeFile;
@@ -72,7 +73,12 @@ Examples:
         #[command(flatten)]
         stack: StackName,
     },
-    /// Cancel a deployment that waits for its migration, or takes over from Docker Compose
+    /// Let an upgrade go on without the restore point that it waits for
+    Continue {
+        #[command(flatten)]
+        stack: StackName,
+    },
+    /// Cancel a deployment that has replaced no task yet, or that takes over from Docker Compose
     Cancel {
         #[command(flatten)]
         stack: StackName,
@@ -116,6 +122,12 @@ Examples:
         /// Version to restore, as listed by `skep stack history` [default: the previous one]
         #[arg(long, value_name = "VERSION")]
         to: Option<u32>,
+        /// Also bring back the data from before the last upgrade. The present data is kept aside
+        #[arg(long, conflicts_with = "to")]
+        with_data: bool,
+        /// Earlier restore point to use; the question of --with-data lists them
+        #[arg(long, value_name = "NUMBER", requires = "with_data")]
+        point: Option<u32>,
         #[command(flatten)]
         confirm: ConfirmFlag,
         #[command(flatten)]
@@ -199,6 +211,9 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         StackCommand::Watch { waiting, stack } => {
             watch::watch(client, &stack.get(client)?, &waiting).await
         }
+        StackCommand::Continue { stack } => {
+            watch::skip_restore_point(client, &stack.get(client)?).await
+        }
         StackCommand::Cancel { stack } => watch::cancel(client, &stack.get(client)?).await,
         StackCommand::Config(given) => config(client, &given).await,
         StackCommand::Ls { format } => {
@@ -219,10 +234,19 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         }
         StackCommand::Rollback {
             to,
+            with_data,
+            point,
             confirm,
             waiting,
             stack,
-        } => deploy::roll_back(client, &stack.get(client)?, to, confirm, &waiting).await,
+        } => {
+            let target = if with_data {
+                RollbackTarget::RestorePoint(point)
+            } else {
+                RollbackTarget::Version(to)
+            };
+            deploy::roll_back(client, &stack.get(client)?, target, confirm, &waiting).await
+        }
         StackCommand::Logs { flags, stack } => {
             let services = service_ids(client, &stack.get(client)?).await?;
             service_logs::print(client, services, &flags).await

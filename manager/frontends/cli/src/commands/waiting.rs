@@ -2,7 +2,7 @@
 
 use crate::args::choices::parse_switch;
 use crate::error::CliError;
-use crate::render::progress::{drain_lines, lines};
+use crate::render::progress::{drain_lines, lines, step_lines};
 use crate::terminal::out;
 use crate::terminal::progress::{Screen, Verbosity};
 use clap::{ArgAction, Args};
@@ -127,6 +127,8 @@ pub(super) async fn follow(
     {
         if target.watched.is_drain() {
             screen.show(&drain_lines(&status.services, &status.progress))?;
+        } else if status.services.is_empty() {
+            screen.show(&step_lines(&status.progress))?;
         } else {
             screen.show(&lines(&status.services))?;
         }

@@ -55,6 +55,14 @@ pub(crate) fn lines(services: &[WatchedService]) -> Vec<Line> {
     lines
 }
 
+/// Returns what a step without services does, such as saving a restore point.
+pub(crate) fn step_lines(progress: &Progress) -> Vec<Line> {
+    match progress {
+        Progress::Progressing { reason } => vec![Line::without_detail(one_line(reason))],
+        Progress::Converged | Progress::Failed { .. } => Vec::new(),
+    }
+}
+
 /// Returns what the drain waits for, and a line for each service whose tasks move.
 pub(crate) fn drain_lines(services: &[WatchedService], progress: &Progress) -> Vec<Line> {
     let summary = match progress {

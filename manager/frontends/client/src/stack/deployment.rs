@@ -22,6 +22,11 @@ impl Deployment {
         self.0.is_takeover
     }
 
+    /// Whether it has a migration, or has not begun its rollout.
+    pub fn has_work_while_stopped(&self) -> bool {
+        !self.0.jobs.is_empty() || self.0.has_first_step && self.0.revisions.is_empty()
+    }
+
     /// Whether both describe the same deployment of a stack, perhaps at different times.
     pub fn is_same(&self, other: &Deployment) -> bool {
         self.0.stack == other.0.stack && self.0.number == other.0.number
@@ -29,7 +34,7 @@ impl Deployment {
 
     /// Returns the first step to wait for, if the deployment has migrations.
     pub fn migration(&self) -> Option<Watched> {
-        if !self.0.has_migrations || self.is_takeover() {
+        if !self.0.has_first_step || self.is_takeover() {
             return None;
         }
         Some(Watched::deployment(self.step()))
@@ -37,7 +42,7 @@ impl Deployment {
 
     /// Returns the last step to wait for. A stack without services has none.
     pub fn rollout(&self) -> Option<Watched> {
-        if self.0.has_migrations || self.is_takeover() {
+        if self.0.has_first_step || self.is_takeover() {
             let rollout = v1::WatchedDeployment {
                 is_rollout: true,
                 ..self.step()

@@ -282,7 +282,7 @@ async fn deploy_once(client: &Client, given: &Deploy) -> Result<(), CliError> {
 pub(super) async fn roll_back(
     client: &Client,
     stack: &Name,
-    to: Option<u32>,
+    to: client::stack::RollbackTarget,
     confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {

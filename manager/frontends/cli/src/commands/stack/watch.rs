@@ -27,14 +27,21 @@ pub(super) async fn watch(
     }
     let services = client.stack_services(stack).await?;
 
-    // A stopped stack needs no task, so it would count as converged. A migration still runs there.
-    if client::stack::is_stopped(&services) && deployment.jobs().is_empty() {
+    // A stopped stack needs no task, so it would count as converged. Its first step still runs.
+    if client::stack::is_stopped(&services) && !deployment.has_work_while_stopped() {
         return Err(CliError::Failed(format!(
             "stack {stack} is stopped: `skep stack start {stack}` starts it"
         )));
     }
 
     follow(client, stack, &deployment, flags).await
+}
+
+pub(super) async fn skip_restore_point(client: &Client, stack: &Name) -> Result<(), CliError> {
+    client.skip_restore_point(stack).await?;
+    out::line(&format!(
+        "The upgrade of {stack} goes on without a restore point"
+    ))
 }
 
 pub(super) async fn cancel(client: &Client, stack: &Name) -> Result<(), CliError> {
