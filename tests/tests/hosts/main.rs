@@ -56,6 +56,7 @@ mod release;
 mod remote;
 mod removal;
 mod replications;
+mod restore_points;
 mod sandbox;
 mod schedules;
 mod secrets;
