@@ -766,6 +766,30 @@ fn of_failure(state: &State, task: TaskId, node: NodeId, failure: &Failure) -> O
     })
 }
 
+fn of_takeover(stack: &Name, change: &TakeoverChange) -> Option<Entry> {
+    let event = |action| entry(ObjectKind::Stack, action, stack);
+
+    match change {
+        TakeoverChange::Begin(_) => Some(event("take-over").with("from Docker Compose")),
+        TakeoverChange::Continue {
+            step: Some(TakeoverStep::GivenBack { reason }),
+            ..
+        } => Some(event("give-back").with(reason)),
+        TakeoverChange::Continue { .. } => None,
+    }
+}
+
+fn of_git(change: &GitChange) -> Option<Entry> {
+    match change {
+        GitChange::Follow { source, .. } => Some(entry(ObjectKind::Stack, "follow", source)),
+        GitChange::Unfollow(source) => Some(entry(ObjectKind::Stack, "unfollow", source)),
+        GitChange::Deployed { stack, origin } => {
+            Some(entry(ObjectKind::Stack, "commit", stack).with(&origin.commit))
+        }
+        GitChange::RequireNoPause(_) | GitChange::Checked { .. } => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -793,29 +817,5 @@ mod tests {
             (Version(500), DETAIL_BYTES_MAX)
         );
         assert_eq!(state.events_after(Version(997)).len(), 2);
-    }
-}
-
-fn of_takeover(stack: &Name, change: &TakeoverChange) -> Option<Entry> {
-    let event = |action| entry(ObjectKind::Stack, action, stack);
-
-    match change {
-        TakeoverChange::Begin(_) => Some(event("take-over").with("from Docker Compose")),
-        TakeoverChange::Continue {
-            step: Some(TakeoverStep::GivenBack { reason }),
-            ..
-        } => Some(event("give-back").with(reason)),
-        TakeoverChange::Continue { .. } => None,
-    }
-}
-
-fn of_git(change: &GitChange) -> Option<Entry> {
-    match change {
-        GitChange::Follow { source, .. } => Some(entry(ObjectKind::Stack, "follow", source)),
-        GitChange::Unfollow(source) => Some(entry(ObjectKind::Stack, "unfollow", source)),
-        GitChange::Deployed { stack, origin } => {
-            Some(entry(ObjectKind::Stack, "commit", stack).with(&origin.commit))
-        }
-        GitChange::RequireNoPause(_) | GitChange::Checked { .. } => None,
     }
 }
