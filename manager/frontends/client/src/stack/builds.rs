@@ -19,6 +19,8 @@ pub struct StackBuildOptions {
     pub node: Option<String>,
     /// The memory limit of each build step.
     pub memory_bytes: Option<u64>,
+    /// Also builds an image that was built by other means, unless it is from a registry.
+    pub replaces_foreign: bool,
 }
 
 impl Default for StackBuildOptions {
@@ -27,6 +29,7 @@ impl Default for StackBuildOptions {
             mode: BuildMode::Needed,
             node: None,
             memory_bytes: None,
+            replaces_foreign: false,
         }
     }
 }
@@ -61,7 +64,9 @@ impl Client {
             if !has_dockerfile(due.build) {
                 continue;
             }
-            if current.iter().all(|it| it.built_from.is_empty()) {
+            let may_replace =
+                options.replaces_foreign && current.iter().all(|it| !it.is_in_registry());
+            if current.iter().all(|it| it.built_from.is_empty()) && !may_replace {
                 self.report(Event::ImageIsFromElsewhere(due.image.clone()));
                 continue;
             }
@@ -138,6 +143,16 @@ fn next_build(pending: &[(ImageBuild, bool)]) -> usize {
 fn is_built_from(build: &ImageBuild, base: &ImageBuild) -> bool {
     let is_base = |image: &ImageRef| base.options.tags.iter().any(|it| it.full() == image.full());
     build.base_images().iter().any(is_base)
+}
+
+/// Returns a digest of what the build reads, without the files that `.dockerignore` leaves out.
+pub(super) fn digest_of_build(image: &ImageRef, build: &Build) -> Result<String, Error> {
+    let due = DueBuild {
+        image,
+        build,
+        platform: None,
+    };
+    image_build(due, &StackBuildOptions::default())?.digest()
 }
 
 pub(super) fn open_context(build: &Build) -> Result<Context, Error> {

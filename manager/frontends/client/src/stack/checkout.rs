@@ -3,6 +3,7 @@
 //! Its stacks are deployed as from a laptop, but get no variable and no file of this machine. So a
 //! commit means the same, whichever leader or user deploys it.
 
+use super::builds::digest_of_build;
 use super::git::{Git, private_folder};
 use super::prepared::read_secret_file;
 use super::{ComposeFiles, DeployOptions};
@@ -38,6 +39,7 @@ struct Inputs {
     deployed: Vec<PathBuf>,
     /// These are only the first content of data.
     initial_data: Vec<PathBuf>,
+    of_builds: Vec<PathBuf>,
 }
 
 impl Client {
@@ -129,7 +131,12 @@ impl Checkout {
         loaded.require_variables().map_err(Error::Compose)?;
 
         let inputs = Inputs::of(&loaded);
-        for path in inputs.deployed.iter().chain(&inputs.initial_data) {
+        for path in inputs
+            .deployed
+            .iter()
+            .chain(&inputs.initial_data)
+            .chain(&inputs.of_builds)
+        {
             check_is_inside(&self.root, path)?;
         }
         self.read_secrets(&mut loaded)?;
@@ -195,6 +202,11 @@ impl Checkout {
         for path in &inputs.deployed {
             all.extend(self.list_files(path).await?);
         }
+        for service in project.services.values() {
+            if let Some(build) = &service.build {
+                all.extend(digest_of_build(&service.task.container.image, build)?.bytes());
+            }
+        }
 
         let mut initial_data = BTreeMap::new();
         for path in &inputs.initial_data {
@@ -239,23 +251,34 @@ impl Inputs {
             }
         }
 
-        for mount in project.services.values().flat_map(|it| &it.mounts) {
-            if let MountSource::Bind(bind) = &mount.source
-                && bind.is_relative
-            {
-                match mount.access {
-                    Access::ReadOnly => inputs.deployed.push(bind.path.clone().into()),
-                    Access::ReadWrite => inputs.initial_data.push(bind.path.clone().into()),
+        let mut read_only = Vec::new();
+        for service in project.services.values() {
+            for mount in &service.mounts {
+                if let MountSource::Bind(bind) = &mount.source
+                    && bind.is_relative
+                {
+                    let has_policy = service.task.volume_policies.contains_key(&bind.path);
+                    if mount.access == Access::ReadWrite || has_policy {
+                        inputs.initial_data.push(bind.path.clone().into());
+                    } else {
+                        read_only.push(PathBuf::from(&bind.path));
+                    }
                 }
             }
         }
+
+        // A folder is data if another mount writes to a part of it.
+        let is_data = |path: &PathBuf| inputs.initial_data.iter().any(|it| it.starts_with(path));
+        let (data, sent): (Vec<_>, Vec<_>) = read_only.into_iter().partition(is_data);
+        inputs.initial_data.extend(data);
+        inputs.deployed.extend(sent);
 
         // A build follows no symlink in its context, except for these files.
         for build in project.services.values().flat_map(|it| &it.build) {
             let name = build.dockerfile.clone().unwrap_or("Dockerfile".into());
             let dockerfile = build.context.join(name);
 
-            inputs.deployed.extend([
+            inputs.of_builds.extend([
                 build.context.clone(),
                 build.context.join(".dockerignore"),
                 dockerfile.with_added_extension("dockerignore"),
@@ -270,7 +293,10 @@ impl Inputs {
 pub(super) fn check_is_inside(root: &Path, path: &Path) -> Result<(), Error> {
     let existing = path.ancestors().find_map(|it| it.canonicalize().ok());
 
-    if existing.is_some_and(|it| it.starts_with(root)) {
+    // A commit has no home directory, so `~/music` would mount an empty folder.
+    let is_in_home = path.iter().any(|it| it == "~");
+
+    if existing.is_some_and(|it| it.starts_with(root)) && !is_in_home {
         return Ok(());
     }
     let shown = path.strip_prefix(root).unwrap_or(path);

@@ -108,7 +108,7 @@ impl Client {
         };
         for folder in folders {
             if let Err(error) = Box::pin(round.deploy(&folder)).await {
-                refused.insert(folder, checkout.without_root(&error.to_string()));
+                refused.insert(folder, checkout.without_root(&round.describe(&error)));
             }
         }
         Ok(refused)
@@ -116,6 +116,20 @@ impl Client {
 }
 
 impl Round<'_> {
+    /// Viewers and alerts get this text, and the errors of a file may quote what was decrypted.
+    fn describe(&self, error: &Error) -> String {
+        match error {
+            Error::Compose(problems) if self.repository.keys.age.is_some() => {
+                let place = problems.found.iter().find_map(|it| it.at.as_deref());
+                format!(
+                    "{} has an error, which `skep stack deploy` of this folder shows",
+                    place.unwrap_or("a file")
+                )
+            }
+            _ => error.to_string(),
+        }
+    }
+
     async fn deploy(&self, folder: &GitSource) -> Result<(), Error> {
         let client = self.client;
         let (loaded, mut options) = self.checkout.load(client, folder).await?;
@@ -130,10 +144,14 @@ impl Round<'_> {
         }
         git.is_automatic = true;
 
+        // No user is there to add `--build` for an image that Docker Compose has built.
+        let build_options = StackBuildOptions {
+            replaces_foreign: true,
+            ..StackBuildOptions::default()
+        };
+
         // A commit that the cluster refuses must build no image and create no secret.
-        let builds = client
-            .due_builds(&loaded, &StackBuildOptions::default())
-            .await?;
+        let builds = client.due_builds(&loaded, &build_options).await?;
         let tags = Vec::from_iter(builds.iter().flat_map(|it| &it.options.tags));
         let planned = client
             .prepare_stack(&loaded, options.clone(), Purpose::Plan)

@@ -46,6 +46,7 @@ impl BuildFlags {
             mode,
             node: self.build_on.clone(),
             memory_bytes: self.build_memory,
+            replaces_foreign: false,
         };
         Ok(client.due_builds(loaded, &options).await?)
     }
