@@ -705,6 +705,7 @@ fn of_restore_point(stack: &Name, change: PointChange) -> Option<Entry> {
         PointChange::Begin | PointChange::StartUpdate(_) => return None,
         PointChange::Finish { .. } => "save",
         PointChange::Skip => "skip",
+        PointChange::CancelUpdates => "cancel",
     };
     Some(entry(ObjectKind::Stack, action, stack).with("restore point"))
 }

@@ -42,6 +42,7 @@ pub struct RestorePoint {
     /// The version of the stack that has written the data.
     pub stack_version: u32,
     pub since: Stamp,
+    pub saved_at: Option<Timestamp>,
     pub parts: Vec<PointPart>,
 }
 
@@ -73,6 +74,8 @@ pub enum PointChange {
     Skip,
     /// Starts an automatic update that has waited. The same batch ends the wait.
     StartUpdate(ServiceId),
+    /// Gives up the automatic updates that wait, until their next time.
+    CancelUpdates,
 }
 
 impl PointChange {
@@ -98,7 +101,10 @@ impl RestorePoints {
     /// from before the first one.
     fn add(&mut self, point: RestorePoint, now: Timestamp) {
         self.saved.retain(|it| !it.has_expired(now));
-        self.saved.push(point);
+        self.saved.push(RestorePoint {
+            saved_at: Some(now),
+            ..point
+        });
         self.has_skipped = false;
 
         if self.saved.len() > POINTS_MAX {
@@ -110,7 +116,7 @@ impl RestorePoints {
 impl RestorePoint {
     /// After that, its snapshots and copies are removed like any others.
     pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
-        now.since(self.since.at) > KEPT_FOR
+        self.saved_at.is_some_and(|it| now.since(it) > KEPT_FOR)
     }
 }
 
@@ -139,11 +145,17 @@ impl State {
             .restore_points
             .get(stack)
             .filter(|it| !it.has_skipped)?;
-        points.saved.last().map(|it| it.number)
+        let last = points.saved.last()?;
+        (!last.has_expired(self.clock().at)).then_some(last.number)
     }
 
     pub fn point_being_saved(&self, stack: &Name) -> Option<&RestorePoint> {
         self.tables.restore_points.get(stack)?.saving.as_ref()
+    }
+
+    pub(crate) fn has_postponed_updates(&self, stack: &Name) -> bool {
+        let points = self.tables.restore_points.get(stack);
+        points.is_some_and(|it| !it.updates.is_empty())
     }
 
     pub(crate) fn points_being_saved(&self) -> impl Iterator<Item = (&Name, &RestorePoint)> {
@@ -217,7 +229,8 @@ impl State {
     /// the time and the space of what has changed.
     pub(crate) fn parts_of_new_point(&self, stack: &Name) -> Vec<PointPart> {
         let backups = self.backups();
-        let has_backups = backups.settings.is_some() && !backups.are_held();
+        let has_backups =
+            backups.settings.is_some() && !backups.are_held() && backups.damage.is_none();
         let excluded = self.excluded_from_backups();
 
         let mut parts = Vec::new();
@@ -275,6 +288,10 @@ impl State {
                 self.end_wait(stack)
             }
             PointChange::StartUpdate(service) => self.start_update(stack, service),
+            PointChange::CancelUpdates => {
+                self.drop_postponed_updates(stack);
+                Ok(Event::VolumesChanged)
+            }
             PointChange::Skip => {
                 self.point_being_saved(stack).ok_or(Conflict::Outdated)?;
                 self.points_mut(stack).has_skipped = true;
@@ -299,10 +316,9 @@ impl State {
         Ok(Event::VolumesChanged)
     }
 
-    /// Call this when a deployment starts. It has its own images, and its own point if it needs one.
+    /// Call this when a deployment starts. It has its own images, and its own point.
     pub(super) fn drop_postponed_updates(&mut self, stack: &Name) {
-        let points = self.tables.restore_points.get(stack);
-        if points.is_some_and(|it| !it.updates.is_empty()) {
+        if self.has_postponed_updates(stack) {
             self.drop_unsaved_point(stack);
         }
     }
@@ -352,6 +368,7 @@ impl State {
                 .map_or(1, |it| it.number + 1),
             stack_version: version.number,
             since: self.clock(),
+            saved_at: None,
             parts: self.parts_of_new_point(stack),
         };
         self.points_mut(stack).saving = Some(point);

@@ -194,6 +194,12 @@ impl VolumeGroup {
             .filter(|it| it.step == ReplicationStep::Standby && self.is_copied_by(it))
     }
 
+    /// Such a standby was made for a restore point, and does not count for the policy.
+    pub(crate) fn is_second_on_its_node(&self, state: &State, standby: &Replication) -> bool {
+        self.standbys(state)
+            .any(|it| it.target == standby.target && it.version < standby.version)
+    }
+
     pub fn is_copied_by(&self, replication: &Replication) -> bool {
         replication.source == self.home && replication.volumes == self.volumes
     }

@@ -314,8 +314,10 @@ fn of_standbys(
     policy: StandbyPolicy,
 ) -> Option<Problem> {
     let name = group.name();
-    let standbys: Vec<&Replication> = group.standbys(view.state).collect();
     let wanted = policy.copies as usize;
+
+    let mut standbys: Vec<&Replication> = group.standbys(view.state).collect();
+    standbys.retain(|it| !group.is_second_on_its_node(view.state, it));
 
     let mut faults: Vec<Problem> = standbys
         .iter()

@@ -94,7 +94,8 @@ fn delay_of_snapshot(view: ClusterView<'_>, part: &PointPart, after_run: u64) ->
         Delay::Working(format!("backing up {name}"))
     } else {
         Delay::Failing(format!(
-            "the backup of {name} has failed (`skep backup run` tries again)"
+            "the backup of {name} has failed (correct that, and run `skep backup run` or deploy \
+             again)"
         ))
     }
 }

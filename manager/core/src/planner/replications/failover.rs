@@ -61,6 +61,8 @@ pub(crate) fn candidates<'a>(draft: &Draft<'a>, group: &VolumeGroup) -> Vec<Cand
         .filter(|it| it.overlaps(&group.volumes))
     {
         let is_current = match kept_copies::of_replication(replication) {
+            // The data of a restore point does not fit the version that runs.
+            Some(copy) if copy.kept.reason == KeptReason::Upgraded => false,
             Some(copy) => !replication.is_set_aside && copy.is_ancestor(draft.state),
             None => replication.step == ReplicationStep::Standby,
         };

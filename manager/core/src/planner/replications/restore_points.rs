@@ -30,9 +30,13 @@ pub(super) fn save(draft: &mut Draft<'_>, group: &VolumeGroup) -> bool {
             .any(|it| it.target == one.target && it.id != one.id)
     };
     if let Some(second) = standbys.iter().rfind(|it| has_twin(it)) {
+        let mut twins = standbys.iter().filter(|it| it.target == second.target);
+
         // The copy may have been made for an earlier point, which was cancelled.
         let point = draft.reported.replication_point(second.id);
-        if point.is_some_and(|it| it.age_at(since).is_zero()) && is_in_sync(draft, second) {
+        if point.is_some_and(|it| it.age_at(since).is_zero())
+            && twins.all(|it| is_in_sync(draft, it))
+        {
             keep_if_in_sync(draft, second, KeptReason::Upgraded);
         }
         return true;

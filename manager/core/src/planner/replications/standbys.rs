@@ -132,6 +132,10 @@ fn keep_standbys(
 
 /// Whether the standby counts towards the number in the policy.
 fn is_usable(draft: &Draft<'_>, group: &VolumeGroup, standby: &Replication) -> bool {
+    if group.is_second_on_its_node(draft.state, standby) {
+        return false;
+    }
+
     if let Some(at) = replaced_at(draft, standby) {
         return at > draft.now.at;
     }

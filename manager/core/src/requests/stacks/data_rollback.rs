@@ -22,7 +22,7 @@ use common::formats::text::joined;
 use common::stack::PlannedAction;
 use common::status::Progress;
 use common::time::calendar::rfc3339;
-use common::volume::VolumeName;
+use common::volume::{HomeReason, VolumeName};
 use common::{IdGen, Name};
 use std::collections::BTreeSet;
 
@@ -101,10 +101,19 @@ pub(super) fn warning(state: &State, stack: &Name, plan: &StackPlan) -> Option<S
 pub(crate) fn progress(state: &State, stack: &Name, rollback: &DataRollback) -> Progress {
     let is_under_way = |name: &&VolumeName| state.check_not_moving(name).is_err();
 
-    for name in rollback.volumes.iter().filter(|it| !is_under_way(it)) {
+    // Even after a failure, the stack must not start while other data is still being replaced.
+    if let Some(name) = rollback.volumes.iter().find(is_under_way) {
+        let reason = format!("restoring {name}");
+        return Progress::Progressing { reason };
+    }
+
+    for name in &rollback.volumes {
         let volume = state.volume(name);
         let failure = volume.and_then(|it| it.move_failure.as_deref());
-        let is_replaced = volume.is_some_and(|it| it.timeline_start > rollback.requested_at);
+        let is_replaced = volume.is_some_and(|it| {
+            let has_failed_over = it.home.is_some_and(|it| it.reason == HomeReason::Failover);
+            it.timeline_start > rollback.requested_at && !has_failed_over
+        });
 
         if failure.is_some() || !is_replaced {
             return Progress::Failed {
@@ -112,11 +121,6 @@ pub(crate) fn progress(state: &State, stack: &Name, rollback: &DataRollback) -> 
                 exit_code: None,
             };
         }
-    }
-
-    if let Some(name) = rollback.volumes.iter().find(is_under_way) {
-        let reason = format!("restoring {name}");
-        return Progress::Progressing { reason };
     }
 
     // A task of the new version would migrate the database again.

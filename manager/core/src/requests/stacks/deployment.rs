@@ -75,12 +75,32 @@ pub fn deploy(
         spec.file.variables.clear();
     }
 
+    // A deployment that waits for its point has changed nothing, and this one may be its revert.
+    if state.point_being_saved(&spec.name).is_some() {
+        let cancellation = cancel(state, &spec.name)?;
+        let without_it = state.dry_run(cancellation.clone())?;
+
+        let mut plan = deploy(&without_it, spec, is_confirmed, ids)?;
+        plan.changes.splice(..0, cancellation);
+        return Ok(plan);
+    }
+
     check_not_busy(state, &spec.name)?;
     let mut plan = StackPlan::preview(state, &spec, ids)?;
 
     let mut first_step = migrations::first_step(&spec, &plan)?;
     let mut point = None;
     if restore_points::is_due(state, &spec, &plan) {
+        // The first step would remove the old service, whose data is to be saved.
+        if first_step.is_some()
+            && let Some((old, new)) = plan.renamed.first_key_value()
+        {
+            return conflict(format!(
+                "no restore point can be saved while {old} becomes {new} and a migration runs: \
+                 deploy the new name first, and then the new image"
+            ));
+        }
+
         first_step.get_or_insert_with(|| migrations::with_services(&spec, &plan, Vec::new()));
         point = Some(PointChange::Begin.of(&spec.name));
     }
@@ -179,6 +199,13 @@ pub fn stop(
         },
     }];
     changes.extend(unstarted.into_iter().map(|job| removal(job)));
+
+    // Its other new services must not start without the point for which they have waited.
+    for service in services(state, stack) {
+        if state.awaits_restore_point(service) && !deployment.jobs.contains(&service.id) {
+            changes.push(removal(service));
+        }
+    }
     changes
 }
 
@@ -186,6 +213,9 @@ pub fn stop(
 pub fn cancel(state: &State, stack: &Name) -> Answer<Vec<Change>> {
     if let Some(under_way) = state.takeover_under_way(stack) {
         return takeover::cancel(state, stack, under_way);
+    }
+    if state.has_postponed_updates(stack) {
+        return Ok(vec![PointChange::CancelUpdates.of(stack)]);
     }
     let Some(deployment) = state.deployment(stack) else {
         return Err(no_such_stack(stack.as_str()).into());

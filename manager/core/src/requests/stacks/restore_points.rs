@@ -20,12 +20,12 @@ pub fn skip_restore_point(state: &State, stack: &Name) -> Answer<Vec<Change>> {
 }
 
 pub(super) fn is_due(state: &State, spec: &StackSpec, plan: &StackPlan) -> bool {
-    is_upgrade(spec, plan) && !state.parts_of_new_point(&spec.name).is_empty()
+    is_upgrade(state, &spec.name, plan) && !state.parts_of_new_point(&spec.name).is_empty()
 }
 
 /// Names the data that no rollback could bring back after this deployment.
 pub(super) fn warning(state: &State, spec: &StackSpec, plan: &StackPlan) -> Option<String> {
-    if !is_upgrade(spec, plan) {
+    if !is_upgrade(state, &spec.name, plan) {
         return None;
     }
 
@@ -66,13 +66,12 @@ pub(super) fn left_out(state: &State, stack: &Name, parts: &[PointPart]) -> Vec<
 }
 
 /// Whether code that has not run in the stack yet is going to meet its data.
-fn is_upgrade(spec: &StackSpec, plan: &StackPlan) -> bool {
-    // A service that has no volume of its own may have been renamed without being recognized.
-    let may_be_renamed = plan.services.iter().any(|it| !it.action.is_deployed());
+fn is_upgrade(state: &State, stack: &Name, plan: &StackPlan) -> bool {
+    let current = state.stack_specs(stack);
 
     plan.services.iter().any(|it| match &it.action {
         PlannedAction::Update { old, new, .. } => has_other_image(old, new),
-        PlannedAction::Create { .. } => may_be_renamed || spec.migrations.contains_key(&it.name),
+        PlannedAction::Create { spec } => current.iter().all(|it| has_other_image(it, spec)),
         PlannedAction::Keep | PlannedAction::Remove { .. } | PlannedAction::Orphan => false,
     })
 }
