@@ -9,6 +9,7 @@ use common::{IdGen, Name};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub(super) const UPGRADED_IMAGE: &str = "job:1";
 const UPLOADS: &str = "uploads";
 const PAGES: &str = "pages";
 
@@ -25,6 +26,7 @@ pub(super) struct File {
     /// Each deployment changes the web server, so that its migration runs.
     version: u64,
     web: Web,
+    pub(super) is_upgraded: bool,
 }
 
 /// What ties the web server to the database.
@@ -55,6 +57,7 @@ impl File {
                 FailoverMode::Manual
             },
             version: 0,
+            is_upgraded: false,
             web: match random.below(4) {
                 0 => Web::DependsOnDatabase,
                 1 => Web::HasOwnVolume,
@@ -121,7 +124,11 @@ impl File {
             database.container.mounts.push(mount(UPLOADS, "/uploads"));
         }
 
-        let mut web = task("web:1");
+        let mut web = task(if self.is_upgraded {
+            UPGRADED_IMAGE
+        } else {
+            "web:1"
+        });
         web.container.args = Some(vec![self.version.to_string()]);
 
         let database = service(self.database, database);

@@ -13,6 +13,7 @@ mod ledger;
 mod owner;
 mod stack_affinity;
 mod steps;
+mod upgrades;
 
 use crate::checks::Violation;
 use crate::world::World;
@@ -61,7 +62,11 @@ fn no_life_loses_a_confirmed_write() {
     let mut unplayed: Vec<&str> = commands::PLAYED.split(", ").collect();
     for seed in seeds.clone() {
         let _running = crate::Running { seed };
-        let steps = steps::generate(seed);
+        let mut steps = steps::generate(seed);
+        if seed % 4 == 3 {
+            upgrades::add_to(&mut steps, seed);
+        }
+
         let life = Life::play(seed, &steps);
         has_expected_failover |= life.ledger.has_expected_failover;
         reasons.extend(
@@ -203,6 +208,16 @@ impl Life {
             self.write();
             self.carry_out_orders();
             self.check_status();
+
+            if self
+                .world
+                .log
+                .state()
+                .point_being_saved(&file::name("shop"))
+                .is_some()
+            {
+                self.continue_backups();
+            }
 
             let mut ids = self.ids();
             let due = self.view().map(|it| deployments::next_steps(it, &mut ids));

@@ -405,6 +405,10 @@ impl Life {
             return self.run_on_kept("use", volume, position);
         }
 
+        if command == super::upgrades::DEPLOY_OTHER_IMAGE {
+            self.file.is_upgraded = !self.file.is_upgraded;
+            return self.deploy("shop");
+        }
         if words == ["stack", "deploy"] {
             return self.deploy("shop");
         }
@@ -449,6 +453,9 @@ impl Life {
         if let ["stack" | "service", "rollback", given] = words[..] {
             self.agree_to_writers(&before, changes, given);
         }
+        // Its later step may bring back a database beside that of the other stack.
+        self.ledger.may_share |= words.contains(&"--with-data")
+            && !stacks::services(&before, &super::file::name("other")).is_empty();
         if let ["volume", "create", _, node, volume] = words[..] {
             let node = before.node_named(node).expect("it was accepted").id;
             self.world.machine_mut(node).engine.add_volume(volume);
@@ -456,7 +463,9 @@ impl Life {
         }
 
         self.ledger.has_forgotten |= words.contains(&"--forget");
-        if words[0] == "volume" && !matches!(words[1], "mv" | "create") {
+        if words[0] == "volume" && !matches!(words[1], "mv" | "create")
+            || words.contains(&"--with-data")
+        {
             self.ledger.may_go_back = true;
             self.ledger.may_run_on_two_nodes = true;
         }
@@ -566,7 +575,10 @@ impl Life {
         for change in [BackupChange::Configure(settings), BackupChange::Start] {
             self.world.request(vec![Change::Backup(change)]);
         }
+        self.continue_backups();
+    }
 
+    pub(super) fn continue_backups(&mut self) {
         // A run has a part for each group of volumes, and a few more.
         for _ in 0..8 {
             let time = self.world.stamp().wall;
