@@ -272,8 +272,7 @@ pub(super) fn check_not_restoring(state: &State, stack: &Name) -> Answer<()> {
 
 fn restoring<T>(stack: &Name) -> Answer<T> {
     conflict(format!(
-        "the data of {stack} is being restored: wait for that with `skep stack watch {stack}`, or \
-         end it with `skep volume mv --cancel VOLUME`"
+        "the data of {stack} is being restored: wait for that with `skep stack watch {stack}`"
     ))
 }
 
