@@ -345,6 +345,14 @@ impl State {
         {
             home.reason = HomeReason::ExistingData;
         }
+
+        // A user may have forgotten the volume while the node was cut off, and its task ran on.
+        let running = self
+            .tasks_on(node)
+            .filter(|it| it.is_live() && it.ran.is_some());
+        for task in running.cloned().collect::<Vec<_>>() {
+            self.record_writer(&task);
+        }
         Ok(())
     }
 
