@@ -107,7 +107,7 @@ fn an_upgrade_is_undone_with_a_copy_beside_the_standby() {
     let lab = boot("pointcopy", 2);
     form(&lab, 1);
     skep(&lab, "node update --availability drain rasp2").ok();
-    set_up(&lab, "x-standby: {every: 10s}");
+    set_up(&lab, "x-standby: {every: 1h}");
 
     skep(&lab, "node update --availability active rasp2").ok();
     lab.wait_for("there is a standby", WAIT_LIMIT, || {

@@ -200,6 +200,7 @@ impl State {
                 let step = self.deployment(stack).map(|it| &it.step);
                 if matches!(step, Some(DeploymentStep::DataRollback(_))) {
                     self.prevent_automatic_rollbacks(revisions)?;
+                    self.points_mut(stack).is_last_outdated = true;
                 }
                 self.end_migration(stack, number, DeploymentStep::Rollout(revisions.clone()))?;
             }

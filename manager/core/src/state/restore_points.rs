@@ -13,7 +13,7 @@ use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::backup::{Snapshot, SnapshotId};
 use common::image::ImageRef;
-use common::service::Service;
+use common::service::{Service, ServiceSpec};
 use common::volume::kept::KEPT_FOR;
 use common::volume::replication::Replication;
 use common::volume::{VolumeHolderPhase, VolumeName};
@@ -23,14 +23,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The number of points that a stack keeps.
-const POINTS_MAX: usize = 3;
+const POINTS_MAX: usize = 10;
+/// The same if they are full copies instead of snapshots.
+const FULL_COPIES_MAX: usize = 3;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestorePoints {
     /// The oldest comes first.
     pub saved: Vec<RestorePoint>,
-    /// An upgrade has gone on without a point since the last one was saved.
-    pub has_skipped: bool,
+    /// Since the last one was saved, data was rolled back, or an upgrade has skipped its point.
+    pub is_last_outdated: bool,
     pub saving: Option<RestorePoint>,
     /// The automatic updates that wait for it, each with the number of the spec that it replaces.
     pub updates: BTreeMap<ServiceId, (u32, ImageRef)>,
@@ -42,6 +44,8 @@ pub struct RestorePoint {
     /// The version of the stack that has written the data.
     pub stack_version: u32,
     pub since: Stamp,
+    /// The previous upgrade has failed or was taken back, and may have changed the data already.
+    pub is_retry: bool,
     pub saved_at: Option<Timestamp>,
     pub parts: Vec<PointPart>,
 }
@@ -97,19 +101,29 @@ impl PointChange {
 }
 
 impl RestorePoints {
-    /// Keeps the oldest point, so that repeated attempts at an upgrade cannot push out the data
-    /// from before the first one.
     fn add(&mut self, point: RestorePoint, now: Timestamp) {
-        self.saved.retain(|it| !it.has_expired(now));
+        let is_full_copy = point
+            .parts
+            .iter()
+            .any(|it| matches!(it.copy, PointCopy::Kept(_)));
+        let limit = if is_full_copy {
+            FULL_COPIES_MAX
+        } else {
+            POINTS_MAX
+        };
+
+        // Repeated attempts at an upgrade must not push out the data from before the first one. So
+        // they go first, and the oldest point stays.
+        while self.saved.len() >= limit {
+            let retry = self.saved.iter().rposition(|it| it.is_retry);
+            self.saved.remove(retry.unwrap_or_default().max(1));
+        }
+
         self.saved.push(RestorePoint {
             saved_at: Some(now),
             ..point
         });
-        self.has_skipped = false;
-
-        if self.saved.len() > POINTS_MAX {
-            self.saved.remove(1);
-        }
+        self.is_last_outdated = false;
     }
 }
 
@@ -139,14 +153,45 @@ impl State {
             .map_or(&[], |it| &it.saved)
     }
 
-    pub(crate) fn point_of_last_upgrade(&self, stack: &Name) -> Option<u32> {
+    pub(crate) fn point_of_last_upgrade(&self, stack: &Name) -> Option<&RestorePoint> {
         let points = self
             .tables
             .restore_points
             .get(stack)
-            .filter(|it| !it.has_skipped)?;
+            .filter(|it| !it.is_last_outdated)?;
         let last = points.saved.last()?;
-        (!last.has_expired(self.clock().at)).then_some(last.number)
+        (!last.has_expired(self.clock().at)).then_some(last)
+    }
+
+    /// Returns the points whose snapshots and copies all exist. A rollback uses up a kept copy.
+    pub(crate) fn usable_points(&self, stack: &Name) -> Vec<&RestorePoint> {
+        let exists = |copy: &PointCopy| match copy {
+            PointCopy::Snapshot(id) => self.backups().snapshots.iter().any(|it| it.id == *id),
+            PointCopy::Kept(id) => self
+                .kept_copies()
+                .iter()
+                .any(|it| it.kept.id == *id && it.replication.is_some()),
+            PointCopy::AwaitsSnapshot { .. } | PointCopy::AwaitsStandby => false,
+        };
+
+        let points = self.restore_points(stack).iter();
+        points
+            .filter(|point| point.parts.iter().all(|it| exists(&it.copy)))
+            .collect()
+    }
+
+    /// Whether the stack runs the same images as before its last upgrade.
+    fn is_back_before_upgrade(&self, stack: &Name) -> bool {
+        let images = |specs: &[ServiceSpec]| {
+            Vec::from_iter(specs.iter().map(|it| it.task.container.image.clone()))
+        };
+
+        let number = self.point_of_last_upgrade(stack).map(|it| it.stack_version);
+        let before = self
+            .stack_history(stack)
+            .iter()
+            .find(|it| Some(it.number) == number);
+        before.is_some_and(|it| images(&it.services) == images(&self.stack_specs(stack)))
     }
 
     pub fn point_being_saved(&self, stack: &Name) -> Option<&RestorePoint> {
@@ -284,7 +329,12 @@ impl State {
                 let point = saving.cloned().ok_or(Conflict::Outdated)?;
 
                 let now = self.clock().at;
-                self.points_mut(stack).add(point, now);
+                let mut others = Vec::from_iter(self.usable_points(stack).into_iter().cloned());
+                others.retain(|it| !it.has_expired(now));
+
+                let points = self.points_mut(stack);
+                points.saved = others;
+                points.add(point, now);
                 self.end_wait(stack)
             }
             PointChange::StartUpdate(service) => self.start_update(stack, service),
@@ -294,7 +344,7 @@ impl State {
             }
             PointChange::Skip => {
                 self.point_being_saved(stack).ok_or(Conflict::Outdated)?;
-                self.points_mut(stack).has_skipped = true;
+                self.points_mut(stack).is_last_outdated = true;
                 self.end_wait(stack)
             }
         }
@@ -368,6 +418,7 @@ impl State {
                 .map_or(1, |it| it.number + 1),
             stack_version: version.number,
             since: self.clock(),
+            is_retry: self.is_back_before_upgrade(stack),
             saved_at: None,
             parts: self.parts_of_new_point(stack),
         };
@@ -405,7 +456,7 @@ impl State {
             .flat_map(|it| &mut it.parts)
     }
 
-    fn points_mut(&mut self, stack: &Name) -> &mut RestorePoints {
+    pub(super) fn points_mut(&mut self, stack: &Name) -> &mut RestorePoints {
         let all = Arc::make_mut(&mut self.tables.restore_points);
         all.entry(stack.clone()).or_default()
     }

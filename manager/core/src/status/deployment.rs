@@ -103,13 +103,27 @@ fn migration(view: ClusterView<'_>, stack: &Name, deployment: &Deployment) -> Pr
             exit_code: None,
         },
         DeploymentStep::Stopped(reason) => Progress::Failed {
-            reason: format!("no task was replaced: {reason}"),
+            reason: format!(
+                "no task was replaced: {}",
+                with_way_back(view, stack, reason)
+            ),
             exit_code: None,
         },
         DeploymentStep::Migration(_) => unfinished(jobs(view, deployment)),
         DeploymentStep::DataRollback(rollback) => {
             unfinished(stacks::data_rollback::progress(view.state, stack, rollback))
         }
+    }
+}
+
+/// A migration that has failed may be half done.
+fn with_way_back(view: ClusterView<'_>, stack: &Name, reason: &StopReason) -> String {
+    let has_point = view.state.point_of_last_upgrade(stack).is_some();
+
+    if has_point && matches!(reason, StopReason::MigrationFailed(_)) {
+        format!("{reason}; `skep stack rollback --with-data {stack}` goes back to a restore point")
+    } else {
+        reason.to_string()
     }
 }
 
@@ -200,7 +214,7 @@ pub(super) fn problem(
                     format!("stack {stack} runs its old version, although a migration has started")
                 }
             };
-            Some(failure(summary, reason.to_string()))
+            Some(failure(summary, with_way_back(view, stack, reason)))
         }
         DeploymentStep::Rollout(revisions) => {
             if !matches!(rollout(view, revisions), Progress::Failed { .. }) {

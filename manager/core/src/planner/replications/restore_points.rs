@@ -12,7 +12,7 @@ use crate::state::restore_points::{PointCopy, PointPart};
 use crate::state::volume_groups::VolumeGroup;
 use common::Timestamp;
 use common::volume::kept::KeptReason;
-use common::volume::replication::Replication;
+use common::volume::replication::{Replication, ReplicationStep};
 
 /// Returns whether it is at work. The second standby must not be removed as surplus then.
 pub(super) fn save(draft: &mut Draft<'_>, group: &VolumeGroup) -> bool {
@@ -32,11 +32,12 @@ pub(super) fn save(draft: &mut Draft<'_>, group: &VolumeGroup) -> bool {
     if let Some(second) = standbys.iter().rfind(|it| has_twin(it)) {
         let mut twins = standbys.iter().filter(|it| it.target == second.target);
 
-        // The copy may have been made for an earlier point, which was cancelled.
-        let point = draft.reported.replication_point(second.id);
-        if point.is_some_and(|it| it.age_at(since).is_zero())
-            && twins.all(|it| is_in_sync(draft, it))
-        {
+        if second.since.at < since {
+            // It was made for an earlier point. A new order makes it sync at once.
+            if second.rescue.is_none() {
+                draft.push(ReplicationChange::step(second, ReplicationStep::Standby));
+            }
+        } else if twins.all(|it| is_in_sync(draft, it)) {
             keep_if_in_sync(draft, second, KeptReason::Upgraded);
         }
         return true;

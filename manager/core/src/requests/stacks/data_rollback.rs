@@ -39,11 +39,20 @@ pub fn roll_back_with_data(
 
     let point = find_point(state, stack, number)?;
     let mut risks = vec![format!(
-        "{stack} stops, and goes back to version {} with the data of {}. It then lacks all that \
-         was written since",
-        point.stack_version,
-        rfc3339(point.since.wall)
+        "{stack} stops, and goes back to version {} with its data. It then lacks all that was \
+         written since",
+        point.stack_version
     )];
+
+    let has_snapshots = point
+        .parts
+        .iter()
+        .any(|it| matches!(it.copy, PointCopy::Snapshot(_)));
+    if has_snapshots && state.backups().parts_to_retry().next().is_some() {
+        risks.push(format!(
+            "the last backup has failed: if the repository is away, {stack} stays stopped"
+        ));
+    }
 
     for proposal in restores(draft, point, ids)? {
         changes.extend(proposal.changes);
@@ -55,7 +64,7 @@ pub fn roll_back_with_data(
             volume.describe()
         ));
     }
-    if number.is_none() && usable_points(state, stack).len() > 1 {
+    if number.is_none() && state.usable_points(stack).len() > 1 {
         risks.push(format!(
             "this is the newest point. {}",
             choices(state, stack)
@@ -90,7 +99,7 @@ pub(super) fn warning(state: &State, stack: &Name, plan: &StackPlan) -> Option<S
     }
 
     let mut text = "the data stays as the other version has left it".to_owned();
-    if !usable_points(state, stack).is_empty() {
+    if !state.usable_points(stack).is_empty() {
         text +=
             &format!(": if that has migrated it, use `skep stack rollback --with-data {stack}`");
     }
@@ -226,10 +235,15 @@ pub fn find_point<'a>(
     stack: &Name,
     number: Option<u32>,
 ) -> Answer<&'a RestorePoint> {
-    let wanted = number.or_else(|| state.point_of_last_upgrade(stack));
-    let usable = usable_points(state, stack);
+    let last = state.point_of_last_upgrade(stack);
+    let wanted = number.or(last.map(|it| it.number));
+    let usable = state.usable_points(stack);
 
     match usable.iter().copied().find(|it| Some(it.number) == wanted) {
+        Some(point) if point.is_retry && number.is_none() => conflict(format!(
+            "an earlier attempt at the upgrade may have changed the data already, so choose: {}",
+            choices(state, stack)
+        )),
         Some(point) => Ok(point),
         None if usable.is_empty() => conflict(format!(
             "{stack} has no restore point: skep saves one before each new image if the data has \
@@ -240,39 +254,27 @@ pub fn find_point<'a>(
             choices(state, stack)
         )),
         None => conflict(format!(
-            "the last upgrade of {stack} has no restore point. {}",
+            "the last upgrade of {stack} was undone already, or has no restore point. {}",
             choices(state, stack)
         )),
     }
 }
 
-/// Returns the points whose snapshots and copies all exist. A rollback uses up a kept copy.
-fn usable_points<'a>(state: &'a State, stack: &Name) -> Vec<&'a RestorePoint> {
-    let exists = |copy: &PointCopy| match copy {
-        PointCopy::Snapshot(id) => state.backups().snapshots.iter().any(|it| it.id == *id),
-        PointCopy::Kept(id) => state
-            .kept_copies()
-            .iter()
-            .any(|it| it.kept.id == *id && it.replication.is_some()),
-        PointCopy::AwaitsSnapshot { .. } | PointCopy::AwaitsStandby => false,
-    };
-
-    let points = state.restore_points(stack).iter();
-    points
-        .filter(|point| point.parts.iter().all(|it| exists(&it.copy)))
-        .collect()
-}
-
 fn choices(state: &State, stack: &Name) -> String {
     let describe = |point: &RestorePoint| {
         let time = rfc3339(point.since.wall);
+        let remark = if point.is_retry {
+            " (after a failed upgrade)"
+        } else {
+            ""
+        };
         format!(
-            "`--point {}` is version {} at {time}",
+            "`--point {}` is version {} at {time}{remark}",
             point.number, point.stack_version
         )
     };
 
-    let all = Vec::from_iter(usable_points(state, stack).into_iter().map(describe));
+    let all = Vec::from_iter(state.usable_points(stack).into_iter().map(describe));
     joined(&all, ", ")
 }
 

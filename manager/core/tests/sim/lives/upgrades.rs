@@ -182,3 +182,22 @@ fn the_revert_of_an_upgrade_that_waits_for_its_point_replaces_it() {
         assert!(!life.has_new_version_started());
     }
 }
+
+#[test]
+fn neither_a_used_point_nor_retries_push_out_the_point_before_the_first_attempt() {
+    let mut life = Life::with_standby(0);
+    let again = Step::Deploy(Edit::Nothing);
+    let take_back = Step::Type("stack rollback shop", Which::Home);
+
+    for step in [UPGRADE, ROLL_BACK]
+        .into_iter()
+        .chain([again, take_back].repeat(4))
+    {
+        life.take(step);
+        life.run_for(60);
+    }
+
+    let points = life.world.log.state().restore_points(&name("shop"));
+    let found = Vec::from_iter(points.iter().map(|it| (it.number, it.is_retry)));
+    assert_eq!(found, [(2, false), (3, true), (5, true)]);
+}
