@@ -54,7 +54,7 @@ pub struct PreparedStack {
     client: Client,
     spec: StackSpec,
     remarks: Vec<PathRemark>,
-    /// The images of the services with `build`.
+    /// The images that a commit builds. They get their newest version, although the others stay.
     own_images: Vec<String>,
     options: DeployOptions,
 }
@@ -145,7 +145,7 @@ impl Client {
             .project
             .services
             .values()
-            .filter(|it| it.build.is_some());
+            .filter(|it| it.build.is_some() && options.git.is_some());
         Ok(PreparedStack {
             client: self.clone(),
             spec,
