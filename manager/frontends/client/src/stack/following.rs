@@ -9,6 +9,9 @@ use common::stack::git::{GitKeys, GitSource, RepositoryCheck, RepositoryView};
 use proto::v1;
 use std::collections::BTreeMap;
 
+/// The errors with these words are about a file that was not read, so they quote nothing of it.
+const UNREAD_FILE: [&str; 2] = ["cannot decrypt it", "leads out of the repository"];
+
 /// The deployment of the folders of one commit.
 struct Round<'a> {
     client: &'a Client,
@@ -118,15 +121,20 @@ impl Client {
 impl Round<'_> {
     /// Viewers and alerts get this text, and the errors of a file may quote what was decrypted.
     fn describe(&self, error: &Error) -> String {
-        match error {
-            Error::Compose(problems) if self.repository.keys.age.is_some() => {
-                let place = problems.found.iter().find_map(|it| it.at.as_deref());
-                format!(
-                    "{} has an error, which `skep stack deploy` of this folder shows",
-                    place.unwrap_or("a file")
-                )
-            }
-            _ => error.to_string(),
+        let Error::Compose(problems) = error else {
+            return error.to_string();
+        };
+        let is_unread =
+            |it: &compose::Problem| UNREAD_FILE.iter().any(|text| it.text.contains(text));
+
+        if self.repository.keys.age.is_none() {
+            error.to_string()
+        } else if let Some(problem) = problems.found.iter().find(|it| is_unread(it)) {
+            problem.to_string()
+        } else {
+            let place = problems.found.iter().find_map(|it| it.at.as_deref());
+            let place = place.unwrap_or("a file");
+            format!("{place} has an error, which `skep stack deploy` of this folder shows")
         }
     }
 
