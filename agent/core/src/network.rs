@@ -5,6 +5,7 @@ mod availability;
 pub mod balancing;
 pub mod bridges;
 pub mod difference;
+pub mod draining;
 pub mod kernel_state;
 pub mod paths;
 pub mod plan;

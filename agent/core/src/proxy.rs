@@ -9,7 +9,6 @@ mod routing;
 pub use routing::{Decision, Refusal, RequestFacts};
 
 use crate::network::LocalView;
-use crate::network::plan::ipv4;
 use cluster_clients::ClusterClients;
 use common::domains::{AllowedClients, Auth, DomainName, ForwardAuth, ProxyConfig, Route, TlsMode};
 use common::network::map::{MappedRoute, MappedService, MappedTask};
@@ -17,15 +16,9 @@ use common::network::proxies::ProxyAddresses;
 use common::{ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// A task that is about to stop gets so long to finish its requests.
-pub const DRAIN_LIMIT: Duration = Duration::from_secs(30);
-/// All other visitors wait meanwhile, because its replacement may start only afterwards.
-const DRAIN_LIMIT_OF_LAST_TASK: Duration = Duration::from_secs(5);
 
 /// All that the proxy knows. It keeps the last one while the agent is away.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,15 +71,6 @@ pub enum TargetState {
     Lost,
 }
 
-/// Selects the connections of all proxies to a task on this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProxyConnections {
-    pub address: Ipv4Addr,
-    pub port: u16,
-    pub sources: BTreeSet<Ipv4Addr>,
-    pub drain_limit: Duration,
-}
-
 impl ProxyTable {
     /// Returns `None` if the cluster has no domain, and so needs no proxy.
     pub fn new(view: &LocalView) -> Option<ProxyTable> {
@@ -123,43 +107,6 @@ impl ProxyTable {
             cluster_clients: ClusterClients::new(view),
         })
     }
-}
-
-/// A task must not stop while it has such connections. Proxies close them after their last request.
-pub fn connections_to(view: &LocalView, tasks: &[TaskId]) -> Vec<ProxyConnections> {
-    let mut found = Vec::new();
-
-    for service in view.map.services.values() {
-        let (selected, others): (Vec<_>, Vec<_>) =
-            service.tasks.iter().partition(|it| tasks.contains(&it.id));
-        let has_substitute = others
-            .iter()
-            .any(|it| target_state(view, it) == TargetState::Serving);
-
-        for route in &service.routes {
-            for target in selected.iter().filter_map(|it| route.target(it)) {
-                found.extend(ipv4(target.ip()).map(|address| ProxyConnections {
-                    address,
-                    port: target.port(),
-                    sources: proxy_addresses(view).collect(),
-                    drain_limit: if has_substitute {
-                        DRAIN_LIMIT
-                    } else {
-                        DRAIN_LIMIT_OF_LAST_TASK
-                    },
-                }));
-            }
-        }
-    }
-    found
-}
-
-/// Leaves out the nodes that would never close their connections.
-fn proxy_addresses(view: &LocalView) -> impl Iterator<Item = Ipv4Addr> {
-    let peers = view.map.peers.iter();
-    let responsive = peers.filter(|(node, _)| !view.unresponsive.contains(node));
-
-    responsive.flat_map(|(_, peer)| ProxyAddresses::of_node(peer.number).both())
 }
 
 fn add_route(sites: &mut BTreeMap<DomainName, Site>, added: SiteRoute) {
@@ -244,7 +191,7 @@ fn source_address(view: &LocalView, mapped: &MappedRoute) -> Option<Ipv4Addr> {
     }
 }
 
-fn target_state(view: &LocalView, task: &MappedTask) -> TargetState {
+pub(crate) fn target_state(view: &LocalView, task: &MappedTask) -> TargetState {
     let serves = task.serves && !view.ended.contains(&task.id);
     let is_responsive = !view.unresponsive.contains(&task.node);
 

@@ -4,7 +4,7 @@
 use crate::error::{Context, KernelError};
 use crate::firewall::protocol_number;
 use agent_core::network::difference::{Changes, StaleConnections};
-use agent_core::proxy::ProxyConnections;
+use agent_core::network::draining::{Clients, Drain};
 use common::network::Protocol;
 use netlink::conntrack::{self, DST_NAT, Filter, SEEN_REPLY};
 use std::collections::BTreeSet;
@@ -86,17 +86,23 @@ pub async fn forget_closed_connections(task: Ipv4Addr) -> Result<(), KernelError
         .context("delete conntrack entries")
 }
 
-pub async fn has_open_connections(which: &ProxyConnections) -> Result<bool, KernelError> {
-    let filter = Filter {
-        target: Some(which.address),
+pub async fn has_open_connections(drain: &Drain) -> Result<bool, KernelError> {
+    let mut filter = Filter {
+        target: Some(drain.address),
         protocol: Some(protocol_number(Protocol::Tcp)),
-        port: Some(which.port),
-        without: DST_NAT,
+        ..Filter::default()
     };
+    if let Clients::Proxies { port, .. } = drain.clients {
+        filter.port = Some(port);
+        filter.without = DST_NAT;
+    }
 
-    let clients = conntrack::established_clients(filter).await;
-    let clients = clients.context("list conntrack entries")?;
-    Ok(clients.iter().any(|it| which.sources.contains(it)))
+    let connected = conntrack::established_clients(filter).await;
+    let connected = connected.context("list conntrack entries")?;
+    Ok(match &drain.clients {
+        Clients::All => !connected.is_empty(),
+        Clients::Proxies { sources, .. } => connected.iter().any(|it| sources.contains(it)),
+    })
 }
 
 fn filter(which: &StaleConnections) -> Option<Filter> {

@@ -6,7 +6,7 @@ use crate::waiting::send_if_new;
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::floating::ProxyHealth;
 use agent_core::network::LocalView;
-use agent_core::proxy::DRAIN_LIMIT;
+use agent_core::network::draining;
 use common::domains::traffic::TrafficReport;
 use common::network::map::{MapUpdate, NetworkMap};
 use common::network::{ListeningPorts, Protocol};
@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 const REQUESTS_MAX: usize = 64;
-/// Other nodes have one second to confirm. After this limit the task is stopped in any case.
+/// Other nodes have one second to confirm.
 const LOAD_BALANCING_LIMIT: Duration = Duration::from_millis(1_200);
 const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 const DIAGNOSE_LIMIT: Duration = Duration::from_secs(2);
@@ -197,9 +197,9 @@ impl Networks {
         }
 
         let limit = if self.has_domain(task) {
-            LOAD_BALANCING_LIMIT + DRAIN_LIMIT
+            LOAD_BALANCING_LIMIT + draining::PROXY_LIMIT
         } else {
-            LOAD_BALANCING_LIMIT
+            LOAD_BALANCING_LIMIT + draining::DIRECT_LIMIT
         };
         let mut withdrawn = self.withdrawn.subscribe();
         let is_withdrawn = withdrawn.wait_for(|withdrawn| withdrawn.contains(&task));

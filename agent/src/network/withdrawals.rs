@@ -2,8 +2,8 @@
 
 use super::peers::Peers;
 use crate::waiting::Running;
+use agent_core::network::draining::{self, Drain};
 use agent_core::network::{LocalView, plan::ipv4};
-use agent_core::proxy::{self, ProxyConnections};
 use common::{TaskId, network::map::MappedTask};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -11,9 +11,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The time for requests that were routed to a task just before its withdrawal. Many programs exit
-/// at once on SIGTERM.
-const DRAIN_TIME: Duration = Duration::from_millis(100);
+/// The time in which a connection arrives that was routed to a task just before its withdrawal.
+const ARRIVAL_TIME: Duration = Duration::from_millis(100);
 const REQUESTS_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Withdrawals {
@@ -65,11 +64,11 @@ impl Withdrawals {
 
         let peers = self.peers.clone();
         let addresses = addresses(view, &tasks);
-        let of_proxies = proxy::connections_to(view, &tasks);
+        let drains = draining::drains(view, &tasks);
         self.running.push(async move {
             peers.remove_from_load_balancing(tasks.clone()).await;
-            tokio::time::sleep(DRAIN_TIME).await;
-            wait_until_closed(of_proxies).await;
+            tokio::time::sleep(ARRIVAL_TIME).await;
+            wait_until_closed(drains).await;
 
             for address in addresses {
                 if let Err(error) = overlay::forget_closed_connections(address).await {
@@ -95,15 +94,13 @@ impl Withdrawals {
     }
 }
 
-/// The kernel knows the connections of all proxies, so none of them has to report its requests.
-async fn wait_until_closed(of_proxies: Vec<ProxyConnections>) {
+/// The kernel knows all connections, so no proxy has to report its requests.
+async fn wait_until_closed(drains: Vec<Drain>) {
     let started_at = Instant::now();
 
-    for connections in of_proxies {
-        while started_at.elapsed() < connections.drain_limit
-            && overlay::has_open_connections(&connections)
-                .await
-                .unwrap_or(false)
+    for drain in drains {
+        while started_at.elapsed() < drain.limit
+            && overlay::has_open_connections(&drain).await.unwrap_or(false)
         {
             tokio::time::sleep(REQUESTS_CHECK_EVERY).await;
         }

@@ -85,6 +85,24 @@ fn only_a_killed_task_loses_its_requests(lab: &Lab) {
     expect_failed(accepted() - answered, &[calls]);
 }
 
+/// The program exits at once on SIGTERM, so it may get that signal only after its last answer.
+fn slow_requests_survive_an_update(lab: &Lab) {
+    let requests = "
+        (skep service update --force web >/dev/null; touch /root/updated) &
+        for _ in $(seq 600); do
+            [ ! -e /root/updated ] || break
+            curl -sS -m 20 -H 'sleep: 1000' rasp1:8080 2>&1 &
+            sleep 0.1
+        done
+        wait";
+
+    let answers = lab.host(1).shell(requests).ok();
+    assert!(
+        answers.contains("/-/") && !answers.contains("curl:"),
+        "{answers}"
+    );
+}
+
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_connection_fails_during_updates_and_restarts() {
@@ -117,6 +135,7 @@ fn no_connection_fails_during_updates_and_restarts() {
         first.skep(&["service", "update", "--force", "web"]).ok();
     });
     expect_failed(0, &calls);
+    slow_requests_survive_an_update(&lab);
 
     let calls = while_called(&lab, "every daemon is killed and restarted", || {
         for host in lab.hosts() {
