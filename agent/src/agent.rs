@@ -86,15 +86,18 @@ pub fn start<C: ContainerEngine>(
 
     // A fake engine has no networks, so it needs no keys.
     let keys = containers.docker().map(|_| network::keys(run_dir));
-    let foreign_ports = networks.foreign_ports.subscribe();
+    let network_facts = engine_watch::NetworkFacts {
+        foreign_ports: networks.foreign_ports.subscribe(),
+        floating_addresses: networks.floating_addresses.subscribe(),
+        map: networks.watch_map(),
+    };
     let own_images = OwnImages::at(&config.data_dir);
     let engine = engine_watch::start(
         scope,
         Arc::clone(&containers),
         owner,
         keys,
-        foreign_ports,
-        networks.floating_addresses.subscribe(),
+        network_facts,
         own_images.clone(),
     );
 

@@ -114,8 +114,10 @@ pub enum EngineEvent {
     BridgeRemoved,
     /// A macvlan or ipvlan network was created or removed.
     Networks,
-    /// A container that is no task of this node has started or ended.
+    /// A container that is no task of this node was created, has started or has ended.
     OtherContainers,
+    /// A container has other networks or another name now.
+    Attachments,
     /// The container of a task was paused or unpaused.
     PausedTasks,
 }

@@ -1,5 +1,6 @@
 //! Networks, published ports and the network settings of services.
 
+pub mod external;
 pub mod floating;
 mod interfaces;
 pub mod ledger;

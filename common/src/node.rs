@@ -7,6 +7,7 @@ pub mod resources;
 use crate::id::{NodeId, Version};
 use crate::image::platform::Platform;
 use crate::name::Name;
+use crate::network::external::ExternalContainer;
 use crate::network::{Protocol, PublicKey, Subnet};
 use crate::node::resources::{GenericResources, Resources};
 use crate::service::constraint::NodeAttributes;
@@ -176,6 +177,8 @@ pub struct NodeDescription {
     pub resources: Resources,
     pub generic: GenericResources,
     pub engine: Engine,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub external_containers: Vec<ExternalContainer>,
     pub program_version: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_key: Option<PublicKey>,
@@ -195,6 +198,8 @@ impl NodeDescription {
         self.resources = other.resources;
         self.generic.clone_from(&other.generic);
         self.engine.clone_from(&other.engine);
+        self.external_containers
+            .clone_from(&other.external_containers);
     }
 }
 

@@ -48,6 +48,11 @@ pub fn description(mut node: v1::NodeDescription) -> Option<v1::NodeDescription>
     node.foreign_ports = within(PROPERTY_BYTES_MAX, node.foreign_ports);
     node.floating_addresses = within(PROPERTY_BYTES_MAX, node.floating_addresses);
 
+    // They get the room that is left, which is enough for about 200.
+    let containers = std::mem::take(&mut node.external_containers);
+    let room = DESCRIPTION_BYTES_MAX.saturating_sub(size(&node));
+    node.external_containers = within(room, containers);
+
     if size(&node) > DESCRIPTION_BYTES_MAX {
         return None;
     }

@@ -118,6 +118,7 @@ fn view() -> LocalView {
             public_key: None,
             serial_min: 0,
             other_addresses: Vec::new(),
+            external_containers: Vec::new(),
         };
         view.map.peers.insert(NodeId(number.into()), Arc::new(peer));
     }

@@ -34,6 +34,7 @@ pub(crate) fn description() -> NodeDescription {
         addresses: source_addresses(),
         subnets: subnets(),
         foreign_ports: BTreeSet::new(),
+        external_containers: Vec::new(),
         floating_addresses: BTreeSet::new(),
         platform: Platform::from_machine(std::env::consts::OS, std::env::consts::ARCH),
         resources: Resources::NONE,

@@ -11,6 +11,8 @@ use crate::engine::{
 use crate::waiting::{Clock, Running, Schedule, send_if_new, sleep_until};
 use agent_core::container::{ContainerEvent, ListedContainer};
 use agent_core::engine_health::EngineHealth;
+use common::network::external::ExternalContainer;
+use common::network::map::NetworkMap;
 use common::network::{Protocol, PublicKey};
 use common::node::overload::Overload;
 use common::time::backoff;
@@ -48,6 +50,9 @@ const FIRST_FILES_EVERY: Duration = Duration::from_secs(2);
 const IMAGES_DEBOUNCE: Duration = Duration::from_millis(50);
 /// Docker still lists a container as running for a moment after the event of its exit.
 const WRITERS_DELAY: Duration = Duration::from_secs(1);
+/// The least time between two lists of the external containers. Each change is written to the Raft
+/// log, and the managers slow down a node that sends more than two per second.
+const EXTERNAL_PAUSE: Duration = Duration::from_millis(750);
 const CONNECT_RETRY_FIRST: Duration = Duration::from_millis(100);
 const CONNECT_RETRY_MAX: Duration = Duration::from_secs(2);
 const EVENTS_MAX: usize = 256;
@@ -95,6 +100,15 @@ pub(crate) struct EngineWatchHandle {
     pub(crate) paused_tasks: watch::Receiver<BTreeSet<TaskId>>,
 }
 
+/// What the network controller contributes to the node's report.
+#[derive(Debug)]
+pub(crate) struct NetworkFacts {
+    /// The published ports that other programs on this machine use.
+    pub(crate) foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+    pub(crate) floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
+    pub(crate) map: watch::Receiver<NetworkMap>,
+}
+
 #[derive(Debug)]
 struct EngineWatch<C> {
     containers: Arc<C>,
@@ -114,23 +128,21 @@ struct EngineWatch<C> {
     node_report: watch::Sender<Option<NodeReport>>,
     other_writers: watch::Sender<Vec<RunningWriter>>,
     paused_tasks: watch::Sender<BTreeSet<TaskId>>,
-    foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
-    floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
+    network: NetworkFacts,
+    external_listed_at: Instant,
     own_images: OwnImages,
     schedule: Schedule<EngineQuery>,
     /// This is `None` while a ping is in progress.
     next_ping: Option<Instant>,
 }
 
-/// The managers receive the public key of `keys`, and `foreign_ports`: the published ports that
-/// other programs on this machine use.
+/// The managers receive the public key of `keys`.
 pub(crate) fn start<C: ContainerEngine>(
     scope: &Scope,
     containers: Arc<C>,
     owner: Owner,
     keys: Option<WireGuardKeys>,
-    foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
-    floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
+    network: NetworkFacts,
     own_images: OwnImages,
 ) -> EngineWatchHandle {
     let (events, received_events) = mpsc::channel(AGENT_EVENTS_MAX);
@@ -160,8 +172,8 @@ pub(crate) fn start<C: ContainerEngine>(
         node_report,
         other_writers,
         paused_tasks,
-        foreign_ports,
-        floating_addresses,
+        network,
+        external_listed_at: Instant::now(),
         own_images,
         schedule: first_queries(Instant::now()),
         next_ping: None,
@@ -195,6 +207,7 @@ enum EngineQuery {
     Volumes,
     OtherWriters,
     PausedTasks,
+    ExternalContainers,
 }
 
 enum Done {
@@ -204,6 +217,7 @@ enum Done {
     Volumes(NamedVolumes),
     OtherWriters(Vec<RunningWriter>),
     PausedTasks(BTreeSet<TaskId>),
+    ExternalContainers(Vec<ExternalContainer>),
 }
 
 fn first_queries(now: Instant) -> Schedule<EngineQuery> {
@@ -318,6 +332,9 @@ impl<C: ContainerEngine> EngineWatch<C> {
                         self.schedule.request(query, Instant::now() + LIST_EVERY);
                         self.send(EngineWatchEvent::ListingBegun).await?;
                     }
+                    if query == EngineQuery::ExternalContainers {
+                        self.external_listed_at = Instant::now();
+                    }
 
                     let to_remove = self.volumes_to_remove.borrow_and_update().clone();
                     let engine = Arc::clone(&containers);
@@ -336,8 +353,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 () = self.own_images.report_requested() => {
                     self.schedule.request(EngineQuery::Images, Instant::now());
                 }
-                Ok(()) = self.foreign_ports.changed() => self.update_host_properties(),
-                Ok(()) = self.floating_addresses.changed() => self.update_host_properties(),
+                Ok(()) = self.network.foreign_ports.changed() => self.update_host_properties(),
+                Ok(()) = self.network.floating_addresses.changed() => self.update_host_properties(),
                 Some(()) = next_address_change() => self.update_host_properties(),
             }
         }
@@ -366,7 +383,12 @@ impl<C: ContainerEngine> EngineWatch<C> {
             EngineEvent::BridgeRemoved => EngineQuery::List,
             EngineEvent::PausedTasks => EngineQuery::PausedTasks,
             EngineEvent::Networks => EngineQuery::Describe,
+            EngineEvent::Attachments => {
+                self.look_for_external_containers();
+                return Ok(());
+            }
             EngineEvent::OtherContainers => {
+                self.look_for_external_containers();
                 self.look_for_first_files();
                 self.schedule
                     .request(EngineQuery::OtherWriters, Instant::now() + WRITERS_DELAY);
@@ -383,6 +405,16 @@ impl<C: ContainerEngine> EngineWatch<C> {
         if self.has_empty_volume {
             let soon = Instant::now() + IMAGES_DEBOUNCE;
             self.schedule.request(EngineQuery::Volumes, soon);
+        }
+    }
+
+    /// Lists the external containers again, if the cluster can have any.
+    fn look_for_external_containers(&mut self) {
+        let map = self.network.map.borrow();
+        if map.segments.values().any(|it| it.attachable) {
+            let soon = Instant::now() + IMAGES_DEBOUNCE;
+            let at = soon.max(self.external_listed_at + EXTERNAL_PAUSE);
+            self.schedule.request(EngineQuery::ExternalContainers, at);
         }
     }
 
@@ -406,6 +438,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
 
         match done {
             Ok(Done::Listed(containers)) => {
+                self.look_for_external_containers();
                 self.look_for_first_files();
                 self.update_host_properties();
                 self.send(EngineWatchEvent::Listed(containers)).await?;
@@ -436,6 +469,9 @@ impl<C: ContainerEngine> EngineWatch<C> {
                     self.schedule.request(query, now + LIST_EVERY);
                 }
                 send_if_new(&self.other_writers, writers);
+            }
+            Ok(Done::ExternalContainers(containers)) => {
+                self.update_report(|it| it.description.external_containers = containers);
             }
             Ok(Done::PausedTasks(tasks)) => {
                 if !tasks.is_empty() {
@@ -548,8 +584,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
     /// Updates what does not depend on the engine, the public key included. Does nothing without a
     /// report, because the first one should describe the engine.
     fn update_host_properties(&mut self) {
-        let foreign_ports = self.foreign_ports.borrow_and_update().clone();
-        let floating_addresses = self.floating_addresses.borrow_and_update().clone();
+        let foreign_ports = self.network.foreign_ports.borrow_and_update().clone();
+        let floating_addresses = self.network.floating_addresses.borrow_and_update().clone();
         if self.node_report.borrow().is_none() {
             return;
         }
@@ -590,6 +626,10 @@ async fn run_query<C: ContainerEngine>(
         EngineQuery::OtherWriters => {
             Done::OtherWriters(other_writers(containers, owner.node).await?)
         }
+        EngineQuery::ExternalContainers => Done::ExternalContainers(match containers.docker() {
+            Some(docker) => Box::pin(docker.external_containers()).await?,
+            None => Vec::new(),
+        }),
         EngineQuery::PausedTasks => Done::PausedTasks(match containers.docker() {
             Some(docker) => Box::pin(docker.paused_tasks(owner)).await?,
             None => BTreeSet::new(),

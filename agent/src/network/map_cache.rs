@@ -79,6 +79,7 @@ mod tests {
             public_key: None,
             serial_min: 0,
             other_addresses: Vec::new(),
+            external_containers: Vec::new(),
         };
         let map = NetworkMap {
             proxy: Default::default(),

@@ -2,6 +2,7 @@
 //!
 //! Every node gets the same map, so that each node can route to any healthy task.
 
+use super::external::ExternalContainer;
 use super::floating::MappedAddresses;
 use super::{ListeningPorts, Protocol, PublicKey, Subnet};
 use crate::domains::{ProxyConfig, Route};
@@ -43,6 +44,7 @@ pub struct Peer {
     pub public_key: Option<PublicKey>,
     /// Certificates of the node with a lower serial number are revoked.
     pub serial_min: u64,
+    pub external_containers: Vec<ExternalContainer>,
 }
 
 /// An overlay network with its addresses.
@@ -341,6 +343,7 @@ mod tests {
             public_key: None,
             serial_min: 0,
             other_addresses: Vec::new(),
+            external_containers: Vec::new(),
         })
     }
 

@@ -1,6 +1,7 @@
 //! Tests of the conversion of the network map.
 
 use crate::v1;
+use common::network::external::{ExternalContainer, ExternalEndpoint};
 use common::network::map::{
     Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, Peer, PublishedPort, Segment,
 };
@@ -85,6 +86,18 @@ fn full() -> MapUpdate {
         public_key: Some(PublicKey([7; 32])),
         serial_min: 9,
         other_addresses: vec![[100, 64, 0, 9].into()],
+        external_containers: vec![ExternalContainer {
+            name: "blog-web-1".to_owned(),
+            endpoints: [(
+                NetworkId(1),
+                ExternalEndpoint {
+                    address: Some([10, 1, 0, 200].into()),
+                    aliases: ["web".to_owned()].into(),
+                },
+            )]
+            .into(),
+            other_subnets: ["172.18.0.0/16".parse().unwrap()].into(),
+        }],
     };
     MapUpdate {
         proxy: Some(Default::default()),

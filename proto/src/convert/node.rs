@@ -6,6 +6,7 @@ use crate::v1;
 use common::cluster::MembershipVersion;
 use common::image::NodeImage;
 use common::network::Protocol;
+use common::network::external::{ExternalContainer, ExternalEndpoint};
 use common::node::{
     Availability, Engine, Node, NodeDescription, NodeKind, NodeSpec, NodeState, NodeStatus, Role,
     UnsupportedLimit,
@@ -14,6 +15,8 @@ use common::node::{
 same_messages! {
     "node": NodeSpec;
     "description": NodeDescription;
+    "external_container": ExternalContainer;
+    "external_endpoint": ExternalEndpoint;
     "image": NodeImage;
 }
 

@@ -330,6 +330,7 @@ fn nodes() {
         addresses: vec![[10, 0, 0, 1].into(), "fe80::1".parse().expect("an address")],
         subnets: vec!["10.0.0.0/24".parse().expect("a subnet")],
         foreign_ports: [(Protocol::Udp, 53)].into(),
+        external_containers: Vec::new(),
         floating_addresses: [[192, 168, 1, 50].into()].into(),
         platform: Platform::from_machine("linux", "armv7l"),
         resources: Resources {

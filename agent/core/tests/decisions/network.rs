@@ -36,6 +36,7 @@ pub(crate) fn view() -> LocalView {
             public_key,
             serial_min: 0,
             other_addresses: Vec::new(),
+            external_containers: Vec::new(),
         };
         view.map.peers.insert(NodeId(number.into()), Arc::new(peer));
     }

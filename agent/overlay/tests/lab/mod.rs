@@ -546,6 +546,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
             public_key,
             serial_min: 0,
             other_addresses: Vec::new(),
+            external_containers: Vec::new(),
         };
         (NodeId(number.into()), Arc::new(peer))
     };

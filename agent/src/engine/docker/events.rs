@@ -21,6 +21,7 @@ const OOM_CHECK_PERIOD: Duration = Duration::from_millis(50);
 const OOM_CHECKS_MAX: usize = 10;
 const CONCURRENT_INSPECTIONS_MAX: usize = 16;
 const CONTAINER_EVENTS: [&str; 4] = ["start", "die", "destroy", "health_status"];
+const ATTACHMENT_EVENTS: [&str; 3] = ["connect", "disconnect", "rename"];
 const PAUSE_EVENTS: [&str; 2] = ["pause", "unpause"];
 /// `docker volume prune` causes only one event, and no `destroy` for the volumes that it removes.
 const VOLUME_EVENTS: [&str; 3] = ["create", "destroy", "prune"];
@@ -39,6 +40,7 @@ pub(super) async fn watch(
     // which would wake up an idle board. The engine matches these names as prefixes.
     let actions = [
         &CONTAINER_EVENTS[..],
+        &ATTACHMENT_EVENTS,
         &PAUSE_EVENTS,
         &IMAGE_EVENTS,
         &VOLUME_EVENTS,
@@ -95,6 +97,7 @@ async fn convert_event(
     let action = action.as_str();
 
     match (message.typ, message.actor) {
+        _ if ATTACHMENT_EVENTS.contains(&action) => Ok(Some(EngineEvent::Attachments)),
         (Some(Type::IMAGE), _) if IMAGE_EVENTS.contains(&action) => Ok(Some(EngineEvent::Images)),
         (Some(Type::VOLUME), _) if VOLUME_EVENTS.contains(&action) => {
             Ok(Some(EngineEvent::Volumes))
@@ -114,7 +117,7 @@ async fn convert_event(
                 .as_ref()
                 .is_some_and(|it| has_labels(it, ours))
             {
-                return Ok(matches!(action, "start" | "die" | "destroy")
+                return Ok(matches!(action, "create" | "start" | "die" | "destroy")
                     .then_some(EngineEvent::OtherContainers));
             }
 

@@ -10,6 +10,7 @@ mod create;
 mod describe;
 mod error;
 mod events;
+mod external_containers;
 mod files;
 mod firewall_backend;
 mod health_checks;
@@ -306,7 +307,13 @@ impl ContainerEngine for Docker {
 
         let networks = Box::pin(client.list_networks(None::<ListNetworksOptions>));
         let networks = self.quickly(networks).await?;
-        Ok(describe::description(&info, &version, &networks))
+        let mut description = describe::description(&info, &version, &networks);
+
+        // One container that hangs must not keep the node from being described.
+        if let Ok(containers) = Box::pin(self.external_containers()).await {
+            description.external_containers = containers;
+        }
+        Ok(description)
     }
 
     async fn images(&self) -> EngineResult<Vec<NodeImage>> {

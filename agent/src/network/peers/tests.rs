@@ -39,6 +39,7 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
             public_key: None,
             serial_min: 0,
             other_addresses: Vec::new(),
+            external_containers: Vec::new(),
         })
     };
     let slot = Slot::Replica(1);

@@ -236,6 +236,7 @@ fn peer(state: &State, id: NodeId) -> Option<Peer> {
         number,
         public_key: node.description.public_key,
         serial_min: state.certificate_serial_min(id),
+        external_containers: node.description.external_containers.clone(),
     })
 }
 

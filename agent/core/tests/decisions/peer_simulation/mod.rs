@@ -65,6 +65,7 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
             public_key: None,
             serial_min: 0,
             other_addresses: Vec::new(),
+            external_containers: Vec::new(),
         })
     };
     let subnet: Subnet = "10.1.0.0/20".parse().expect("valid subnet");

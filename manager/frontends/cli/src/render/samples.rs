@@ -356,6 +356,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
             addresses: Vec::new(),
             subnets: Vec::new(),
             foreign_ports: [].into(),
+            external_containers: Vec::new(),
             floating_addresses: [].into(),
             platform: Platform::from_machine("linux", "armv7l"),
             resources: Resources {
