@@ -1,6 +1,7 @@
 //! DNS answers for the containers of this node. The client's address identifies the client, which
 //! sees the names on its own networks only.
 
+mod external;
 mod index;
 mod reverse;
 #[cfg(test)]
@@ -87,6 +88,13 @@ impl NameIndex {
     fn unknown_name(&self, client: Client<'_>) -> Answer {
         let has_outside_access = match client {
             Client::Host => return Answer::Refused,
+            Client::External(source) => {
+                let mut senders = self.external.senders(source);
+                senders.any(|it| !it.other_subnets.is_empty())
+                    || self
+                        .networks_of(client)
+                        .any(|it| self.has_outside_access(it))
+            }
             Client::Container(network) => self.has_outside_access(network),
             // Any of its networks counts, also one without DNS names, such as the one for published
             // ports.
@@ -130,9 +138,23 @@ impl NameIndex {
         }
 
         let Some(address) = self.task(client, name) else {
-            return Answer::Forward;
+            return self.external_addresses(client, name, question);
         };
         shuffled([std::slice::from_ref(&address)], question, TASK_SECONDS)
+    }
+
+    /// External containers come last, so that none of them can take the name of a service.
+    fn external_addresses(
+        &self,
+        client: Client<'_>,
+        name: &str,
+        question: &Question<'_>,
+    ) -> Answer {
+        let mut networks = self.networks_of(client);
+        match networks.find_map(|it| self.external.addresses(it, name)) {
+            Some(addresses) => shuffled([addresses], question, TASK_SECONDS),
+            None => Answer::Forward,
+        }
     }
 
     /// Answers a query for `tasks.SERVICE`.
@@ -188,6 +210,10 @@ impl NameIndex {
     fn is_on(&self, client: Client<'_>, network: NetworkId) -> bool {
         match client {
             Client::Host => true,
+            Client::External(source) => {
+                let mut senders = self.external.senders(source);
+                senders.any(|it| it.endpoints.contains_key(&network))
+            }
             Client::Container(own) => own == network,
             Client::Task { service, .. } => service.service.endpoints.contains_key(&network),
         }

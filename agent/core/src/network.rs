@@ -16,6 +16,7 @@ pub use availability::ServiceAvailability;
 pub use common::network::BRIDGE_PREFIX;
 
 use crate::peers::PeerObservations;
+use common::network::external::ExternalContainer;
 use common::network::map::{MappedService, MappedTask, NetworkMap};
 use common::network::{Protocol, ports};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
@@ -101,6 +102,16 @@ impl LocalView {
         segments
             .filter(|(_, it)| it.external_range(self.own).is_some())
             .map(|(id, _)| *id)
+    }
+
+    /// The containers of this node that are on an attachable network, and are not tasks.
+    pub fn own_external_containers(&self) -> impl Iterator<Item = &ExternalContainer> {
+        let own = self.map.peers.get(&self.own);
+        let reported = own.into_iter().flat_map(|it| &it.external_containers);
+        reported.filter(|container| {
+            self.attachable_networks()
+                .any(|it| container.endpoints.contains_key(&it))
+        })
     }
 
     /// The tasks that receive a service's connections. Tasks on unresponsive nodes are left out,

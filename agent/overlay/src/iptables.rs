@@ -75,8 +75,9 @@ fn input_rules() -> Vec<String> {
     let plain = Tunnel::Plain;
     let encrypted_port = Tunnel::Encrypted.port();
     vec![
-        format!("-i {BRIDGE_PREFIX}+ -p udp --dport {DNS_PORT}"),
-        format!("-i {BRIDGE_PREFIX}+ -p tcp --dport {DNS_PORT}"),
+        // Containers ask port 53, and the nftables rules redirect them.
+        format!("-m conntrack --ctstate DNAT -p udp --dport {DNS_PORT}"),
+        format!("-m conntrack --ctstate DNAT -p tcp --dport {DNS_PORT}"),
         // `skep doctor` pings other nodes through the tunnels.
         format!("-i {}+ -p icmp", plain.device()),
         // The proxies of this node and of others connect to the tasks on the host's network.

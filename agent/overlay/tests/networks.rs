@@ -192,10 +192,10 @@ fn hosts_are_protected(lab: &Lab) {
             bridge_name(NetworkId(network))
         )
     };
-    lab.run("m1", &format!("nft add element ip skep-8 {}", peer(1)));
-    lab.run("m1", &format!("nft add element ip skep-8 {}", peer(4)));
+    lab.run("m1", &format!("nft add element ip skep-9 {}", peer(1)));
+    lab.run("m1", &format!("nft add element ip skep-9 {}", peer(4)));
     lab.check("client", Tcp, "10.61.1.10:80", &["timeout"]);
-    lab.run("m1", "nft add element ip skep-8 node_ips { 10.98.0.9 }");
+    lab.run("m1", "nft add element ip skep-9 node_ips { 10.98.0.9 }");
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
     // Encrypted networks reject unencrypted packets even from cluster nodes.
     lab.run(
@@ -206,13 +206,13 @@ fn hosts_are_protected(lab: &Lab) {
     lab.check("client", Tcp, "10.64.1.18:80", &["timeout"]);
     lab.run(
         "m1",
-        "nft delete element ip skep-8 encrypted_subnets { 10.64.0.0/20 }",
+        "nft delete element ip skep-9 encrypted_subnets { 10.64.0.0/20 }",
     );
     lab.check("client", Tcp, "10.64.1.18:80", &["safe1 sees m9 tunnel"]);
     // With another address inside the tunnel, only published ports are reachable.
     lab.serve("web1", "0.0.0.0:91");
     lab.check("client", Tcp, "10.61.1.10:91", &["web1 sees m9 tunnel"]);
-    lab.run("m1", &format!("nft delete element ip skep-8 {}", peer(1)));
+    lab.run("m1", &format!("nft delete element ip skep-9 {}", peer(1)));
     lab.check("client", Tcp, "10.61.1.10:91", &["timeout"]);
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
 }
@@ -604,8 +604,8 @@ fn restart_keeps_and_clear_removes_the_configuration() {
         machine.program();
         assert_same(&programmed, &machine.dump());
         for loss in [
-            "nft flush chain ip skep-8 filter_forward",
-            "nft delete table ip skep-8; ip link del vxskep; iptables -F DOCKER-USER",
+            "nft flush chain ip skep-9 filter_forward",
+            "nft delete table ip skep-9; ip link del vxskep; iptables -F DOCKER-USER",
         ] {
             lab.run("m1", loss);
             lab.machine(1).repair();

@@ -354,7 +354,7 @@ fn no_other_address_of_a_node_is_local(house: &House<'_>) {
 fn the_rules_need_neither_the_agent_nor_its_firewall(house: &House<'_>) {
     let worker = house.lab.host(2);
     worker.kill_daemon(Signal::SIGKILL);
-    worker.shell("nft delete table ip skep-8").ok();
+    worker.shell("nft delete table ip skep-9").ok();
 
     for client in [AS_USER, &on_new_bridge(worker, "skep-apps")] {
         for node in [house.lab.host(1), worker] {

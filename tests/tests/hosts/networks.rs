@@ -1,7 +1,6 @@
 //! Overlay networks: services reach each other by name, published ports are open on every node, and
 //! networks are isolated.
 
-use serde_json::Value;
 use tests::calls::{Calls, exec_in_service};
 use tests::cluster::{WAIT_LIMIT, boot, containers, form, links_work, running, wait_running};
 use tests::hosts::{Host, Lab, Signal, binary};
@@ -297,7 +296,7 @@ fn check_doctor(lab: &Lab) {
             && output.stdout.contains(&format!("On {},", second.name()))
     });
 
-    let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-8");
+    let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-9");
     second.shell(&undo).ok();
     let testbox = binary("testbox").display().to_string();
     let port = format!("{}:8080", second.address());

@@ -1,5 +1,6 @@
 //! Lookup tables for DNS, built from one [`LocalView`].
 
+use super::external::ExternalNames;
 use crate::network::LocalView;
 use common::network::map::{MappedEndpoint, MappedService, MappedTask, Segment};
 use common::task::Slot;
@@ -18,6 +19,7 @@ pub struct NameIndex {
     virtual_ips: BTreeMap<IpAddr, usize>,
     tasks: BTreeMap<IpAddr, TaskPosition>,
     networks: BTreeMap<NetworkId, Arc<Segment>>,
+    pub(super) external: ExternalNames,
 }
 
 /// The index of a service, and of a task in that service.
@@ -42,7 +44,9 @@ pub(super) enum Client<'a> {
         task: &'a MappedTask,
         service: &'a IndexedService,
     },
-    /// A container on this network that is not a task, started by `docker run`.
+    /// An external container, by the source address of its query.
+    External(IpAddr),
+    /// A container of which only this network is known.
     Container(NetworkId),
     Host,
 }
@@ -66,6 +70,7 @@ impl NameIndex {
     pub fn of(view: &LocalView) -> NameIndex {
         let mut index = NameIndex {
             networks: view.map.segments.clone(),
+            external: ExternalNames::of(view),
             ..NameIndex::default()
         };
         for service in view.map.services.values() {
@@ -132,6 +137,7 @@ impl NameIndex {
 
         match self.network(address) {
             Some((_, network)) if network.gateway == address => Some(Client::Host),
+            _ if self.external.senders(address).next().is_some() => Some(Client::External(address)),
             Some((id, _)) => Some(Client::Container(id)),
             None if address.is_loopback() => Some(Client::Host),
             None => None,
@@ -167,9 +173,15 @@ impl NameIndex {
                 let first_network = service.endpoints.keys().next()?;
                 Some(NameMatch::only(number, *first_network))
             }
+            Client::External(_) => self.networks_of(client).find_map(|it| self.named(it, name)),
             Client::Container(network) => self.named(network, name),
             Client::Task { task, service } => self.for_task(task, service, name),
         }
+    }
+
+    pub(super) fn networks_of(&self, client: Client<'_>) -> impl Iterator<Item = NetworkId> {
+        let all = self.networks.keys().copied();
+        all.filter(move |it| self.is_on(client, *it))
     }
 
     /// Returns all services with this name or alias on the network.

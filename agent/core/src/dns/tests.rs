@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::network::LocalView;
-use common::network::map::{MappedEndpoint, MappedService, MappedTask, NetworkMap, Segment};
+use common::network::external::{ExternalContainer, ExternalEndpoint};
+use common::network::map::{MappedEndpoint, MappedService, MappedTask, NetworkMap, Peer, Segment};
 use common::task::Slot;
 use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
@@ -392,4 +393,69 @@ fn answers_are_balanced() {
         least >= Some(&50) && most <= Some(&160),
         "{least:?} to {most:?} of 100"
     );
+}
+
+/// The view of a node with the container `old-1`, which also has a network of Docker Compose.
+fn with_external_container(at: IpAddr) -> NameIndex {
+    let endpoint = ExternalEndpoint {
+        address: Some(at),
+        aliases: ["Old", "shop_web"].map(str::to_owned).into(),
+    };
+    let container = ExternalContainer {
+        name: "old-1".to_owned(),
+        endpoints: [(SHARED, endpoint)].into(),
+        other_subnets: ["172.18.0.0/16".parse().unwrap()].into(),
+    };
+    let peer = Peer {
+        address: [192, 168, 1, 1].into(),
+        other_addresses: Vec::new(),
+        inner: [10, 0, 0, 1].into(),
+        number: 1,
+        public_key: None,
+        serial_min: 0,
+        external_containers: vec![container],
+    };
+
+    let mut view = view();
+    view.map.peers.insert(view.own, Arc::new(peer));
+    let shared = Arc::make_mut(view.map.segments.get_mut(&SHARED).unwrap());
+    shared
+        .blocks
+        .insert("10.2.0.0/25".parse().unwrap(), view.own);
+    NameIndex::of(&view)
+}
+
+#[test]
+fn external_containers_and_services_find_each_other_on_shared_networks() {
+    let ask = |index: &NameIndex, client: IpAddr, name: &str| {
+        let question = Question {
+            name,
+            kind: QueryType::A,
+            seed: 0,
+        };
+        let Answer::Addresses { addresses, .. } = index.answer(client, &question) else {
+            return None;
+        };
+        addresses.first().copied()
+    };
+    let old = address(SHARED, 100);
+    let blog = address(SHARED, 31);
+    let shop = address(SHARED, 241);
+    let index = with_external_container(old);
+
+    for (client, name, expected) in [
+        (blog, "old-1", Some(old)),
+        (blog, "old.network2", Some(old)),
+        (blog, "shop_web", Some(shop)),
+        (address(SHOP, 21), "old-1", None),
+        (old, "shop_web", Some(shop)),
+        ([172, 18, 0, 2].into(), "shop_web", Some(shop)),
+        ([172, 18, 0, 2].into(), "shop_db", None),
+        ([172, 19, 0, 2].into(), "shop_web", None),
+    ] {
+        assert_eq!(ask(&index, client, name), expected, "{client} {name}");
+    }
+
+    let with_foreign_address = with_external_container(address(SHARED, 200));
+    assert_eq!(ask(&with_foreign_address, blog, "old-1"), None);
 }

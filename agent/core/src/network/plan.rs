@@ -70,6 +70,7 @@ impl DesiredNetworkState {
         };
 
         plan.add_node_addresses();
+        plan.add_external_containers();
         plan.add_tunnels();
         plan.add_networks();
         plan.add_services();
@@ -174,6 +175,23 @@ impl Plan<'_> {
         if self.host.uplinks.len() > 1 {
             for device in &self.host.uplinks {
                 self.add_element(Element::Uplink(*device));
+            }
+        }
+    }
+
+    /// Adds the engine's own networks, from which external containers send DNS queries too.
+    fn add_external_containers(&mut self) {
+        let view = self.view;
+        let mut taken: Vec<Subnet> = view.map.segments.values().map(|it| it.subnet).collect();
+
+        // The kernel refuses ranges that overlap.
+        for subnet in view
+            .own_external_containers()
+            .flat_map(|it| &it.other_subnets)
+        {
+            if subnet.first().is_ipv4() && !taken.iter().any(|it| it.overlaps(*subnet)) {
+                self.add_element(Element::ExternalContainers(*subnet));
+                taken.push(*subnet);
             }
         }
     }

@@ -489,7 +489,7 @@ fn redirect_dns(protocol: u8) -> RuleBuilder {
 /// For external containers, only queries to the engine's name servers are redirected: such a
 /// container may be a name server itself.
 fn redirect_external_dns(protocol: u8) -> RuleBuilder {
-    from(BRIDGES)
+    rule()
         .goes_to_port(protocol, STANDARD_DNS_PORT)
         .in_set(&[SOURCE], EXTERNAL_CONTAINERS)
         .in_set(&[DESTINATION], DOCKER_DNS_SERVERS)
@@ -649,6 +649,7 @@ fn from_outside() -> Vec<RuleBuilder> {
 fn dns_input() -> Vec<RuleBuilder> {
     vec![
         from(BRIDGES).accept(),
+        rule().in_set(&[SOURCE], EXTERNAL_CONTAINERS).accept(),
         from(&device("lo")).accept(),
         rule().drop(),
     ]
