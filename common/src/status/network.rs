@@ -1,7 +1,7 @@
 //! The addresses of the cluster and of its tasks, as shown to users.
 
+use crate::Name;
 use crate::network::floating::FloatingAddress;
-use crate::{Name, TaskId};
 use std::net::IpAddr;
 
 /// A floating address, with the nodes that hold it and those that could.
@@ -14,10 +14,11 @@ pub struct AddressView {
     pub problem: Option<String>,
 }
 
-/// A task on a network.
+/// A task or an external container on a network.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AttachedTask {
-    pub task: TaskId,
+pub struct AttachedContainer {
+    /// The ID of a task, or `NAME@NODE`: the managers do not have the IDs of containers.
+    pub id: String,
     pub name: String,
     pub address: IpAddr,
 }

@@ -171,6 +171,10 @@ impl Planner {
                 self.dirty.extend(state.services_on(node));
                 self.dirty.extend(orchestrator::global_services(state));
 
+                // The last external container may have left the network of a removed stack.
+                let mut networks = state.networks();
+                self.unused_due |= networks.any(|it| it.spec.attachable && it.spec.stack.is_some());
+
                 // The node may now match the constraints of a task that waits on a down one.
                 if state.is_up(node) {
                     let constrained = state

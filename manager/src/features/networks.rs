@@ -21,9 +21,10 @@ pub(crate) async fn create(
 }
 
 /// First waits for the tasks of removed services, so that a user can remove both at once.
+/// `docker compose down` is also faster than the report that its containers are gone.
 pub(crate) async fn remove(cluster: &ClusterHandle, given: &[String]) -> OperationResult {
     let mut states = cluster.states();
-    let stopped = states.wait_for(|it| !networks::are_used_only_by_removed_services(it, given));
+    let stopped = states.wait_for(|it| !networks::may_be_unused_soon(it, given));
     // After a timeout, the removal below fails and returns the reason.
     drop(tokio::time::timeout(LAST_TASKS_LIMIT, stopped).await);
 

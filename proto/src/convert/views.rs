@@ -7,7 +7,7 @@ use common::status::alert::ReceiverView;
 use common::status::backup::{BackupStatus, SnapshotView};
 use common::status::domains::{CertificateView, DomainOverview, DomainView};
 use common::status::image::{NewerImage, RemovedImages};
-use common::status::network::{AddressView, AttachedTask};
+use common::status::network::{AddressView, AttachedContainer};
 use common::status::node::{Liveness, ManagerStatus, OfflineStatus, OfflineTask, RebootStatus};
 use common::status::rebalancing::{MoveView, Rebalancing};
 use common::status::stack::{StackFile, StackVersionView, StackView};
@@ -37,7 +37,7 @@ same_messages! {
 }
 
 messages! {
-    "attached_task": v1::network_view::AttachedTask = AttachedTask { task name address }
+    "container": v1::network_view::AttachedContainer = AttachedContainer { id name address }
     "domains": v1::ListDomainsResponse = DomainOverview { domains proxy acme local_ca_pem traffic }
     "move": v1::PlannedMove = MoveView { task from to }
     "stack_version": v1::StackVersion = StackVersionView {

@@ -93,8 +93,9 @@ pub fn remove(state: &State, given: &[String]) -> Answer<Vec<Change>> {
     Ok(seen.into_iter().map(removal).collect())
 }
 
-/// Whether the networks can be removed as soon as the last tasks of removed services have stopped.
-pub fn are_used_only_by_removed_services(state: &State, given: &[String]) -> bool {
+/// Whether the networks can be removed as soon as the last tasks of removed services and the
+/// external containers have stopped.
+pub fn may_be_unused_soon(state: &State, given: &[String]) -> bool {
     let mut networks = given.iter().map(|it| lookup::network(state, it));
     let is_removed = |it: &Arc<Service>| it.phase == ServicePhase::Removing;
     networks.all(|it| it.is_ok_and(|it| state.services_on_network(it.id).all(is_removed)))
@@ -113,13 +114,12 @@ fn update(network: &Network, spec: NetworkSpec) -> Change {
     })
 }
 
-/// Removes all unused networks and returns their names. Attachable networks stay: they may have
-/// external containers, which only the nodes know.
+/// Removes all unused networks and returns their names.
 pub fn prune(state: &State, keep: &[NetworkId]) -> (Vec<Name>, Vec<Change>) {
     let is_unused = |id| !keep.contains(&id) && state.services_on_network(id).next().is_none();
     let unused = state
         .networks()
-        .filter(|it| !it.spec.attachable && is_unused(it.id));
+        .filter(|it| is_unused(it.id) && !state.has_external_containers(it.id));
     unused
         .map(|it| (it.spec.name.clone(), removal(it.id)))
         .unzip()
@@ -156,6 +156,15 @@ pub(crate) fn deploy(
         return Ok((
             PlannedNetwork::Update { old, new },
             Some(update(known, spec)),
+        ));
+    }
+
+    // Only tasks would move to the new version.
+    if let Some((node, container)) = state.external_containers_on(known.id).next() {
+        return conflict(format!(
+            "this change replaces the network {name}, which would cut off the container {} on {}: \
+             give the new network another name",
+            container.name, node.name
         ));
     }
 

@@ -8,7 +8,9 @@ use crate::state::addresses::ingress::INGRESS;
 use crate::state::change::NetworkChange;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::container::ContainerNetwork;
+use common::network::external::ExternalContainer;
 use common::network::{Attachment, Network, NetworkSpec, Subnet};
+use common::node::Node;
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};
 use common::{NetworkId, Version};
 use std::collections::BTreeSet;
@@ -40,8 +42,27 @@ impl State {
         })
     }
 
+    /// The containers of `docker run` or Docker Compose on the network, stopped ones included.
+    pub fn external_containers_on(
+        &self,
+        network: NetworkId,
+    ) -> impl Iterator<Item = (&Node, &ExternalContainer)> {
+        let is_attachable = self.network(network).is_some_and(|it| it.spec.attachable);
+        let nodes = is_attachable.then(|| self.nodes()).into_iter().flatten();
+
+        nodes.flat_map(move |node| {
+            let containers = node.description.external_containers.iter();
+            let attached = containers.filter(move |it| it.endpoints.contains_key(&network));
+            attached.map(move |it| (&**node, it))
+        })
+    }
+
+    pub(crate) fn has_external_containers(&self, network: NetworkId) -> bool {
+        self.external_containers_on(network).next().is_some()
+    }
+
     /// Stack networks that no service references, neither in its spec nor in a previous version to
-    /// which it can roll back.
+    /// which it can roll back, and that have no external container.
     pub(crate) fn unused_networks(&self) -> Vec<NetworkId> {
         let used: BTreeSet<NetworkId> = self
             .specs_with_history()
@@ -50,7 +71,7 @@ impl State {
         let of_stacks = self.networks().filter(|it| it.spec.stack.is_some());
         of_stacks
             .map(|it| it.id)
-            .filter(|it| !used.contains(it))
+            .filter(|it| !used.contains(it) && !self.has_external_containers(*it))
             .collect()
     }
 
@@ -86,11 +107,20 @@ impl State {
     }
 
     pub(crate) fn check_network_unused(&self, network: &Network) -> Result<(), Conflict> {
-        let users = self
-            .services_on_network(network.id)
-            .map(|it| describe(it))
-            .collect();
-        Conflict::check_unused(format!("network {}", network.spec.name), users)
+        let services = self.services_on_network(network.id).map(|it| describe(it));
+        Conflict::check_unused(format!("network {}", network.spec.name), services.collect())?;
+
+        let mut containers = self.external_containers_on(network.id);
+        match containers
+            .find(|(node, it)| self.is_up(node.id) && it.address_on(network.id).is_some())
+        {
+            None => Ok(()),
+            Some((node, container)) => Err(Conflict::NetworkHasContainer {
+                network: network.spec.name.clone(),
+                container: container.name.clone(),
+                node: node.name.clone(),
+            }),
+        }
     }
 
     // --- Mutations: only `apply` calls these methods

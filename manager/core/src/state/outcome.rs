@@ -54,6 +54,12 @@ pub enum Conflict {
     InvalidTransition(#[from] InvalidTransition),
     #[error("{what} is in use by {services}: remove it from the service first")]
     InUse { what: String, services: String },
+    #[error("network {network} is in use by the container {container} on {node}: stop that first")]
+    NetworkHasContainer {
+        network: Name,
+        container: String,
+        node: Name,
+    },
     #[error("{}", describe_missing(*kind, name))]
     MissingConfig { kind: ConfigKind, name: Name },
     #[error("network {name}: network {owner} already uses {subnet}; choose another subnet")]

@@ -5,7 +5,7 @@ use common::network::{Network, Subnet};
 use common::node::load::NodeLoad;
 use common::node::{NodeDescription, NodeKind, NodeSpec};
 use common::service::Service;
-use common::status::network::AttachedTask;
+use common::status::network::AttachedContainer;
 use common::status::node::{Liveness, ManagerStatus};
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::{NodeId, Stamp};
@@ -60,7 +60,7 @@ pub struct NetworkView {
     pub services: Vec<String>,
     /// The subnet and its gateway. `None` before the managers have allocated it.
     pub allocated: Option<(Subnet, IpAddr)>,
-    pub attached_tasks: Vec<AttachedTask>,
+    pub containers: Vec<AttachedContainer>,
 }
 
 impl NetworkView {
@@ -192,7 +192,7 @@ impl TryFrom<v1::NetworkView> for NetworkView {
             network,
             services: view.services,
             allocated,
-            attached_tasks: convert_all(view.attached_tasks)?,
+            containers: convert_all(view.containers)?,
         })
     }
 }

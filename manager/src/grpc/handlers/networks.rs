@@ -7,7 +7,7 @@ use crate::grpc::errors::{Reply, not_found};
 use common::NetworkId;
 use common::network::Network;
 use manager_core::state::{State, lookup};
-use proto::v1::{self, network_view::AttachedTask};
+use proto::v1::{self, network_view::AttachedContainer};
 
 pub(crate) async fn create(
     call: &Context,
@@ -57,17 +57,26 @@ fn view(state: &State, network: &Network) -> v1::NetworkView {
     let allocation = state.allocation(network.id);
     let services = state.services_on_network(network.id);
     let tasks = state.tasks_on_network(network.id);
-    let attached_tasks = tasks.map(|(task, address)| AttachedTask {
-        task: task.id.0,
+    let tasks = tasks.map(|(task, address)| AttachedContainer {
+        id: task.id.to_string(),
         name: lookup::slot_name(state, task),
         address: address.to_string(),
     });
+    let external = state
+        .external_containers_on(network.id)
+        .filter_map(|(node, it)| {
+            Some(AttachedContainer {
+                id: format!("{}@{}", it.name, node.name),
+                name: it.name.clone(),
+                address: it.address_on(network.id)?.to_string(),
+            })
+        });
 
     v1::NetworkView {
         network: Some(v1::Network::from(network)),
         services: services.map(|it| it.spec.name.to_string()).collect(),
         subnet: allocation.map(|it| it.subnet.to_string()),
         gateway: allocation.map(|it| it.gateway.to_string()),
-        attached_tasks: attached_tasks.collect(),
+        containers: tasks.chain(external).collect(),
     }
 }

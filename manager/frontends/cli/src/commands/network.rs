@@ -56,7 +56,7 @@ pub(super) enum NetworkCommand {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Remove all networks that no service uses
+    /// Remove all networks that no service or container uses
     Prune {
         /// Do not ask for confirmation
         #[arg(long, short)]
@@ -156,7 +156,8 @@ fn is_named(network: &Network, given: &str) -> bool {
 }
 
 async fn prune(client: &Client, filters: &[NetworkFilter], force: bool) -> Result<(), CliError> {
-    if !force && !out::confirm_prune("This removes all networks that no service uses")? {
+    if !force && !out::confirm_prune("This removes all networks that no service or container uses")?
+    {
         return Ok(());
     }
 

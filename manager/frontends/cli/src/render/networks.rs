@@ -52,7 +52,7 @@ pub(crate) fn inspect(networks: &[NetworkView]) -> Inspected {
 mod tests {
     use super::*;
     use common::network::{AddressPool, NetworkSpec};
-    use common::status::network::AttachedTask;
+    use common::status::network::AttachedContainer;
     use common::{NetworkId, Stamp, TaskId, Version};
     use expect_test::expect;
     use std::collections::BTreeMap;
@@ -87,8 +87,8 @@ mod tests {
             network,
             services: vec!["web".to_owned()],
             allocated: Some((subnet, [10, 1, 0, 1].into())),
-            attached_tasks: vec![AttachedTask {
-                task,
+            containers: vec![AttachedContainer {
+                id: task.to_string(),
                 name,
                 address,
             }],

@@ -4,7 +4,7 @@ use super::value::{Object, object};
 use crate::views::NetworkView;
 use common::NetworkId;
 use common::network::{AddressPool, INGRESS, Network};
-use common::status::network::AttachedTask;
+use common::status::network::AttachedContainer;
 use common::time::calendar::rfc3339;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,11 +22,10 @@ pub fn network(view: &NetworkView) -> Object {
         .iter()
         .map(|name| (name.clone(), object(&[])))
         .collect();
-    // The key is the task's ID, because managers do not have container IDs.
     let containers: BTreeMap<_, _> = view
-        .attached_tasks
+        .containers
         .iter()
-        .map(|it| (it.task.to_string(), container(view, it)))
+        .map(|it| (it.id.clone(), container(view, it)))
         .collect();
     let ipam = object(&[("Driver", &"default"), ("Config", &Some(pools(view)))]);
 
@@ -85,10 +84,10 @@ fn address_pool(pool: &AddressPool) -> Object {
     ])
 }
 
-/// Converts a task on the network. As in Docker, its address ends with the prefix length.
-fn container(view: &NetworkView, task: &AttachedTask) -> Object {
+/// As in Docker, the address ends with the prefix length.
+fn container(view: &NetworkView, attached: &AttachedContainer) -> Object {
     let prefix_bits = view.prefix_bits();
-    let address = format!("{}/{prefix_bits}", task.address);
+    let address = format!("{}/{prefix_bits}", attached.address);
 
-    object(&[("Name", &task.name), ("IPv4Address", &address)])
+    object(&[("Name", &attached.name), ("IPv4Address", &address)])
 }
