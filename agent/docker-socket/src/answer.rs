@@ -124,7 +124,7 @@ pub fn json_lines(body: Body) -> impl Stream<Item = Value> + Send + 'static {
 }
 
 /// Reads the document of a successful response, and otherwise returns its error.
-pub(crate) async fn read_json(response: Response<Body>) -> Result<Value, ApiError> {
+pub async fn read_json(response: Response<Body>) -> Result<Value, ApiError> {
     let status = response.status();
     let unreadable = |cause: String| ApiError::Failed(format!("cannot read the answer: {cause}"));
 

@@ -63,13 +63,13 @@ impl Engine {
         self.send(Request::new(Body::empty()), path, query).await
     }
 
-    pub async fn post(&self, path: &[&str], document: &Value) -> Answer {
+    pub async fn post(&self, path: &[&str], query: &Query, document: &Value) -> Answer {
         let mut request = Request::new(Body::new(document.to_string()));
         *request.method_mut() = Method::POST;
         let json = HeaderValue::from_static("application/json");
         request.headers_mut().insert(header::CONTENT_TYPE, json);
 
-        self.send(request, path, &Query::default()).await
+        self.send(request, path, query).await
     }
 
     pub(crate) async fn send(

@@ -12,6 +12,7 @@
 //!    [`ClusterHandler`]. Everything else goes to the local `engine`.
 
 mod answer;
+mod attachments;
 mod call;
 mod engine;
 mod membership;
@@ -21,7 +22,8 @@ mod routes;
 mod server;
 mod settings;
 
-pub use answer::{Answer, ApiError, empty, json, json_lines, stream, stream_of_json};
+pub use answer::{Answer, ApiError, empty, json, json_lines, read_json, stream, stream_of_json};
+pub use attachments::Bridges;
 pub use call::{ApiVersion, Call, Query};
 pub use engine::Engine;
 pub use membership::{Member, Membership};

@@ -1,6 +1,7 @@
 //! Decides whether the cluster or the local engine answers a call.
 
 use crate::answer::{Answer, ApiError, json};
+use crate::attachments;
 use crate::call::{Call, Query};
 use crate::membership::{Member, Membership};
 use futures_util::future::BoxFuture;
@@ -20,7 +21,18 @@ enum Owner {
     Engine,
 }
 
-pub(crate) async fn answer(call: Call, cluster: Option<ClusterHandler>) -> Answer {
+pub(crate) async fn answer(mut call: Call, cluster: Option<ClusterHandler>) -> Answer {
+    if call.method == Method::POST {
+        match call.path()[..] {
+            ["containers", "create"] => return attachments::create_container(call).await,
+            ["networks", _, "connect" | "disconnect"] => {
+                return attachments::change_connection(call).await;
+            }
+            ["networks", "prune"] => call.query = attachments::protect_from_prune(call.query),
+            _ => {}
+        }
+    }
+
     let owner = match call.path()[..] {
         ["swarm", action, ..] => return Err(not_offered(action)),
         [

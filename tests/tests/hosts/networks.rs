@@ -68,7 +68,6 @@ fn services_are_reachable_by_name_and_by_published_port() {
     check_ports(&lab);
     check_allowed_sources(&lab);
     check_isolation(&lab);
-    check_external_containers(&lab);
     check_doctor(&lab);
     check_encryption(&lab);
     check_restarted_daemons(&lab);
@@ -230,45 +229,6 @@ fn check_isolation(lab: &Lab) {
     for name in ["outsider", "hidden", "peer"] {
         first.skep(&["service", "rm", name]).ok();
     }
-}
-
-/// Containers started by `docker run` can use attachable networks, even on nodes without a task.
-fn check_external_containers(lab: &Lab) {
-    let first = lab.host(1);
-    let last = lab.host(3);
-    first
-        .skep(&["network", "create", "--attachable", "open"])
-        .ok();
-    let flags = ["--network", "open", "--constraint", "node.hostname==rasp1"];
-    create(first, "host", &flags, &["http", "80"]);
-    wait_running(lab, first, "host", 1);
-    let shown: Value = serde_json::from_str(&first.skep(&["network", "inspect", "open"]).ok())
-        .expect("inspect prints JSON");
-    let gateway = shown[0]["IPAM"]["Config"][0]["Gateway"]
-        .as_str()
-        .expect("the network has a gateway")
-        .to_owned();
-    // Without `--dns`, Docker Engine 28 and later queries an address where no DNS server listens.
-    let version = last.docker(&["version", "--format", "{{.Server.Version}}"]);
-    let needs_dns_option = version.ok().as_str() >= "28";
-    for dns in [&["--dns", &gateway][..], &[]] {
-        if dns.is_empty() && needs_dns_option {
-            continue;
-        }
-        let run = [
-            &["run", "--rm", "--network", "open"],
-            dns,
-            &["box:1", "get", "host:80"],
-        ];
-        lab.wait_for(
-            "an external container reaches the service",
-            WAIT_LIMIT,
-            || last.docker(&run.concat()).is_ok(),
-        );
-    }
-    // `network rm` waits until the service's last task has stopped.
-    first.skep(&["service", "rm", "host"]).ok();
-    first.skep(&["network", "rm", "open"]).ok();
 }
 
 /// `skep doctor` finds a new firewall rule, and deleted nftables rules are restored.

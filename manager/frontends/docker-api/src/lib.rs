@@ -95,6 +95,7 @@ async fn route(mut call: Call, member: Member) -> Answer {
         (Method::GET, ["networks"]) => networks::list(client, &call).await,
         (Method::GET, ["networks", name]) => networks::inspect(client, call, name).await,
         (Method::POST, ["networks", "create"]) => networks::create(client, &mut call).await,
+        (Method::POST, ["networks", "prune"]) => networks::prune(client, call).await,
         (Method::DELETE, ["networks", name]) => networks::remove(client, call, name).await,
 
         (Method::GET, ["containers", "json"]) => containers::list(client, &call, member.node).await,

@@ -7,9 +7,13 @@ use client::docker_json::{self, NETWORK_SCOPE};
 use client::views::NetworkView;
 use client::{Client, ErrorKind};
 use common::network::{AddressPool, INGRESS, NETWORK_LABEL, NetworkDriver, NetworkSpec};
-use docker_socket::{Call, Query};
+use docker_socket::{Bridges, Call, Query};
 use http::StatusCode;
 use serde_json::{Value, json};
+use std::time::Duration;
+
+const BRIDGE_CHECK_EVERY: Duration = Duration::from_millis(100);
+const BRIDGE_CHECKS_MAX: usize = 300;
 
 pub(crate) async fn list(client: &Client, call: &Call) -> Answer {
     let of_engine = call.engine.get(&["networks"], &call.query).await?;
@@ -28,7 +32,7 @@ pub(crate) async fn list(client: &Client, call: &Call) -> Answer {
 
 fn passes(view: &NetworkView, filters: &Filters) -> bool {
     let spec = &view.network.spec;
-    let is_unused = view.services.is_empty();
+    let is_unused = view.services.is_empty() && view.containers.is_empty();
 
     filters.prefix("id", &view.network.id.to_string())
         && filters.pattern("name", spec.name.as_str())
@@ -66,13 +70,55 @@ pub(crate) async fn create(client: &Client, call: &mut Call) -> Answer {
     let fields = Fields::new(&document, call.version)?;
 
     if fields.get::<String>("Driver")? != NetworkDriver::Overlay.as_str() {
-        return Ok(call.engine.post(&["networks", "create"], &document).await?);
+        return Ok(call
+            .engine
+            .post(&["networks", "create"], &call.query, &document)
+            .await?);
     }
 
     let spec = spec(fields)?;
     let id = client.create_network(&spec).await?;
+    if spec.attachable {
+        wait_for_bridge(call, &id.to_string()).await?;
+    }
+
     let warning = spec.unsupported_options().join("; ");
     created(&json!({ "Id": id.to_string(), "Warning": warning }))
+}
+
+/// Docker Compose creates its containers right after their network.
+async fn wait_for_bridge(call: &Call, id: &str) -> Result<(), Error> {
+    for _ in 0..BRIDGE_CHECKS_MAX {
+        if Bridges::list(&call.engine).await?.find(id).is_some() {
+            break;
+        }
+        tokio::time::sleep(BRIDGE_CHECK_EVERY).await;
+    }
+    Ok(())
+}
+
+pub(crate) async fn prune(client: &Client, call: Call) -> Answer {
+    let filters = Filters::unchecked(&call.query)?;
+    let of_engine = docker_socket::read_json(call.forward().await?).await?;
+    let mut removed = of_engine["NetworksDeleted"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+
+    // Only the engine reads the many forms of a time, so `until` spares the cluster's networks.
+    let is_selected = |spec: &NetworkSpec| {
+        filters.labels("label", &spec.labels)
+            && !filters.labels("label!", &spec.labels)
+            && filters.values("until").is_empty()
+            && spec.name.as_str() != INGRESS
+    };
+    let all = client.networks(&[]).await?;
+    let spared = all.iter().filter(|it| !is_selected(&it.network.spec));
+    let keep = Vec::from_iter(spared.map(|it| it.network.id));
+
+    let of_cluster = client.prune_networks(&keep).await?;
+    removed.extend(of_cluster.into_iter().map(Value::String));
+    ok(json!({ "NetworksDeleted": removed }))
 }
 
 pub(crate) async fn remove(client: &Client, call: Call, name: &str) -> Answer {
