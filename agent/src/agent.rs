@@ -124,7 +124,7 @@ pub fn start<C: ContainerEngine>(
             loads,
             traffic: networks.traffic.subscribe(),
             firewall_problems,
-            network,
+            network: network.subscribe(),
             replications: reports_for_leader,
             home: home.subscribe(),
         },
@@ -186,7 +186,7 @@ pub fn start<C: ContainerEngine>(
     let extras = images.clone().zip(task_io.clone());
     let docker_sockets = containers
         .docker()
-        .map(|docker| TaskSockets::open(scope, docker, run_dir, &config.socket));
+        .map(|docker| TaskSockets::open(scope, docker, run_dir, &config.socket, network));
 
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),
@@ -286,8 +286,8 @@ fn watch_network(
     networks: &Networks,
     engine: &EngineWatchHandle,
     targets: &watch::Sender<Targets>,
-) -> watch::Receiver<NetworkReport> {
-    let (report, for_leader) = watch::channel(NetworkReport::default());
+) -> watch::Sender<NetworkReport> {
+    let report = watch::Sender::new(NetworkReport::default());
 
     if let Some(docker) = docker {
         let paths = network_watch::watch_paths(owner.node, networks.watch_map(), report.clone());
@@ -317,10 +317,10 @@ fn watch_network(
         });
         scope.spawn_until_cancelled("address watch", OnFailure::Log, conflicts);
 
-        let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report);
+        let ports = network_watch::watch_ports(docker.clone(), targets.subscribe(), report.clone());
         scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);
     }
-    for_leader
+    report
 }
 
 #[derive(Debug)]

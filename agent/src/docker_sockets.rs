@@ -18,8 +18,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::Duration;
-use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use tokio::io::{AsyncReadExt as _, Interest};
 
 /// A process that fails at once must not keep a core busy.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -38,7 +38,8 @@ pub(crate) fn serve_users(
     }
 
     let listener = bind(&path, share)?;
-    scope.spawn_until_cancelled("docker socket", OnFailure::Log, serve(listener, settings));
+    let serving = serve(listener, settings, || {});
+    scope.spawn_until_cancelled("docker socket", OnFailure::Log, serving);
     Ok(())
 }
 
@@ -55,16 +56,20 @@ fn bind(path: &Path, share: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<
     Ok(listener)
 }
 
-async fn serve(listener: UnixListener, settings: Settings) {
+async fn serve(listener: UnixListener, settings: Settings, on_refused_write: impl Fn()) {
     loop {
-        if let Err(error) = serve_next_clients(&listener, &settings).await {
+        if let Err(error) = serve_next_clients(&listener, &settings, &on_refused_write).await {
             tracing::warn!(%error, "cannot serve the Docker API; trying again");
             tokio::time::sleep(RETRY_AFTER).await;
         }
     }
 }
 
-async fn serve_next_clients(listener: &UnixListener, settings: &Settings) -> io::Result<()> {
+async fn serve_next_clients(
+    listener: &UnixListener,
+    settings: &Settings,
+    on_refused_write: impl Fn(),
+) -> io::Result<()> {
     // The registration ends here, so that further clients do not wake the daemon.
     #[expect(deprecated, reason = "its replacement is an unsafe function")]
     let registration = AsyncFd::with_interest(listener.as_fd(), Interest::READABLE)?;
@@ -76,6 +81,12 @@ async fn serve_next_clients(listener: &UnixListener, settings: &Settings) -> io:
     let mut process = tokio::process::Command::from(command)
         .process_group(0)
         .spawn()?;
+
+    if let Some(output) = &mut process.stdout
+        && output.read_u8().await.is_ok()
+    {
+        on_refused_write();
+    }
 
     let status = process.wait().await?;
     if !status.success() {

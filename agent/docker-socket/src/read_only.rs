@@ -6,6 +6,7 @@
 
 use crate::answer::{Answer, ApiError, json_holding, json_lines, read_json, stream_of_json};
 use crate::call::{Call, Query};
+use crate::process;
 use crate::routes::{self, ClusterHandler};
 use crate::settings::TaskClient;
 use futures_util::StreamExt as _;
@@ -124,6 +125,10 @@ fn refusal(call: &Call, task: &TaskClient) -> ApiError {
             "the read-only Docker socket has refused a request"
         );
     });
+
+    if !call.method.is_safe() {
+        process::report_refused_write();
+    }
 
     ApiError::Forbidden(format!(
         "skep does not allow {request}, because {} mounts the Docker socket read-only: remove \

@@ -9,6 +9,7 @@ use crate::engine::mount_namespace::replace_mount;
 use agent_core::container::ContainerId;
 use common::TaskId;
 use common::container::{Access, BindMount, DockerApi, MountSource};
+use common::network::report::NetworkReport;
 use common::task::assignment::Assignment;
 use docker_socket::{Settings, TaskClient};
 use runtime::files::if_exists;
@@ -20,6 +21,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// Contains one folder per task.
 const FOLDER: &str = "docker-sockets";
@@ -35,6 +37,7 @@ pub(crate) struct TaskSockets {
     root: PathBuf,
     /// The sockets of a task are served until its scope is cancelled.
     tasks: BTreeMap<TaskId, Scope>,
+    report: watch::Sender<NetworkReport>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,13 +57,20 @@ struct Socket {
 
 impl TaskSockets {
     /// Serves the tasks of a previous daemon at once, because no manager may be reachable.
-    pub(crate) fn open(scope: &Scope, docker: &Docker, run_dir: &Path, daemon: &Path) -> Self {
+    pub(crate) fn open(
+        scope: &Scope,
+        docker: &Docker,
+        run_dir: &Path,
+        daemon: &Path,
+        report: watch::Sender<NetworkReport>,
+    ) -> Self {
         let mut sockets = TaskSockets {
             scope: scope.clone(),
             docker: docker.clone(),
             daemon: daemon.to_owned(),
             root: run_dir.join(FOLDER),
             tasks: BTreeMap::new(),
+            report,
         };
 
         let folders = fs::read_dir(&sockets.root).into_iter().flatten().flatten();
@@ -117,6 +127,8 @@ impl TaskSockets {
     pub(crate) fn retain(&mut self, may_run: impl Fn(TaskId) -> bool) {
         for (task, scope) in self.tasks.extract_if(.., |task, _| !may_run(*task)) {
             scope.token().cancel();
+            self.report
+                .send_if_modified(|it| it.refused_socket_writers.remove(&task));
 
             if let Err(error) = if_exists(fs::remove_dir_all(self.root.join(task.to_string()))) {
                 tracing::warn!(%error, %task, "cannot remove the Docker socket of a task");
@@ -152,7 +164,12 @@ impl TaskSockets {
                 daemon: self.daemon.clone(),
                 task: Some(socket.client.clone()),
             };
-            scope.spawn_until_cancelled("docker socket", OnFailure::Log, serve(listener, settings));
+
+            let report = self.report.clone();
+            let serving = serve(listener, settings, move || {
+                report.send_if_modified(|it| it.refused_socket_writers.insert(task));
+            });
+            scope.spawn_until_cancelled("docker socket", OnFailure::Log, serving);
         }
         Ok(scope)
     }

@@ -15,6 +15,8 @@ pub struct NetworkReport {
     pub closed_ports: BTreeSet<(TaskId, u16)>,
     /// The node's tasks that a user has frozen with `docker pause`.
     pub paused_tasks: BTreeSet<TaskId>,
+    /// The node's tasks that have tried to change something through a read-only Docker socket.
+    pub refused_socket_writers: BTreeSet<TaskId>,
     /// Whether each machine outside the cluster to which a domain leads accepts connections. One
     /// without a result yet is missing.
     pub machines: BTreeMap<SocketAddr, bool>,

@@ -44,6 +44,11 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .iter()
                 .map(|it| it.to_bits())
                 .collect(),
+            refused_socket_writers: report
+                .refused_socket_writers
+                .iter()
+                .map(|it| it.0)
+                .collect(),
             paused_tasks: report.paused_tasks.iter().map(|it| it.0).collect(),
             closed_ports: report
                 .closed_ports
@@ -62,6 +67,7 @@ impl From<v1::NetworkReport> for NetworkReport {
         let nodes = limits::list(wire.unreachable_nodes);
         let managers = limits::list(wire.unreachable_managers);
         let conflicts = limits::list(wire.address_conflicts);
+        let refused = limits::list(wire.refused_socket_writers);
         let paused = limits::list(wire.paused_tasks);
         let ports = limits::list(wire.closed_ports);
         NetworkReport {
@@ -75,6 +81,7 @@ impl From<v1::NetworkReport> for NetworkReport {
                 .collect(),
             is_proxy_down: wire.is_proxy_down,
             address_conflicts: conflicts.into_iter().map(Ipv4Addr::from_bits).collect(),
+            refused_socket_writers: refused.into_iter().map(TaskId).collect(),
             paused_tasks: paused.into_iter().map(TaskId).collect(),
             closed_ports: ports
                 .iter()

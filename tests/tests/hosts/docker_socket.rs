@@ -142,6 +142,11 @@ fn a_read_only_socket_changes_nothing_and_shows_no_password() {
         }
         assert_eq!(snapshot(&lab, host), before);
     }
+
+    lab.wait_for("the status shows the refused writes", WAIT_LIMIT, || {
+        let status = lab.host(1).skep(&["status"]).stdout;
+        status.contains("has tried to change something")
+    });
 }
 
 #[test]

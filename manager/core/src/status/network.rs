@@ -251,6 +251,29 @@ pub(super) fn problem_of_pause(view: ClusterView<'_>, service: &Service) -> Opti
     Some(problem.because(advice.to_owned()))
 }
 
+/// Docker ignores `:ro` on its socket, so files have it even for programs that must write.
+pub(super) fn problem_of_docker_socket(
+    view: ClusterView<'_>,
+    service: &Service,
+) -> Option<Problem> {
+    let was_refused = |task: &Task| {
+        report_about(view, task).is_some_and(|it| it.refused_socket_writers.contains(&task.id))
+    };
+    let task = oldest_running_task(view, service, was_refused)?;
+
+    let name = &service.spec.name;
+    let summary = format!(
+        "{} has tried to change something through its read-only Docker socket",
+        slot_name(view.state, task)
+    );
+    let advice = "if that is its job, remove `:ro` from the mount, which gives it full control of \
+                  its node, and on a manager of the cluster; a restart clears this entry";
+    let command = format!("skep service logs {name}");
+
+    let subject = Subject::Service(name.clone());
+    Some(Problem::new(ProblemKind::Stalled, subject, summary, command).because(advice.to_owned()))
+}
+
 fn of_closed_task(view: ClusterView<'_>, service: &Service, task: &Task, fault: &str) -> Problem {
     let name = &service.spec.name;
     let summary = format!("{} runs, but {fault}", slot_name(view.state, task));

@@ -478,6 +478,7 @@ pub(super) fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Proble
 
     if problems.iter().all(|it| !it.needs_attention()) {
         problems.extend(network::problem_of_pause(view, service));
+        problems.extend(network::problem_of_docker_socket(view, service));
     }
     problems.extend(rebalancing::problem(view, service));
     problems.extend(of_global_constraints(view.state, service));
