@@ -7,6 +7,7 @@ use crate::file_tree::FILE_TREES_BYTES_MAX;
 use crate::id::{ConfigId, Version};
 use crate::name::Name;
 use crate::secret::Secret;
+use crate::service::placeholder::files::TEMPLATE_LABEL;
 use crate::time::Stamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -39,6 +40,10 @@ pub struct ConfigObject {
 impl ConfigObject {
     pub fn kind(&self) -> ConfigKind {
         self.content.kind()
+    }
+
+    pub fn is_template(&self) -> bool {
+        self.labels.contains_key(TEMPLATE_LABEL)
     }
 }
 
@@ -208,15 +213,25 @@ pub struct ConfigRef {
     pub uid: u32,
     pub gid: u32,
     pub mode: u32,
+    /// Whether the node fills in the placeholders of the content. The managers set this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_template: bool,
 }
 
 pub const CONFIG_MODE_DEFAULT: u32 = 0o444;
 
 impl ConfigRef {
+    /// Whether a placeholder with this name means it.
+    pub fn is_named(&self, kind: ConfigKind, name: &str) -> bool {
+        let is_target = self.target == name || self.target.strip_prefix('/') == Some(name);
+        self.kind == kind && (is_target || self.name.as_str() == name)
+    }
+
     pub fn of(id: ConfigId, kind: ConfigKind, name: Name) -> ConfigRef {
         let target = name.to_string();
         ConfigRef {
             file: id,
+            is_template: false,
             kind,
             name,
             target,

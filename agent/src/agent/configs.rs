@@ -3,6 +3,7 @@
 
 mod folder;
 mod initial_data;
+mod templates;
 
 use crate::engine::OperationResult;
 use agent_core::container::OperationFailure;
@@ -10,6 +11,7 @@ use common::config::{ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Extent};
 use common::container::{Access, BindMount, Mount, MountSource};
 use common::file_tree::FileTree;
 use common::service::placeholder::secrets::{self, SecretPlaceholder, Variables};
+use common::service::placeholder::{BadPlaceholder, PlaceholderContext};
 use common::task::assignment::Assignment;
 use common::task::{Failure, Observation};
 use common::{ConfigId, TaskId, secret::Secret};
@@ -200,10 +202,14 @@ enum ConfigWriteError {
     },
     #[error("cannot write {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("it is not text, so it cannot be part of a variable or a command")]
+    #[error("it is not text, so it cannot be part of a variable, a command or a template")]
     NoText,
     #[error("there is no value of {0}")]
     NoVariable(String),
+    #[error(transparent)]
+    Template(#[from] BadPlaceholder),
+    #[error("its template has a placeholder that is not supported, or not closed")]
+    SecretTemplate,
 }
 
 impl ConfigWriteError {
@@ -232,9 +238,7 @@ impl ConfigMounts {
         placeholder: SecretPlaceholder<'_>,
         source: &ConfigRef,
     ) -> Result<String, ConfigWriteError> {
-        let mut deliveries = self.configs.iter().filter_map(|(_, it)| it.as_ref());
-        let delivery = deliveries.find(|it| it.file == source.file);
-        let content = self.plain_content(delivery.ok_or(ConfigWriteError::NotSent)?)?;
+        let content = self.plain_content(source)?;
 
         let value = match placeholder {
             // As with `$(cat FILE)`, the end of the line is no part of a password.
@@ -257,26 +261,45 @@ impl ConfigMounts {
     }
 
     /// Writes the files, and returns the assignment with a read-only bind mount for each.
-    pub(crate) fn write_files(&self, assignment: &Assignment) -> OperationResult<Assignment> {
-        let mut assignment = assignment.clone();
-        let mounts = &mut Arc::make_mut(&mut assignment.spec).container.mounts;
-
-        let written = runtime::threads::run_blocking(|| self.write_all(mounts));
-        written.map_err(|(config_ref, error)| {
+    pub(crate) fn write_files(
+        &self,
+        assignment: &Assignment,
+        context: &PlaceholderContext,
+    ) -> OperationResult<Assignment> {
+        let written = runtime::threads::run_blocking(|| self.write_all(assignment, context));
+        let mounts = written.map_err(|(config_ref, error)| {
             // The container is not created, so remove what was already written.
             drop(folder::remove(&self.root, self.task));
             error.for_task(config_ref)
         })?;
+
+        let mut assignment = assignment.clone();
+        Arc::make_mut(&mut assignment.spec)
+            .container
+            .mounts
+            .extend(mounts);
         Ok(assignment)
     }
 
-    fn write_all(&self, mounts: &mut Vec<Mount>) -> Result<(), (&ConfigRef, ConfigWriteError)> {
+    fn write_all(
+        &self,
+        assignment: &Assignment,
+        context: &PlaceholderContext,
+    ) -> Result<Vec<Mount>, (&ConfigRef, ConfigWriteError)> {
+        let mut mounts = Vec::new();
+
         let files = self.configs.iter().filter(|(it, _)| is_file(it));
-        for (number, (config_ref, delivery)) in files.enumerate() {
-            let mount = self.write(number, config_ref, delivery.as_ref());
+        for (number, (config_ref, _)) in files.enumerate() {
+            let content = if config_ref.is_template {
+                self.expand_template(config_ref, assignment, context)
+            } else {
+                self.plain_content(config_ref)
+            };
+
+            let mount = content.and_then(|it| self.write(number, config_ref, &it));
             mounts.extend(mount.map_err(|it| (config_ref, it))?);
         }
-        Ok(())
+        Ok(mounts)
     }
 
     /// Returns the mount that the container needs for it. It has one for initial data already.
@@ -284,9 +307,8 @@ impl ConfigMounts {
         &self,
         number: usize,
         config_ref: &ConfigRef,
-        delivery: Option<&DeliveredConfig>,
+        content: &[u8],
     ) -> Result<Option<Mount>, ConfigWriteError> {
-        let delivery = delivery.ok_or(ConfigWriteError::NotSent)?;
         let fails = |path: &Path| {
             let path = path.to_owned();
             move |source| ConfigWriteError::Io { path, source }
@@ -298,18 +320,17 @@ impl ConfigMounts {
         }
         let folder = folder::make(&self.root, self.task).map_err(fails(&self.root))?;
         let path = folder.join(number.to_string());
-        let content = self.plain_content(delivery)?;
 
         match config_ref.kind {
             ConfigKind::Config | ConfigKind::Secret => {
-                folder::write(&path, &content, config_ref).map_err(fails(&path))?;
+                folder::write(&path, content, config_ref).map_err(fails(&path))?;
             }
             ConfigKind::Files => {
-                let tree: FileTree = codec::decode(&content)?;
+                let tree: FileTree = codec::decode(content)?;
                 runtime::file_tree::write(&tree, &path).map_err(fails(&path))?;
             }
             ConfigKind::InitialData => {
-                let tree: FileTree = codec::decode(&content)?;
+                let tree: FileTree = codec::decode(content)?;
                 let on_node = PathBuf::from(config_ref.path());
                 initial_data::create_if_missing(&tree, &on_node).map_err(fails(&on_node))?;
                 return Ok(None);
@@ -324,10 +345,11 @@ impl ConfigMounts {
         }))
     }
 
-    fn plain_content(
-        &self,
-        delivery: &DeliveredConfig,
-    ) -> Result<Zeroizing<Vec<u8>>, ConfigWriteError> {
+    fn plain_content(&self, source: &ConfigRef) -> Result<Zeroizing<Vec<u8>>, ConfigWriteError> {
+        let mut deliveries = self.configs.iter().filter_map(|(_, it)| it.as_ref());
+        let delivery = deliveries.find(|it| it.file == source.file);
+        let delivery = delivery.ok_or(ConfigWriteError::NotSent)?;
+
         let blob = delivery.content.blob();
         if !delivery.content.kind().is_encrypted() {
             return Ok(Zeroizing::new(blob.bytes().to_vec()));

@@ -452,8 +452,8 @@ impl<C: ContainerEngine> Executor<C> {
 
         let mut assignment = job.expand_placeholders(assignment)?;
         if let Some(config_mounts) = &job.config_mounts {
+            assignment = config_mounts.write_files(&assignment, &job.placeholder_context)?;
             config_mounts.fill_in_secrets(&mut assignment)?;
-            assignment = config_mounts.write_files(&assignment)?;
         }
 
         if let Some(images) = &self.images {
@@ -521,7 +521,7 @@ impl<C: ContainerEngine> Executor<C> {
         // The container is still connected to its networks, but they must be ready.
         self.attachments(job).await?;
         if let Some(config_mounts) = &job.config_mounts {
-            config_mounts.write_files(&assignment)?;
+            config_mounts.write_files(&assignment, &job.placeholder_context)?;
         }
         self.check_writers(job).await?;
 

@@ -1,8 +1,10 @@
 //! Placeholders in service specs, such as `{{.Task.Slot}}`.
 //!
 //! The agent expands them when it creates a task's container. Only the Go templates from the Docker
-//! Swarm manual are supported, and the two for [`secrets`].
+//! Swarm manual are supported, simple conditions, and the two for [`secrets`].
 
+mod conditions;
+pub mod files;
 pub mod secrets;
 
 use crate::container::{ContainerSpec, MountSource};
@@ -10,6 +12,8 @@ use crate::image::platform::Platform;
 use crate::service::Service;
 use crate::task::Slot;
 use crate::task::assignment::Assignment;
+use conditions::Branch;
+use files::FileFunction;
 use secrets::SecretPlaceholder;
 use std::sync::Arc;
 
@@ -21,7 +25,7 @@ const SHOWN_MAX: usize = 40;
 const PLACEHOLDER_BYTES_MAX: usize = 1024;
 
 /// Properties of the node that are not in the assignment.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PlaceholderContext {
     pub node_name: String,
     pub platform: Platform,
@@ -52,13 +56,15 @@ enum Part<'a> {
     /// label.
     OptionalLabel(&'a str),
     Secret(SecretPlaceholder<'a>),
+    Branch(Branch<'a>),
+    Function(FileFunction<'a>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadPlaceholder {
     #[error(
         "{given} is not a supported placeholder: use {}, {{{{.Service.Labels.KEY}}}} or \
-         {{{{index .Service.Labels \"KEY\"}}}}, without functions or conditions; for two literal \
+         {{{{index .Service.Labels \"KEY\"}}}}, without functions or loops; for two literal \
          braces write {{{{\"{{{{\"}}}}",
         supported_keys()
     )]
@@ -80,6 +86,10 @@ pub enum BadPlaceholder {
     NoSecret { given: String },
     #[error("{given} works only in variables, commands and health checks")]
     MisplacedSecret { given: String },
+    #[error("conditions work only in variables, configs and secrets")]
+    MisplacedCondition,
+    #[error("each {{{{if}}}} needs exactly one {{{{end}}}}")]
+    Unbalanced,
 }
 
 fn supported_keys() -> String {
@@ -123,6 +133,7 @@ fn split_placeholder(text: &str) -> Option<(Part<'_>, &str)> {
 /// service, a node or a task are left as they are, so that a misspelled placeholder is an error.
 pub fn escape_other_templates(mut text: &str) -> String {
     let mut escaped = String::new();
+    let mut has_own_condition = false;
 
     while let Some((before, after)) = text.split_once(OPEN) {
         escaped += before;
@@ -132,7 +143,11 @@ pub fn escape_other_templates(mut text: &str) -> String {
                 let roots = [".Service.", ".Node.", ".Task."];
                 matches!(word, Word::Bare(it) if roots.iter().any(|root| it.starts_with(root)))
             };
-            part(words).is_some() || words.iter().any(is_own)
+            let branch = Branch::parse(without_trim_marks(words));
+            has_own_condition |= matches!(branch, Some(Branch::If(_)));
+
+            let is_own_branch = has_own_condition && branch.is_some();
+            is_own_branch || part(words).is_some() || words.iter().any(is_own)
         });
         match own {
             Some((_, rest)) => {
@@ -163,6 +178,8 @@ pub fn expand_for_slot(text: &str, service: &Service, slot: Slot) -> Option<Stri
             Part::Key(Key::ServiceName) => service.spec.name.to_string(),
             Part::Key(Key::TaskSlot) => slot.to_string(),
             Part::Secret(_)
+            | Part::Branch(_)
+            | Part::Function(_)
             | Part::Key(
                 Key::NodeId
                 | Key::NodeHostname
@@ -194,34 +211,52 @@ impl Assignment {
     }
 
     fn expand(&self, text: &str, context: &PlaceholderContext) -> Result<String, BadPlaceholder> {
-        let mut expanded = String::new();
-        for part in parts(text)? {
-            match part {
-                Part::Text(text) => expanded.push_str(text),
-                Part::Key(key) => expanded.push_str(&self.value(key, context)),
-                Part::Label(label) => {
-                    let Some(value) = self.service_labels.get(label) else {
-                        let label = label.to_owned();
-                        return Err(BadPlaceholder::NoLabel { label });
-                    };
-                    expanded.push_str(value);
-                }
-                // The agent fills it in later, so that the managers can check all the rest.
-                Part::Secret(placeholder) => {
-                    let given = placeholder.to_string();
-                    if placeholder.source(&self.spec.container).is_none() {
-                        return Err(BadPlaceholder::NoSecret { given });
-                    }
-                    expanded.push_str(&given);
-                }
-                Part::OptionalLabel(label) => {
-                    if let Some(value) = self.service_labels.get(label) {
-                        expanded.push_str(value);
-                    }
+        let parts = self.selected_parts(text, context)?;
+        parts
+            .iter()
+            .map(|it| self.expand_part(it, context))
+            .collect()
+    }
+
+    /// Returns the parts of the text whose conditions hold for this task.
+    fn selected_parts<'a>(
+        &self,
+        text: &'a str,
+        context: &PlaceholderContext,
+    ) -> Result<Vec<Part<'a>>, BadPlaceholder> {
+        conditions::select(parts(text)?, |key| self.value(key, context))
+    }
+
+    fn expand_part(
+        &self,
+        part: &Part<'_>,
+        context: &PlaceholderContext,
+    ) -> Result<String, BadPlaceholder> {
+        match *part {
+            Part::Text(text) => Ok(text.to_owned()),
+            Part::Key(key) => Ok(self.value(key, context)),
+            Part::Label(label) => {
+                let value = self.service_labels.get(label).cloned();
+                value.ok_or_else(|| BadPlaceholder::NoLabel {
+                    label: label.to_owned(),
+                })
+            }
+            Part::OptionalLabel(label) => {
+                Ok(self.service_labels.get(label).cloned().unwrap_or_default())
+            }
+            // The agent fills it in later, so that the managers can check all the rest.
+            Part::Secret(placeholder) => {
+                let given = placeholder.to_string();
+                match placeholder.source(&self.spec.container) {
+                    Some(_) => Ok(given),
+                    None => Err(BadPlaceholder::NoSecret { given }),
                 }
             }
+            Part::Function(function) => Err(BadPlaceholder::Unknown {
+                given: function.to_string(),
+            }),
+            Part::Branch(_) => unreachable!("no branch is among the selected parts"),
         }
-        Ok(expanded)
     }
 
     fn value(&self, key: Key, context: &PlaceholderContext) -> String {
@@ -251,6 +286,12 @@ fn expand_fields(
         if let Some(found) = secrets::find(text) {
             let given = found.placeholder.to_string();
             let reason = BadPlaceholder::MisplacedSecret { given };
+            return Err(PlaceholderError { field, reason });
+        }
+
+        // The managers must be able to tell which tasks share a volume.
+        if parts(text).is_ok_and(|all| all.iter().any(|it| matches!(it, Part::Branch(_)))) {
+            let reason = BadPlaceholder::MisplacedCondition;
             return Err(PlaceholderError { field, reason });
         }
         expand_with_secrets(text, field)
@@ -294,19 +335,30 @@ fn expand_fields(
 fn parts(mut text: &str) -> Result<Vec<Part<'_>>, BadPlaceholder> {
     let mut parts = Vec::new();
     while let Some(open) = text.find(OPEN) {
-        let (before, at_open) = text.split_at(open);
-        let Some((words, rest)) = words(&at_open[OPEN.len()..]) else {
+        let (mut before, at_open) = text.split_at(open);
+        let Some((words, mut rest)) = words(&at_open[OPEN.len()..]) else {
             return Err(BadPlaceholder::Open {
                 given: at_open.chars().take(SHOWN_MAX).collect(),
             });
         };
 
-        let Some(part) = part(&words) else {
+        let inner = without_trim_marks(&words);
+        let part = part(inner)
+            .or_else(|| Branch::parse(inner).map(Part::Branch))
+            .or_else(|| FileFunction::parse(inner).map(Part::Function));
+        let Some(part) = part else {
             let given = at_open.strip_suffix(rest).unwrap_or(at_open);
             return Err(BadPlaceholder::Unknown {
                 given: given.to_owned(),
             });
         };
+
+        if words.first() == Some(&TRIM_MARK) {
+            before = before.trim_end();
+        }
+        if words.last() == Some(&TRIM_MARK) {
+            rest = rest.trim_start();
+        }
 
         parts.push(Part::Text(before));
         parts.push(part);
@@ -320,6 +372,14 @@ fn parts(mut text: &str) -> Result<Vec<Part<'_>>, BadPlaceholder> {
 enum Word<'a> {
     Bare(&'a str),
     Quoted(&'a str),
+}
+
+/// `{{-` removes the white space before a placeholder, and `-}}` that after it.
+const TRIM_MARK: Word<'static> = Word::Bare("-");
+
+fn without_trim_marks<'a, 'b>(words: &'b [Word<'a>]) -> &'b [Word<'a>] {
+    let words = words.strip_prefix(&[TRIM_MARK]).unwrap_or(words);
+    words.strip_suffix(&[TRIM_MARK]).unwrap_or(words)
 }
 
 /// Returns the words up to the closing braces, and the text after them. Returns `None` if the

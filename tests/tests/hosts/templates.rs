@@ -1,4 +1,4 @@
-//! `--format` with Go templates: skep prints the same bytes as Docker Swarm for the same objects.
+//! Go templates in `--format`, variables and configs: skep has the same results as Docker Swarm.
 
 use tests::cluster::{WAIT_LIMIT, boot, running};
 use tests::hosts::Daemon;
@@ -14,6 +14,22 @@ const CREATE: &str = r#"
     $tool service create -d --no-resolve-image --name database --replicas 0 -p 8080:80 \
         -e A=1 -e B=2 -l tier=back --secret password --constraint node.role==worker \
         --mount source=data,target=/data --limit-memory 64m box:1 print hello"#;
+
+const STACK: &str = r#"
+version: '3.8'
+services:
+  app:
+    image: box:1
+    command: sleep
+    environment:
+      ROLE: '{{if eq .Task.Slot "1"}}primary{{else}}replica{{end}}'
+    secrets: [password]
+    configs: [settings]
+secrets: {password: {external: true}}
+configs: {settings: {file: settings, template_driver: golang}}
+"#;
+const SETTINGS: &str =
+    r#"{{ .Service.Name }} {{ env "ROLE" }} {{- env "NONE" }} {{ secret "password" }}."#;
 
 const COMMANDS: [&str; 31] = [
     r"service ls --format '{{.Name}}'",
@@ -78,4 +94,19 @@ fn templates_print_the_same_as_in_docker() {
         .filter(|(_, [ours, theirs])| ours != theirs)
         .collect();
     assert!(different.is_empty(), "{different:#?}");
+
+    for host in [ours, theirs] {
+        host.write_file("/root/stack.yml", STACK.as_bytes());
+        host.write_file("/root/settings", SETTINGS.as_bytes());
+    }
+    both("$tool stack deploy --resolve-image never -c /root/stack.yml shop");
+
+    let container = "docker ps -q -f name=shop_app";
+    lab.wait_for("the stack", WAIT_LIMIT, || {
+        both(container).iter().all(|it| !it.is_empty())
+    });
+    let settings = both(&format!(
+        "docker exec $({container}) /testbox cat /settings"
+    ));
+    assert_eq!(settings, ["shop_app primary b\n."; 2]);
 }

@@ -109,7 +109,7 @@ fn sent() -> Sent {
 fn write_files(configs: &mut ConfigStore, assignment: Assignment) -> Result<Assignment, String> {
     let config_mounts = configs.mounts_for(&assignment).expect("it has configs");
     config_mounts
-        .write_files(&assignment)
+        .write_files(&assignment, &PlaceholderContext::default())
         .map_err(|it| it.to_string())
 }
 

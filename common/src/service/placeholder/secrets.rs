@@ -35,10 +35,7 @@ impl SecretPlaceholder<'_> {
     /// Returns the encrypted object that has the value.
     pub fn source(self, container: &ContainerSpec) -> Option<&ConfigRef> {
         container.config_refs.iter().find(|it| match self {
-            SecretPlaceholder::Secret(name) => {
-                let has_name = it.target == name || it.name.as_str() == name;
-                it.kind == ConfigKind::Secret && has_name
-            }
+            SecretPlaceholder::Secret(name) => it.is_named(ConfigKind::Secret, name),
             SecretPlaceholder::Variable(_) => it.kind == ConfigKind::Variables,
         })
     }

@@ -45,6 +45,16 @@ fn context(machine: &str) -> PlaceholderContext {
 fn placeholders_are_expanded() {
     let cases = [
         ("", ""),
+        ("a {{- .Task.Slot -}}\n b", "a2b"),
+        (r#"{{if eq .Task.Slot "2"}}a{{else}}b{{end}}c"#, "ac"),
+        (
+            r#"{{if ne .Task.Slot "2"}}a{{else if eq .Task.Slot "2"}}b{{else}}c{{end}}"#,
+            "b",
+        ),
+        (
+            r#"{{if eq .Task.Slot "1"}}{{if eq .Task.Slot "3"}}a{{else}}b{{end}}{{end}}"#,
+            "",
+        ),
         ("plain }} text", "plain }} text"),
         ("{{.Service.ID}}", "0000000000004"),
         ("{{.Service.Name}}", "shop_web"),
@@ -95,7 +105,8 @@ fn invalid_placeholders_are_rejected() {
         ("{{.Service.Labels.com.example}}", unknown),
         ("{{.Task.Slot | printf \"%03s\"}}", unknown),
         ("{{if .Task.Slot}}a{{end}}", unknown),
-        ("{{- .Task.Slot -}}", unknown),
+        (r#"{{if eq .Task.Slot "1"}}a"#, "needs exactly one"),
+        ("{{else}}", "needs exactly one"),
         ("{{env \"HOME\"}}", unknown),
         ("{{\"\\n\"}}", unknown),
         (
@@ -126,7 +137,7 @@ fn the_error_lists_all_placeholders() {
     .to_string();
     let begin = "{{.A}} is not a supported placeholder: use {{.Service.ID}}, ";
     let end = "{{.Task.Slot}}, {{.Service.Labels.KEY}} or {{index .Service.Labels \"KEY\"}}, \
-               without functions or conditions; for two literal braces write {{\"{{\"}}";
+               without functions or loops; for two literal braces write {{\"{{\"}}";
     assert!(
         message.starts_with(begin) && message.ends_with(end),
         "{message}"

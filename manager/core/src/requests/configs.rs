@@ -122,6 +122,11 @@ pub(super) fn resolve(state: &State, spec: &mut ServiceSpec) -> Answer<()> {
             reference.target = found.name.to_string();
         }
     }
+
+    for reference in config_refs {
+        let config = state.config(reference.file);
+        reference.is_template = config.is_some_and(|it| it.is_template());
+    }
     Ok(())
 }
 

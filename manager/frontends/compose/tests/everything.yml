@@ -381,6 +381,7 @@ configs:
     environment: TAG
   inline:
     content: text
+    template_driver: golang
   outside:
     external:
       name: o
@@ -396,6 +397,7 @@ secrets:
     environment: TAG
   inline:
     content: text
+    template_driver: golang
   outside:
     external:
       name: o

@@ -7,10 +7,12 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use client::configs::ConfigHeader;
 use client::{Client, docker_json};
 use common::config::ConfigKind;
+use common::service::placeholder::files::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use common::status::config::ConfigView;
 use docker_socket::Call;
 use http::StatusCode;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 pub(crate) async fn list(client: &Client, call: &Call, kind: ConfigKind) -> Answer {
@@ -39,14 +41,13 @@ pub(crate) async fn inspect(client: &Client, kind: ConfigKind, name: &str) -> An
 pub(crate) async fn create(client: &Client, call: &mut Call, kind: ConfigKind) -> Answer {
     let document = call.document().await?;
     let spec = Fields::new(&document, call.version)?;
-    spec.refuse("Templating", "fill in the template before you create it")?;
     spec.refuse("Driver", "the managers store the secrets")?;
 
     // It belongs to no stack, because the managers would remove it before a service refers to it.
     let header = ConfigHeader {
         kind,
         name: spec.required("Name")?,
-        labels: spec.get("Labels")?,
+        labels: labels(spec)?,
     };
     let id = client.create_config(header, &content(spec)?).await?;
     created(&json!({ "ID": id.to_string() }))
@@ -74,7 +75,7 @@ pub(crate) async fn update(
         return Err(Error::ContentChanged { kind, name });
     }
 
-    let labels = spec.get("Labels")?;
+    let labels = labels(spec)?;
     client.set_config_labels(&config, labels).await?;
     Ok(docker_socket::empty(StatusCode::OK))
 }
@@ -87,6 +88,19 @@ pub(crate) async fn remove(client: &Client, kind: ConfigKind, name: &str) -> Ans
 async fn find(client: &Client, kind: ConfigKind, name: &str) -> Result<ConfigView, Error> {
     let found = client.inspect_configs(kind, &[name.to_owned()]).await?;
     only(found.value, kind.as_str(), name)
+}
+
+fn labels(spec: Fields<'_>) -> Read<BTreeMap<String, String>> {
+    let mut labels: BTreeMap<String, String> = spec.get("Labels")?;
+
+    let templating = spec.section("Templating")?;
+    if templating
+        .choice("Name", &[(TEMPLATE_DRIVER, ())])?
+        .is_some()
+    {
+        labels.insert(TEMPLATE_LABEL.to_owned(), TEMPLATE_DRIVER.to_owned());
+    }
+    Ok(labels)
 }
 
 /// The error does not quote the text, which is a secret.

@@ -12,6 +12,7 @@ use crate::state::change::{Change, ConfigChange};
 use crate::state::lookup;
 use crate::state::stack_history::StackVersion;
 use common::config::{ConfigKind, ConfigObject, NewConfig};
+use common::service::placeholder::files::TEMPLATE_LABEL;
 use common::service::{Service, ServiceSpec};
 use common::stack::{
     NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
@@ -407,7 +408,8 @@ fn new_config(
     let kind = new.content.kind();
     if let Some(known) = state.config_named(kind, new.name.as_str()) {
         let is_own = requests::belongs_to(stack, known.stack.as_ref(), &known.labels);
-        if is_own && known.digest == new.digest {
+        let is_template = new.labels.contains_key(TEMPLATE_LABEL);
+        if is_own && known.digest == new.digest && known.is_template() == is_template {
             return Ok(None);
         }
 
@@ -440,6 +442,7 @@ pub(super) fn resolve_configs(state: &State, spec: &mut ServiceSpec) -> Answer<(
             ));
         };
         reference.file = config.id;
+        reference.is_template = config.is_template();
     }
     Ok(())
 }

@@ -92,6 +92,7 @@ fn parse_config_ref(kind: ConfigKind, text: &str) -> Result<ConfigRef, Invalid> 
         uid,
         gid,
         mode,
+        is_template: false,
     })
 }
 

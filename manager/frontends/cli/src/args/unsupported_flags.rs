@@ -49,7 +49,6 @@ rejected_flags! {
             task_history_limit;
     }
     UnsupportedConfigFlags {
-        "fill in the template before you create it": template_driver;
         "the managers store all secrets, encrypted": driver;
     }
     UnsupportedNetworkFlags {

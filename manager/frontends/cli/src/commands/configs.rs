@@ -11,6 +11,7 @@ use client::Client;
 use client::configs::{ConfigHeader, read_content, read_file};
 use common::Name;
 use common::config::ConfigKind;
+use common::service::placeholder::files::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -26,6 +27,9 @@ Examples:
         /// Label
         #[arg(long = "label", short, value_name = "NAME=VALUE", value_parser = parse_label)]
         labels: Vec<(String, String)>,
+        /// Fill in the placeholders of the content for each task
+        #[arg(long, value_name = "DRIVER", value_parser = [TEMPLATE_DRIVER])]
+        template_driver: Option<String>,
         #[command(flatten)]
         unsupported: crate::args::unsupported_flags::UnsupportedConfigFlags,
         /// Unique name
@@ -71,8 +75,13 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     match command {
         ConfigCommand::Create {
-            labels, name, file, ..
+            mut labels,
+            template_driver,
+            name,
+            file,
+            ..
         } => {
+            labels.extend(template_driver.map(|it| (TEMPLATE_LABEL.to_owned(), it)));
             let header = ConfigHeader {
                 kind,
                 name,

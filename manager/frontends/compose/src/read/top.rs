@@ -5,6 +5,7 @@ use crate::model::{AddressPool, ConfigDefinition, Content, Network, Owner, Volum
 use crate::problem::{Fault, quote};
 use crate::yaml::node::{Value, parse_bool};
 use common::secret::Secret;
+use common::service::placeholder::files::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use common::volume::VolumePolicy;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -72,9 +73,18 @@ pub(super) fn config(stack: &str, key: &str, fields: &Fields<'_>) -> Option<Conf
         Owner::External { .. } => None,
         Owner::Stack { .. } => Some(content(key, fields)?),
     };
+
+    let mut labels = fields.pairs("labels");
+    if fields
+        .choice("template_driver", &[(TEMPLATE_DRIVER, ())])
+        .is_some()
+    {
+        labels.insert(TEMPLATE_LABEL.to_owned(), TEMPLATE_DRIVER.to_owned());
+    }
+
     Some(ConfigDefinition {
         owner,
-        labels: fields.pairs("labels"),
+        labels,
         content,
     })
 }

@@ -21,7 +21,6 @@ const WINDOWS: &str = "it only applies to Windows containers";
 const INTERFACES: &str = "skep configures the network interfaces of containers";
 const MODELS: Key = Refused("run the model as a service with an `image`");
 const MANAGER_STORE: &str = "the managers store the secrets";
-const TEMPLATE_DRIVER: Key = Refused("fill in the template before deploying");
 
 pub(crate) static TOP: Object = object("a compose file").with(&[
     ("version name x-context", Value),
@@ -82,7 +81,7 @@ static DOMAIN_TLS: Object = object("`tls`").with(&[("secret", Value)]);
 static CONFIG: Object = object("a config").with(&[
     ("name file environment content labels", Value),
     ("external", Mapping(&EXTERNAL)),
-    ("template_driver", TEMPLATE_DRIVER),
+    ("template_driver", Value),
 ]);
 
 static SECRET: Object = object("a secret").with(&[
@@ -90,7 +89,7 @@ static SECRET: Object = object("a secret").with(&[
     ("external", Mapping(&EXTERNAL)),
     ("driver", Refused(MANAGER_STORE)),
     ("driver_opts", Ignored(MANAGER_STORE)),
-    ("template_driver", TEMPLATE_DRIVER),
+    ("template_driver", Value),
 ]);
 
 /// The keys of a service that `read::options` reads.

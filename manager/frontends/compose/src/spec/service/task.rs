@@ -126,6 +126,7 @@ impl ServiceConverter<'_> {
             uid: uid?,
             gid: gid?,
             mode: given.mode.unwrap_or(CONFIG_MODE_DEFAULT),
+            is_template: false,
         })
     }
 }
