@@ -18,7 +18,7 @@ pub(super) const PLAYED: &str = "stack deploy, stack cancel, stack rollback, sta
     stack start, stack rm, service rollback, service scale, service rm, restart, join, rejoin, \
     node update, node drain, node promote, node demote, node rm, volume create, volume mv, \
     volume failover, volume restore, volume kept use, volume kept rm, volume update, volume rm, \
-    stack continue, backup run, restore, takeover, node reboot";
+    stack continue, stack follow, backup run, restore, takeover, node reboot";
 
 /// Reasons, each with its commands.
 const LEFT_OUT: &[(&str, &str)] = &[
@@ -36,7 +36,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     (
         "it makes the same changes as a command that is played",
         "service create, service update, add, volume prune, backup setup, dashboard, stack \
-         follow, stack unfollow",
+         unfollow",
     ),
     ("each life begins with it", "init, daemon"),
     (

@@ -24,7 +24,7 @@ pub(super) struct File {
     pub(super) standbys: u32,
     pub(super) failover: FailoverMode,
     /// Each deployment changes the web server, so that its migration runs.
-    version: u64,
+    pub(super) version: u64,
     web: Web,
     pub(super) is_upgraded: bool,
 }

@@ -60,8 +60,16 @@ impl Life {
                         }
                     }
 
-                    // skep has confirmed nothing about the rows of other containers.
-                    if writer.task.is_some() && self.cards[&node].fault.is_none() {
+                    // skep answers for the rows of another container only once it takes it over.
+                    let takeover = self
+                        .world
+                        .log
+                        .state()
+                        .takeover_under_way(&super::file::name("shop"));
+                    let is_taken_over =
+                        takeover.is_some_and(|it| it.project.volumes.contains(&volume));
+                    if (writer.task.is_some() || is_taken_over) && self.cards[&node].fault.is_none()
+                    {
                         self.add_row(node, &volume);
                     }
                     writers

@@ -6,6 +6,8 @@
 
 mod cards;
 mod commands;
+mod commits;
+mod compose;
 mod file;
 mod forecasts;
 mod health;
@@ -44,6 +46,8 @@ struct Life {
     snapshots: Vec<(SnapshotId, BTreeMap<VolumeName, Data>)>,
     /// The state in the last backup.
     saved_state: Option<State>,
+    compose: Option<compose::Container>,
+    repository: Option<commits::Repository>,
     ledger: Ledger,
     health: health::Observations,
 }
@@ -59,12 +63,18 @@ fn no_life_loses_a_confirmed_write() {
     let mut failures = 0;
     let mut reasons = Vec::new();
     let mut has_expected_failover = false;
-    let mut unplayed: Vec<&str> = commands::PLAYED.split(", ").collect();
+    let mut unplayed = Vec::from_iter(commands::PLAYED.split(", ").map(|it| format!("skep {it}")));
+    unplayed
+        .extend([compose::TAKEN_OVER, compose::GIVEN_BACK, commits::DEPLOYED].map(str::to_owned));
+
     for seed in seeds.clone() {
         let _running = crate::Running { seed };
         let mut steps = steps::generate(seed);
-        if seed % 4 == 3 {
-            upgrades::add_to(&mut steps, seed);
+        match seed % 4 {
+            1 => compose::add_to(&mut steps, seed),
+            2 => commits::add_to(&mut steps, seed),
+            3 => upgrades::add_to(&mut steps, seed),
+            _ => {}
         }
 
         let life = Life::play(seed, &steps);
@@ -83,7 +93,7 @@ fn no_life_loses_a_confirmed_write() {
             .iter()
             .filter(|it| !it.contains("# refused"))
         {
-            unplayed.retain(|it| !line.starts_with(&format!("skep {it}")));
+            unplayed.retain(|it| !line.starts_with(it));
         }
 
         let Some(violation) = life.world.violations.first() else {
@@ -175,6 +185,8 @@ impl Life {
             images: BTreeMap::new(),
             snapshots: Vec::new(),
             saved_state: None,
+            compose: None,
+            repository: None,
             ledger: Ledger::default(),
             health: health::Observations::default(),
             world,
@@ -208,6 +220,8 @@ impl Life {
             self.write();
             self.carry_out_orders();
             self.check_status();
+            self.continue_takeover();
+            self.look_at_repository();
 
             if self
                 .world

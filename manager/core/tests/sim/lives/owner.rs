@@ -12,10 +12,10 @@ use common::backup::{BackupRepository, BackupSettings, Snapshot};
 use common::cluster::FEATURE_LEVEL;
 use common::node::{DownReason, Node, Role};
 use common::service::Service;
+use common::stack::git::GitDeployment;
 use common::status::problem::{Problem, ProblemKind};
 use common::volume::replication::ReplicationStep;
 use common::volume::standby::FailoverMode;
-use common::volume::writers::{RunningWriter, WritableMount};
 use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, TaskId};
 use manager_core::features::backups as backup_runs;
@@ -23,7 +23,7 @@ use manager_core::features::reboots;
 use manager_core::leader::Disconnect;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
-use manager_core::requests::{recovery, volumes, writers};
+use manager_core::requests::{RequestError, git, recovery, volumes, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
@@ -53,6 +53,10 @@ impl Life {
             Step::Wait { seconds } => {
                 self.tell(format!("sleep {seconds}"));
                 self.run_for(seconds);
+            }
+            Step::Deploy(edit) if self.repository.is_some() => {
+                self.file.edit(edit);
+                self.tell(format!("git push    # {:?}", self.file));
             }
             Step::Deploy(edit) => {
                 self.file.edit(edit);
@@ -344,6 +348,7 @@ impl Life {
 
     fn heal(&mut self) {
         self.tell("# all is plugged in, and Docker Compose is down".to_owned());
+        self.compose = None;
         for machine in self.world.machines.values_mut() {
             machine.engine.foreign = Some(Vec::new());
         }
@@ -409,6 +414,12 @@ impl Life {
             self.file.is_upgraded = !self.file.is_upgraded;
             return self.deploy("shop");
         }
+        if command == super::commits::FOLLOW {
+            return self.follow_repository();
+        }
+        if command == super::commits::DEPLOY_COMMIT {
+            return self.deploy_commit_by_hand();
+        }
         if words == ["stack", "deploy"] {
             return self.deploy("shop");
         }
@@ -451,7 +462,7 @@ impl Life {
             self.agree_to(&volumes::risks_of_removal(&before, &removal, &changes));
         }
         if let ["stack" | "service", "rollback", given] = words[..] {
-            self.agree_to_writers(&before, changes, given);
+            self.ledger.may_share |= has_second_writers(&before, changes, given);
         }
         // Its later step may bring back a database beside that of the other stack.
         self.ledger.may_share |= words.contains(&"--with-data")
@@ -518,21 +529,6 @@ impl Life {
         }
     }
 
-    /// The owner says yes to sharing with another stack, but means a stack to have one database.
-    /// `given` is the name of a stack or of a service.
-    fn agree_to_writers(&mut self, before: &State, changes: Vec<Change>, given: &str) {
-        let Ok(after) = before.dry_run(changes) else {
-            return;
-        };
-        let names = after.active_services().map(|it| it.spec.name.clone());
-        let request = writers::Request {
-            before,
-            after: &after,
-            declared: &names.filter(|it| it.as_str().starts_with(given)).collect(),
-        };
-        self.ledger.may_share |= !request.second_writers(&BTreeMap::new()).is_empty();
-    }
-
     fn run_on_kept(&mut self, verb: &str, volume: &str, position: usize) {
         let mut copies = self.view().map(status::kept_copies).unwrap_or_default();
         copies.retain(|it| it.volumes.contains(&VolumeName::new(volume)));
@@ -548,19 +544,44 @@ impl Life {
 
     fn deploy(&mut self, stack: &str) {
         self.tell(format!("skep stack deploy {stack}    # {:?}", self.file));
+        if let Err(refusal) = self.request_deployment(stack, None) {
+            self.tell(format!("# refused: {refusal}"));
+        }
+    }
+
+    pub(super) fn request_deployment(
+        &mut self,
+        stack: &str,
+        commit: Option<&GitDeployment>,
+    ) -> Result<(), RequestError> {
         self.ledger.may_go_back |= self.file.failover == FailoverMode::Auto;
 
         let mut ids = self.ids();
-        let spec = self.file.spec(stack);
-        let before = self.world.log.state();
-        let Ok(plan) = stacks::deploy(before, spec.clone(), true, &mut ids) else {
-            return;
-        };
+        let before = self.world.log.state().clone();
+        let mut spec = self.file.spec(stack);
+        let has_user = commit.is_none_or(|it| !it.is_automatic);
 
-        let preview = StackPlan::preview(before, &spec, &mut ids).expect("it can be deployed");
-        self.agree_to_writers(&before.clone(), preview.changes, stack);
+        let record = commit
+            .map(|it| git::record_commit(&before, &spec.name, it))
+            .transpose()?;
+        let takeover = self.plan_takeover(&mut spec)?;
+        let mut changes = stacks::deploy(&before, spec.clone(), has_user, &mut ids)?.changes;
+        let preview = StackPlan::preview(&before, &spec, &mut ids)?.changes;
 
-        self.world.request(plan.changes);
+        let shares = has_second_writers(&before, preview.clone(), stack);
+        let asks = shares || takeover.is_some() || !risks::of_changes(&before, &preview).is_empty();
+        if asks && !has_user {
+            return Ok(());
+        }
+        self.ledger.may_share |= shares;
+
+        changes.splice(..0, commit.and_then(|it| git::guard(&spec.name, it)));
+        changes.extend(record);
+        if let Some(takeover) = takeover {
+            changes.extend(takeover.changes(&before.dry_run(preview)?)?);
+        }
+        self.world.request(changes);
+        Ok(())
     }
 
     fn back_up(&mut self) {
@@ -707,43 +728,13 @@ impl Life {
         self.world.report_violation(Rule::Replicas, detail);
     }
 
-    fn compose_up(&mut self, node: NodeId) {
-        let has_services = self.world.log.state().services().next().is_some();
-        let has_writers = self
-            .world
-            .machines
-            .values()
-            .any(|it| !it.engine.writers().is_empty());
-        if has_services || has_writers {
-            return;
-        }
-
-        self.tell(format!("# on node{}: docker compose up -d", node.0));
-        let engine = &mut self.world.machine_mut(node).engine;
-        engine.add_volume(self.file.rows);
-        engine.foreign = Some(vec![RunningWriter {
-            container: "shop-db-1".to_owned(),
-            task: None,
-            compose_service: Some("db".to_owned()),
-            image: "db:1".to_owned(),
-            mounts: vec![WritableMount {
-                source: self.file.rows.to_owned(),
-                target: "/data".to_owned(),
-            }],
-        }]);
-
-        // skep does not stop it when the data gets another home.
-        self.ledger.may_run_on_two_nodes = true;
-        agent::images_changed(&mut self.world, node);
-        self.run_for(2);
-    }
-
     fn swap_card(&mut self, node: NodeId, card: Card) {
         faults::lose_machine(&mut self.world, node);
 
         let engine = &mut self.world.machine_mut(node).engine;
         let tasks: Vec<_> = engine.containers().map(|(task, _)| task).collect();
         engine.take_disk();
+        self.compose.take_if(|it| it.node == node);
         engine.foreign = Some(Vec::new());
         for name in card.places.keys() {
             engine.add_volume(name.as_str());
@@ -849,12 +840,27 @@ impl Life {
         found.unwrap_or(NodeId(self.cards.len() as u64))
     }
 
-    fn tell(&mut self, line: String) {
+    pub(super) fn tell(&mut self, line: String) {
         self.world.trace_line(|| line.clone());
         if self.ledger.story.last() != Some(&line) || line.starts_with("sleep") {
             self.ledger.story.push(line);
         }
     }
+}
+
+/// The owner says yes to sharing with another stack, but means a stack to have one database.
+/// `given` is the name of a stack or of a service.
+fn has_second_writers(before: &State, changes: Vec<Change>, given: &str) -> bool {
+    let Ok(after) = before.dry_run(changes) else {
+        return false;
+    };
+    let names = after.active_services().map(|it| it.spec.name.clone());
+    let request = writers::Request {
+        before,
+        after: &after,
+        declared: &names.filter(|it| it.as_str().starts_with(given)).collect(),
+    };
+    !request.second_writers(&BTreeMap::new()).is_empty()
 }
 
 /// Returns the commands that `skep why` prints, and those for the services that it points to.

@@ -1,0 +1,154 @@
+//! Docker Compose runs the database, and a deployment takes it over.
+
+use super::Life;
+use super::file::name;
+use super::steps::{Edit, Step, Which};
+use crate::agent;
+use common::stack::StackSpec;
+use common::stack::compose_project::{ComposeContainer, ComposeData, ComposeProject};
+use common::volume::writers::{RunningWriter, WritableMount};
+use common::{IdGen, NodeId};
+use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
+use manager_core::requests::RequestError;
+use manager_core::requests::stacks::TakeoverPlan;
+
+pub(super) const TAKEN_OVER: &str = "# skep stops the container of Docker Compose";
+pub(super) const GIVEN_BACK: &str = "# skep starts the container of Docker Compose again";
+
+/// The container of Docker Compose, which exists until `docker compose down`.
+#[derive(Debug, Clone)]
+pub(super) struct Container {
+    pub(super) node: NodeId,
+    writer: RunningWriter,
+}
+
+/// Lets the owner go back to Compose and return, so that the next step meets a takeover.
+pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
+    let mut random = IdGen::from_seed(seed);
+
+    for _ in 0..3 {
+        let round_trip = [
+            Step::Type("stack rm shop", Which::Home),
+            Step::Wait { seconds: 15 },
+            Step::ComposeUp(Which::Home),
+            Step::Deploy(Edit::Nothing),
+            Step::Wait {
+                seconds: random.below(4),
+            },
+        ];
+        let position = steps.len() - random.below(steps.len() as u64 * 3 / 4) as usize;
+        steps.splice(position..position, round_trip);
+    }
+}
+
+impl Life {
+    pub(super) fn compose_up(&mut self, node: NodeId) {
+        let state = self.world.log.state();
+        let is_in_use =
+            state.services().next().is_some() || state.stacks_taking_over().next().is_some();
+        let mut machines = self.world.machines.values();
+        if is_in_use || machines.any(|it| !it.engine.writers().is_empty()) {
+            return;
+        }
+
+        self.tell(format!("# on node{}: docker compose up -d", node.0));
+        let writer = RunningWriter {
+            container: "shop-db-1".to_owned(),
+            task: None,
+            compose_service: Some(self.file.database.to_owned()),
+            image: "db:1".to_owned(),
+            mounts: vec![WritableMount {
+                source: self.file.rows.to_owned(),
+                target: "/data".to_owned(),
+            }],
+        };
+        let engine = &mut self.world.machine_mut(node).engine;
+        engine.add_volume(self.file.rows);
+        engine.foreign = Some(vec![writer.clone()]);
+        self.compose = Some(Container { node, writer });
+
+        // skep does not stop it when the data gets another home.
+        self.ledger.may_run_on_two_nodes = true;
+        agent::images_changed(&mut self.world, node);
+        self.run_for(2);
+    }
+
+    /// The project of a node that does not answer is not found.
+    pub(super) fn plan_takeover(
+        &self,
+        spec: &mut StackSpec,
+    ) -> Result<Option<TakeoverPlan>, RequestError> {
+        let state = self.world.log.state();
+        let Some(Container { node, writer }) = &self.compose else {
+            return Ok(None);
+        };
+        if spec.name != name("shop")
+            || !TakeoverPlan::is_possible(state, &spec.name)
+            || !self.answers(*node)
+        {
+            return Ok(None);
+        }
+
+        let is_running = self.world.machine(*node).engine.writers().contains(writer);
+        let WritableMount { source, target } = writer.mounts[0].clone();
+        let container = ComposeContainer {
+            name: writer.container.clone(),
+            service: writer.compose_service.clone().expect("it is from Compose"),
+            image: writer.image.parse().ok(),
+            is_running,
+            restart_policy: if is_running { "always" } else { "no" }.to_owned(),
+            data: vec![ComposeData {
+                source,
+                target,
+                bytes: None,
+            }],
+        };
+        let project = ComposeProject {
+            containers: vec![container],
+            ..ComposeProject::default()
+        };
+        TakeoverPlan::new(state, spec, [(*node, project)].into())
+    }
+
+    /// Does what the leader's loop for takeovers and the node do, often with a delay.
+    pub(super) fn continue_takeover(&mut self) {
+        let shop = name("shop");
+        let Some(takeover) = self.world.log.state().takeover_under_way(&shop).cloned() else {
+            return;
+        };
+        if !self.world.one_in(4) {
+            return;
+        }
+
+        let changes = match self
+            .view()
+            .and_then(|it| compose_takeovers::next_step(it, &shop, &takeover))
+        {
+            Some(NextStep::Commit(changes)) => changes,
+            Some(NextStep::Ask(request)) if self.answers(takeover.project.node) => {
+                self.carry_out(&request);
+                compose_takeovers::answered(self.world.log.state(), &shop, &takeover, Ok(()))
+            }
+            Some(NextStep::Ask(_)) | None => return,
+        };
+        self.world.request(changes);
+    }
+
+    fn carry_out(&mut self, request: &NodeRequest) {
+        let Some(Container { node, writer }) = self.compose.clone() else {
+            return;
+        };
+
+        let (line, running) = match request {
+            NodeRequest::GetImages(_) => return,
+            NodeRequest::StopContainers => (TAKEN_OVER, Vec::new()),
+            NodeRequest::RestoreContainers => (GIVEN_BACK, vec![writer]),
+        };
+        self.tell(line.to_owned());
+        self.world.machine_mut(node).engine.foreign = Some(running);
+    }
+
+    fn answers(&self, node: NodeId) -> bool {
+        self.is_working(node) && self.world.machine(node).agent.session().is_some()
+    }
+}
