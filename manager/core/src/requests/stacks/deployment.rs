@@ -129,6 +129,9 @@ pub fn roll_back(
 ) -> Answer<StackPlan> {
     let versions = history(state, stack)?;
     check_not_busy(state, stack)?;
+    if to.is_none() {
+        check_not_restoring(state, stack)?;
+    }
 
     // Neither has made a version, so going back one more would skip the one that worked.
     let includes_last = has_stopped(state, stack) || is_changed_by_hand(state, stack);
@@ -266,6 +269,11 @@ pub(super) fn check_not_busy(state: &State, stack: &Name) -> Answer<()> {
 pub(super) fn check_not_restoring(state: &State, stack: &Name) -> Answer<()> {
     match state.deployment(stack).map(|it| &it.step) {
         Some(DeploymentStep::DataRollback(_)) => restoring(stack),
+        Some(DeploymentStep::Stopped(StopReason::DataRollbackFailed(_))) => conflict(format!(
+            "a rollback of {stack} has failed, so its data may fit neither version. Repeat `skep \
+             stack rollback --with-data {stack}`, or deploy the version that should run on the \
+             data as it is"
+        )),
         Some(_) | None => Ok(()),
     }
 }

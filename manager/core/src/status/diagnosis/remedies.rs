@@ -269,16 +269,18 @@ impl Remedies<'_> {
     pub(super) fn start_stack(&self) -> Option<Remedy> {
         let stack = self.service.spec.stack.as_ref()?;
 
-        let purpose = match self.view.state.deployment(stack).map(|it| &it.step) {
-            Some(DeploymentStep::DataRollback(_)) => return None,
+        match self.view.state.deployment(stack).map(|it| &it.step) {
+            Some(DeploymentStep::DataRollback(_)) => None,
             Some(DeploymentStep::Stopped(StopReason::DataRollbackFailed(_))) => {
-                "give up the rollback, and start the new version on data that may be partly old"
+                let purpose =
+                    "give up the rollback, and run your file on data that may be partly old";
+                Some(remedy(purpose, "skep stack deploy".to_owned()))
             }
-            Some(_) | None => "start it",
-        };
-
-        let stack = stack.to_string();
-        Some(RemedyAction::StartStack { stack }.remedy(purpose))
+            Some(_) | None => {
+                let stack = stack.to_string();
+                Some(RemedyAction::StartStack { stack }.remedy("start it"))
+            }
+        }
     }
 
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
