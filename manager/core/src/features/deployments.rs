@@ -8,6 +8,7 @@ use crate::state::State;
 use crate::state::change::Change;
 use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
 use crate::state::restore_points::PointChange;
+use crate::status::restore_points::Delay;
 use crate::status::{self, ClusterView};
 use common::status::Progress;
 use common::{IdGen, Name};
@@ -37,16 +38,23 @@ pub fn any_unfinished(state: &State) -> bool {
 }
 
 /// Whether a next step may be due at any moment. This is not so after a failed rollout, which keeps
-/// its jobs and usually waits for a user.
+/// its jobs and usually waits for a user, or while a restore point cannot be saved.
 pub fn any_in_progress(view: ClusterView<'_>) -> bool {
     let state = view.state;
-    if state.points_being_saved().next().is_some() {
+    let is_failing = |point| {
+        matches!(
+            status::restore_points::delay(view, point),
+            Some(Delay::Failing(_))
+        )
+    };
+    if state.points_being_saved().any(|(_, it)| !is_failing(it)) {
         return true;
     }
 
     state
         .deployments()
-        .any(|(_, deployment)| match &deployment.step {
+        .any(|(stack, deployment)| match &deployment.step {
+            _ if state.point_being_saved(stack).is_some() => false,
             DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => true,
             DeploymentStep::Rollout(_) if state.jobs_of(deployment).is_empty() => false,
             DeploymentStep::Rollout(revisions) => {
