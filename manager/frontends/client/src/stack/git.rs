@@ -89,6 +89,10 @@ impl Git {
         command.env("GIT_TERMINAL_PROMPT", "0");
         command.env("GIT_LITERAL_PATHSPECS", "1");
 
+        // It can outlive this process, so it must give up on a silent server by itself.
+        command.env("GIT_HTTP_LOW_SPEED_LIMIT", "1");
+        command.env("GIT_HTTP_LOW_SPEED_TIME", "120");
+
         // In a hook, these would lead git to the user's own repository.
         for variable in ["GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE"] {
             command.env_remove(variable);
@@ -119,7 +123,8 @@ impl Git {
 
         Some(format!(
             "ssh -F none -i {key} -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=30 \
-             -o StrictHostKeyChecking=yes -o UserKnownHostsFile={known_hosts}"
+             -o ServerAliveInterval=30 -o StrictHostKeyChecking=yes \
+             -o UserKnownHostsFile={known_hosts}"
         ))
     }
 
