@@ -179,6 +179,10 @@ impl State {
     pub(super) fn override_commit(&mut self, stack: &Name) {
         if let Some(known) = self.git_mut().stacks.get_mut(stack) {
             known.is_overridden = true;
+
+            // Its reason, such as a stopped stack, may no longer be true.
+            let source = known.origin.source.clone();
+            self.git_mut().forget_refusal(&source);
         }
     }
 

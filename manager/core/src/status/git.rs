@@ -87,7 +87,9 @@ pub(super) fn problems(view: ClusterView<'_>, source: &GitSource) -> Vec<Problem
         let (reason, command) = match view.state.pause_of(stack) {
             None => (failure_of(view, stack), format!("skep stack watch {stack}")),
             Some(pause @ Pause::Overridden) => (
-                Some(format!("the stack {stack} {pause}")),
+                Some(format!(
+                    "the stack {stack} {pause}: if that commit was bad, push its revert first"
+                )),
                 format!("skep stack deploy {}", quoted(&origin.source)),
             ),
             // A user wants that nothing runs.
