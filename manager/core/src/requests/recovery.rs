@@ -95,6 +95,12 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
         None => "Autolock is off.".to_owned(),
     });
 
+    // The backup of a restore point has its upgrade waiting. That has run since, and may be undone.
+    for (stack, _) in state.points_being_saved() {
+        changes.extend(super::stacks::cancel(state, stack)?);
+        summary.push(format!("An upgrade of {stack} was about to begin, and is cancelled. If it has run since, deploy it again."));
+    }
+
     let mut state = state.dry_run(changes)?;
     state.record_recovery();
 

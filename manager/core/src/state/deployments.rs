@@ -69,7 +69,7 @@ pub struct PendingRollout {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StopReason {
-    #[error("a user has cancelled the deployment")]
+    #[error("the deployment was cancelled")]
     Cancelled,
     #[error("a user has removed the job of the migration")]
     JobRemoved,

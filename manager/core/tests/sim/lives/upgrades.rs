@@ -201,3 +201,25 @@ fn neither_a_used_point_nor_retries_push_out_the_point_before_the_first_attempt(
     let found = Vec::from_iter(points.iter().map(|it| (it.number, it.is_retry)));
     assert_eq!(found, [(2, false), (3, true), (5, true)]);
 }
+
+#[test]
+fn a_recovery_does_not_resume_an_upgrade_that_waited_in_its_backup() {
+    let mut life = Life::with_standby(0);
+    life.take(UPGRADE);
+    life.saved_state = Some(life.world.log.state().clone());
+
+    for step in [ROLL_BACK, Step::RestoreCluster] {
+        life.run_for(60);
+        life.take(step);
+    }
+
+    life.run_for(60);
+    assert!(
+        life.world
+            .log
+            .state()
+            .point_being_saved(&name("shop"))
+            .is_none()
+    );
+    assert!(!life.has_new_version_started());
+}
