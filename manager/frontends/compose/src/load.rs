@@ -11,7 +11,8 @@ use crate::environment::Environment;
 use crate::model::Project;
 use crate::passes::loader::{FileContext, Loader, parent};
 use crate::passes::{
-    include, interpolate, merge, one_shot, references, resolve, select, sidecars, volumes_from,
+    include, interpolate, merge, network_mode, one_shot, references, resolve, select, sidecars,
+    volumes_from,
 };
 use crate::problem::{Fault, Problem, Problems, Report, quote};
 use crate::request::{FileReader, Request, STANDARD_INPUT, Strictness};
@@ -237,6 +238,7 @@ fn project(
     include::include(loader, &mut tree, &context, &[])?;
     merge::apply_removals(&mut tree);
     one_shot::run_awaited_services_once(&mut tree);
+    network_mode::join_named_networks(&mut tree);
     sidecars::depend_on_network_owners(&mut tree);
     volumes_from::copy_mounts(&mut tree, &mut loader.budget, &loader.report)?;
 

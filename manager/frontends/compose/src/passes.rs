@@ -9,6 +9,7 @@ pub(crate) mod include;
 pub(crate) mod interpolate;
 pub(crate) mod loader;
 pub(crate) mod merge;
+pub(crate) mod network_mode;
 pub(crate) mod one_shot;
 pub(crate) mod references;
 pub(crate) mod resolve;

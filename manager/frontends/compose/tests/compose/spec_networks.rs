@@ -89,6 +89,7 @@ fn enabling_ipv6_causes_a_warning() {
 fn unsupported_combinations() {
     check(
         &[
+            "network_mode: proxy",
             "network_mode: host\n    ports: ['80:80']",
             "network_mode: none\n    ports: ['80:80']",
             "networks: {n: {ipv4_address: 10.0.0.2, ipv6_address: 'fd00::2'}}\n    scale: 2",
@@ -96,6 +97,13 @@ fn unsupported_combinations() {
             "networks: {n: {aliases: [x]}}\n    deploy: {mode: global}",
         ],
         expect![[r#"
+            network_mode: proxy
+              task.networks.proxy.aliases = ["a"]
+              task.networks.proxy.driver_options = {}
+              task.networks.proxy.ipv4_address = null
+              task.networks.proxy.ipv6_address = null
+              task.networks.proxy.links = {}
+              task.networks.proxy.priority = 0
             network_mode: host
                 ports: ['80:80']
               task.container.network = "Host"
