@@ -247,3 +247,31 @@ fn neither_an_election_nor_an_unrelated_commit_repeats_a_migration() {
             .contains("not-deployed")
     );
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn an_image_is_built_from_a_repository() {
+    let lab = boot("gitbuild", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    create_repository(host);
+    serve_over_http(&lab, host);
+
+    let file =
+        format!("services: {{web: {{build: '{OVER_HTTP}', command: cat /page, restart: 'no'}}}}");
+    host.write_file("/root/compose.yml", file.as_bytes());
+
+    push(host, "mkdir stacks; ln -s /etc/hostname stacks/Dockerfile");
+    let refusal = host.shell("skep stack deploy app").refused();
+    assert!(refusal.contains("leads out of the repository"), "{refusal}");
+
+    push(
+        host,
+        r"cd stacks; rm Dockerfile; echo hello >page; printf 'FROM box:1\nCOPY page /' >Dockerfile",
+    );
+    host.shell("skep stack deploy app").ok();
+    assert_eq!(
+        host.shell("docker run --rm app-web cat /page").ok(),
+        "hello"
+    );
+}

@@ -7,9 +7,11 @@ pub use context::{Context, Dockerfile};
 use crate::connection::Client;
 use crate::error::Error;
 use crate::event::Event;
+use crate::stack::Checkout;
 use archive::Hasher;
 use common::image::platform::Platform;
 use common::image::{BUILT_FROM_LABEL, ImageRef};
+use common::stack::git::GitSource;
 use futures_util::future::BoxFuture;
 use proto::v1::{self, build_image_request, build_image_response::Of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +26,15 @@ const PIECES_MAX: usize = 4;
 /// An image to build.
 #[derive(Debug)]
 pub struct ImageBuild {
-    pub context: Context,
+    pub source: BuildSource,
     pub options: BuildOptions,
+}
+
+#[derive(Debug)]
+pub enum BuildSource {
+    Directory(Context),
+    /// It is cloned only when the build begins. The path of the Dockerfile is relative to it.
+    Repository(GitSource, Dockerfile),
 }
 
 #[derive(Debug, Clone, Default)]
@@ -68,17 +77,21 @@ pub struct Build {
     nodes_started: usize,
     nodes_finished: usize,
     failures: Vec<String>,
+    /// It has the files that are being sent.
+    _checkout: Option<Checkout>,
 }
 
 impl ImageBuild {
-    /// Returns the images that the Dockerfile uses.
+    /// Returns the images that the Dockerfile uses, if that is at hand.
     pub fn base_images(&self) -> BTreeSet<ImageRef> {
-        let target = self.options.target.as_deref().unwrap_or_default();
-        self.context.base_images(&self.options.arguments, target)
+        match &self.source {
+            BuildSource::Directory(context) => self.options.base_images(context),
+            BuildSource::Repository(..) => BTreeSet::new(),
+        }
     }
 
     /// Returns a digest of all that decides the image, except for its base images. It reads all
-    /// files of the context.
+    /// files of a directory.
     pub(crate) fn digest(&self) -> Result<String, Error> {
         let given = &self.options;
         let platforms: Vec<String> = given.platforms.iter().map(ToString::to_string).collect();
@@ -86,34 +99,42 @@ impl ImageBuild {
 
         let mut hasher = Hasher::default();
         hasher.update(options.to_string().as_bytes());
-        self.context.hash(&mut hasher)?;
+        match &self.source {
+            BuildSource::Directory(context) => context.hash(&mut hasher)?,
+            BuildSource::Repository(source, _) => hasher.update(source.to_string().as_bytes()),
+        }
         Ok(hasher.finish().to_string())
     }
+}
 
-    fn first_request(&self) -> v1::BuildImageRequest {
-        let given = &self.options;
+impl BuildOptions {
+    fn base_images(&self, context: &Context) -> BTreeSet<ImageRef> {
+        context.base_images(&self.arguments, self.target.as_deref().unwrap_or_default())
+    }
+
+    fn first_request(&self, context: &Context) -> v1::BuildImageRequest {
         let base_image = |image: &ImageRef| v1::BaseImage {
             reference: image.to_string(),
             login: None,
         };
 
         let options = v1::BuildOptions {
-            tags: given.tags.iter().map(ToString::to_string).collect(),
-            dockerfile: self.context.dockerfile.clone(),
-            arguments: given.arguments.clone(),
-            labels: given.labels.clone(),
-            target: given.target.clone().unwrap_or_default(),
-            network: given.network.clone().unwrap_or_default(),
-            no_cache: given.no_cache,
-            pull: given.pull,
-            memory_bytes: given.memory_bytes.unwrap_or_default(),
+            tags: self.tags.iter().map(ToString::to_string).collect(),
+            dockerfile: context.dockerfile.clone(),
+            arguments: self.arguments.clone(),
+            labels: self.labels.clone(),
+            target: self.target.clone().unwrap_or_default(),
+            network: self.network.clone().unwrap_or_default(),
+            no_cache: self.no_cache,
+            pull: self.pull,
+            memory_bytes: self.memory_bytes.unwrap_or_default(),
             platform: None,
-            base_images: self.base_images().iter().map(base_image).collect(),
+            base_images: self.base_images(context).iter().map(base_image).collect(),
         };
         let start = v1::BuildStart {
             options: Some(options),
-            platforms: given.platforms.iter().map(v1::Platform::from).collect(),
-            node: given.node.clone().unwrap_or_default(),
+            platforms: self.platforms.iter().map(v1::Platform::from).collect(),
+            node: self.node.clone().unwrap_or_default(),
         };
 
         v1::BuildImageRequest {
@@ -130,9 +151,17 @@ impl Client {
         let label = BUILT_FROM_LABEL.to_owned();
         image.options.labels.insert(label, digest);
 
+        let (context, checkout) = match image.source {
+            BuildSource::Directory(context) => (context, None),
+            BuildSource::Repository(source, dockerfile) => {
+                let checkout = self.check_out(&source).await?;
+                (checkout.build_context(&source, dockerfile)?, Some(checkout))
+            }
+        };
+
         let (pieces, requests) = mpsc::channel(PIECES_MAX);
         pieces
-            .try_send(image.first_request())
+            .try_send(image.options.first_request(&context))
             .expect("the queue is new");
 
         let requests = ReceiverStream::new(requests);
@@ -140,12 +169,13 @@ impl Client {
 
         Ok(Build {
             client: self.clone(),
-            upload: Box::pin(async move { image.context.send(pieces).await }),
+            upload: Box::pin(async move { context.send(pieces).await }),
             is_uploaded: false,
             responses: response.into_inner(),
             nodes_started: 0,
             nodes_finished: 0,
             failures: Vec::new(),
+            _checkout: checkout,
         })
     }
 }

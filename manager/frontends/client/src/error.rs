@@ -120,7 +120,7 @@ pub enum Error {
     ExportFailed { image: String, status: ExitStatus },
 
     // Builds.
-    #[error("{} is not a directory: images can only be built from a local directory", .0.display())]
+    #[error("{} is not a directory (a Compose file can also name a repository, as in https://HOST/NAME.git)", .0.display())]
     ContextIsNoDirectory(PathBuf),
     /// Each failure is the name of a node with its reason.
     #[error("cannot build the image on {}", failures.join("; "))]

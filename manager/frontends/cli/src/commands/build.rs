@@ -5,7 +5,7 @@ use crate::error::CliError;
 use crate::terminal::build_log::{BuildDetail, BuildLog};
 use clap::Args;
 use client::Client;
-use client::build::{BuildOptions, Context, Dockerfile, ImageBuild};
+use client::build::{BuildOptions, BuildSource, Context, Dockerfile, ImageBuild};
 use common::formats::units::parse_bytes;
 use common::image::ImageRef;
 use common::image::platform::Platform;
@@ -63,7 +63,7 @@ pub(super) async fn run(client: &Client, given: Build) -> Result<(), CliError> {
         Some(path) if path == Path::new(STANDARD_INPUT) => read_dockerfile()?,
         path => Dockerfile::File(path),
     };
-    let context = Context::open(&given.context, dockerfile)?;
+    let source = BuildSource::Directory(Context::open(&given.context, dockerfile)?);
 
     let options = BuildOptions {
         tags: given.tags,
@@ -83,7 +83,7 @@ pub(super) async fn run(client: &Client, given: Build) -> Result<(), CliError> {
         BuildDetail::Complete
     };
 
-    build(client, ImageBuild { context, options }, detail).await
+    build(client, ImageBuild { source, options }, detail).await
 }
 
 /// Prints the output until the image is built on all chosen nodes.

@@ -1,16 +1,18 @@
 //! Selects the images that a stack builds before its deployment, and their order.
 
-use crate::build::{BuildOptions, Context, Dockerfile, ImageBuild};
+use crate::build::{BuildOptions, BuildSource, Context, Dockerfile, ImageBuild};
 use crate::connection::Client;
 use crate::error::Error;
 use crate::event::Event;
 use crate::views::convert_all;
 use common::image::{ImageRef, NodeImage};
+use common::stack::git::{BadGitSource, GitSource};
 use compose::Loaded;
 use compose::model::Build;
 use compose::spec::{BuildMode, DueBuild};
 use proto::v1;
 use std::collections::BTreeSet;
+use std::path::Path;
 
 #[derive(Debug, Clone)]
 pub struct StackBuildOptions {
@@ -61,7 +63,7 @@ impl Client {
         for due in builds.due_if_changed {
             // An image from elsewhere stays, and so does one whose source is on another machine.
             let current = newest_by_platform(&images, due.image);
-            if !has_dockerfile(due.build) {
+            if !has_dockerfile(due.build) && repository_of(due.build).is_none_or(|it| it.is_err()) {
                 continue;
             }
             let may_replace =
@@ -124,6 +126,12 @@ fn newest_by_platform<'a>(images: &'a [NodeImage], tag: &ImageRef) -> Vec<&'a No
     versions
 }
 
+/// The loader makes each context absolute that is not a URL.
+fn repository_of(build: &Build) -> Option<Result<GitSource, BadGitSource>> {
+    let text = build.context.to_string_lossy();
+    (build.context.is_relative() && text.contains(':')).then(|| text.parse())
+}
+
 fn has_dockerfile(build: &Build) -> bool {
     match (&build.dockerfile_inline, &build.dockerfile) {
         (Some(_), _) => build.context.is_dir(),
@@ -156,16 +164,25 @@ pub(super) fn digest_of_build(image: &ImageRef, build: &Build) -> Result<String,
 }
 
 pub(super) fn open_context(build: &Build) -> Result<Context, Error> {
-    let dockerfile = match &build.dockerfile_inline {
+    Context::open(&build.context, dockerfile(build, &build.context))
+}
+
+fn dockerfile(build: &Build, directory: &Path) -> Dockerfile {
+    match &build.dockerfile_inline {
         Some(text) => Dockerfile::Text(text.clone().into_bytes()),
-        None => Dockerfile::File(build.dockerfile.as_ref().map(|it| build.context.join(it))),
-    };
-    Context::open(&build.context, dockerfile)
+        None => Dockerfile::File(build.dockerfile.as_ref().map(|it| directory.join(it))),
+    }
 }
 
 fn image_build(due: DueBuild<'_>, options: &StackBuildOptions) -> Result<ImageBuild, Error> {
     let build = due.build;
-    let context = open_context(build)?;
+    let source = match repository_of(build) {
+        Some(Ok(source)) => BuildSource::Repository(source, dockerfile(build, Path::new(""))),
+        Some(Err(reason)) => {
+            return Err(Error::Git(format!("cannot build {}: {reason}", due.image)));
+        }
+        None => BuildSource::Directory(open_context(build)?),
+    };
 
     let platforms = match due.platform {
         Some(of_service) if build.platforms.is_empty() => vec![of_service.clone()],
@@ -188,5 +205,5 @@ fn image_build(due: DueBuild<'_>, options: &StackBuildOptions) -> Result<ImageBu
         memory_bytes: options.memory_bytes,
     };
 
-    Ok(ImageBuild { context, options })
+    Ok(ImageBuild { source, options })
 }

@@ -7,6 +7,7 @@ use super::builds::digest_of_build;
 use super::git::{Git, private_folder};
 use super::prepared::read_secret_file;
 use super::{ComposeFiles, DeployOptions};
+use crate::build::{Context, Dockerfile};
 use crate::connection::Client;
 use crate::error::Error;
 use common::container::{Access, MountSource};
@@ -155,6 +156,26 @@ impl Checkout {
         Ok((loaded, options))
     }
 
+    /// Opens the folder for `build: URL#BRANCH:FOLDER`.
+    pub(crate) fn build_context(
+        &self,
+        folder: &GitSource,
+        mut dockerfile: Dockerfile,
+    ) -> Result<Context, Error> {
+        let directory = self.root.join(folder.folder());
+
+        let mut name = None;
+        if let Dockerfile::File(Some(path)) = &mut dockerfile {
+            *path = directory.join(&*path);
+            name = Some(path.as_path());
+        }
+        for path in paths_of_build(&directory, name) {
+            check_is_inside(&self.root, &path)?;
+        }
+
+        Context::open(&directory, dockerfile)
+    }
+
     /// Replaces the temporary paths in a text, so that it is the same for each checkout.
     pub(super) fn without_root(&self, text: &str) -> String {
         let parent = self.root.parent().unwrap_or(&self.root);
@@ -273,20 +294,23 @@ impl Inputs {
         inputs.initial_data.extend(data);
         inputs.deployed.extend(sent);
 
-        // A build follows no symlink in its context, except for these files.
         for build in project.services.values().flat_map(|it| &it.build) {
-            let name = build.dockerfile.clone().unwrap_or("Dockerfile".into());
-            let dockerfile = build.context.join(name);
-
-            inputs.of_builds.extend([
-                build.context.clone(),
-                build.context.join(".dockerignore"),
-                dockerfile.with_added_extension("dockerignore"),
-                dockerfile,
-            ]);
+            let paths = paths_of_build(&build.context, build.dockerfile.as_deref());
+            inputs.of_builds.extend(paths);
         }
         inputs
     }
+}
+
+/// Returns the only paths at which a build follows symlinks.
+fn paths_of_build(context: &Path, dockerfile: Option<&Path>) -> [PathBuf; 4] {
+    let dockerfile = context.join(dockerfile.unwrap_or(Path::new("Dockerfile")));
+    [
+        context.to_owned(),
+        context.join(".dockerignore"),
+        dockerfile.with_added_extension("dockerignore"),
+        dockerfile,
+    ]
 }
 
 /// Fails if the path leads out of the checkout, also through symlinks. It need not exist.
