@@ -47,6 +47,11 @@ fn selected_services(
     report: &Report,
 ) -> BTreeSet<String> {
     let mut profiles: BTreeSet<&str> = profiles.iter().map(String::as_str).collect();
+    if profiles.is_empty() {
+        // As in Docker Compose, `profiles: [""]` marks the services that run without `--profile`.
+        profiles.insert("");
+    }
+
     let mut pending: Vec<(String, Option<Position>)> = Vec::new();
     for name in selection {
         match services.get(name) {
