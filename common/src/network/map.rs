@@ -65,7 +65,8 @@ pub struct Segment {
     pub encrypted: bool,
     /// `None` means that the MTU is derived from the path MTU between the nodes.
     pub mtu: Option<u16>,
-    /// The node that each address block belongs to. A fixed task address is a block of one address.
+    /// The node that each address block belongs to. A fixed or borrowed task address is a block of
+    /// one address, which can lie inside the block of another node.
     pub blocks: BTreeMap<Subnet, NodeId>,
 }
 

@@ -246,6 +246,14 @@ fn segment(state: &State, id: NetworkId) -> Option<Segment> {
     let spec = &network.spec;
 
     let mut blocks = allocation.blocks.clone();
+    for (task, address) in state.tasks_on_network(id) {
+        if let Some(node) = task.placement.node()
+            && allocation.owner_of(address) != Some(node)
+        {
+            blocks.insert(Subnet::single(address), node);
+        }
+    }
+
     // Fixed addresses are on the nodes of their tasks. During an update the old task keeps the
     // address until its replacement is started.
     for (address, task) in state.fixed_holders(id) {

@@ -776,3 +776,29 @@ fn a_route_leads_to_the_network_that_its_task_shares() {
     let refusal = world.network("taken", "10.255.130.0/24").unwrap_err();
     assert!(refusal.contains("is reserved"), "{refusal}");
 }
+
+#[test]
+fn a_network_holds_more_nodes_than_it_has_blocks() {
+    let mut world = World::new(100);
+    world.network("back", "").expect("it is created");
+    let global = ServiceSpec {
+        mode: Mode::Global,
+        ..service("web", &["back"], 1)
+    };
+    world.service(global).expect("it is created");
+    world.settle();
+
+    let map = &world.received;
+    let tasks = Vec::from_iter(map.services.values().flat_map(|it| &it.tasks));
+    assert_eq!(tasks.len(), 100);
+
+    for task in tasks {
+        let (network, address) = task.addresses.first_key_value().expect("it has one");
+        let routes = map.segments[network]
+            .blocks
+            .iter()
+            .filter(|(it, _)| it.contains(*address));
+        let best = routes.max_by_key(|(it, _)| it.prefix_bits());
+        assert_eq!(best.map(|(_, node)| *node), Some(task.node));
+    }
+}

@@ -151,7 +151,7 @@ fn blocks(state: &State, found: &mut Vec<String>) {
     }
 }
 
-/// Addresses are unique on a network, and a task's address lies in a block of its node.
+/// Addresses are unique on a network, and a task's address lies in its range.
 fn addresses(state: &State, found: &mut Vec<String>) {
     let mut holders: BTreeMap<(NetworkId, IpAddr), String> = BTreeMap::new();
     let mut hold = |network: NetworkId, address: IpAddr, holder: String| {
@@ -185,13 +185,9 @@ fn addresses(state: &State, found: &mut Vec<String>) {
             let Some(allocation) = state.allocation(*network) else {
                 continue;
             };
-            let is_in_block = allocation
-                .blocks
-                .iter()
-                .any(|(it, of)| *of == node && it.contains(*address));
-            if !is_in_block && !state.is_fixed(task.id, *network) {
+            if !allocation.range.contains(*address) && !state.is_fixed(task.id, *network) {
                 found.push(format!(
-                    "{address} of {} is not in a block of its node",
+                    "{address} of {} on {node} is not in the range of its network",
                     task.id
                 ));
             }

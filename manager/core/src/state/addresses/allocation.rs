@@ -61,6 +61,21 @@ impl NetworkAllocation {
             && !self.taken.contains(&address)
     }
 
+    /// Returns the node in whose block the address is.
+    pub fn owner_of(&self, address: IpAddr) -> Option<NodeId> {
+        self.blocks.get(&self.block_of(address)?).copied()
+    }
+
+    /// Whether an engine may give the address to a container, if the network is attachable.
+    pub(crate) fn is_for_external_containers(&self, address: IpAddr) -> bool {
+        let reserved = self.block_of(address).and_then(Subnet::last_quarter);
+        reserved.is_some_and(|it| it.contains(address))
+    }
+
+    fn block_of(&self, address: IpAddr) -> Option<Subnet> {
+        Subnet::new(address, 32 - block_bits(self.range))
+    }
+
     pub(crate) fn is_for_tasks(&self, address: IpAddr) -> bool {
         self.is_usable(address) && !self.virtual_ips.contains(address)
     }

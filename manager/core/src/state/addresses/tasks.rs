@@ -1,6 +1,9 @@
 //! Allocates task addresses from the address blocks of the task's node.
+//!
+//! Blocks keep the routing tables short. When all are assigned, a task borrows a single address
+//! from the block of another node. So a network holds as many nodes as it has addresses.
 
-use super::allocation::{NetworkAllocation, addresses_from, nth, size};
+use super::allocation::{NetworkAllocation, addresses_from};
 use super::index::AddressHolder;
 use super::{Allocated, AllocationError, State};
 use crate::state::lookup;
@@ -69,17 +72,12 @@ impl State {
         }
 
         let is_attachable = self.network(network).is_some_and(|it| it.spec.attachable);
-        let free = |block: Subnet| {
-            let external = if is_attachable {
-                block.last_quarter()
-            } else {
-                None
-            };
-            let is_external = |it: IpAddr| external.is_some_and(|range| range.contains(it));
-            let mut all = addresses_from(block, self.version().0)
-                .filter(|it| allocation.is_usable(*it) && !is_external(*it));
-            all.find(|it| self.is_free(network, *it))
+        let is_available = |address: &IpAddr| {
+            let is_external = is_attachable && allocation.is_for_external_containers(*address);
+            allocation.is_for_tasks(*address) && !is_external && self.is_free(network, *address)
         };
+        let seed = self.version().0;
+        let free = |block: Subnet| addresses_from(block, seed).find(is_available);
 
         let mut own = allocation.blocks.iter().filter(|(_, it)| **it == node);
         if let Some(address) = own.find_map(|(block, _)| free(*block)) {
@@ -90,52 +88,28 @@ impl State {
             });
         }
 
-        let Some((block, address)) = self.free_block(network, allocation, free) else {
-            return Err(AllocationError::NoFreeTaskAddress {
-                network: self.network_name(network),
+        if let Some((block, address)) = free_block(allocation, free) {
+            return Ok(FreeAddress {
+                network,
+                address,
+                new_block: Some(block),
             });
-        };
-        Ok(FreeAddress {
-            network,
-            address,
-            new_block: Some(block),
-        })
-    }
-
-    /// A block with a free address for a node that needs one. First choice is a block that was
-    /// never assigned, then any unassigned one, then a block of another node without tasks in it.
-    fn free_block(
-        &self,
-        network: NetworkId,
-        allocation: &NetworkAllocation,
-        free: impl Fn(Subnet) -> Option<IpAddr>,
-    ) -> Option<(Subnet, IpAddr)> {
-        let with_address = |block: Subnet| Some((block, free(block)?));
-        let last = allocation.blocks.keys().next_back().copied();
-        let unowned = || {
-            allocation
-                .node_blocks()
-                .filter(|it| !allocation.blocks.contains_key(it))
-        };
-
-        let mut never_assigned = unowned().filter(|it| Some(*it) > last);
-        if let Some(found) = never_assigned.find_map(with_address) {
-            return Some(found);
-        }
-        if let Some(found) = unowned().find_map(with_address) {
-            return Some(found);
         }
 
-        let is_empty = |block: &Subnet| {
-            let last = nth(*block, size(*block) - 1);
-            let mut in_use = self
-                .indexes
-                .allocated
-                .in_range(network, block.first(), last);
-            in_use.next().is_none()
-        };
-        let assigned = allocation.blocks.keys().copied();
-        assigned.filter(is_empty).find_map(with_address)
+        // Without a block of its own, an engine would give any address to an external container.
+        let may_borrow = !is_attachable || allocation.blocks.values().any(|it| *it == node);
+
+        let mut of_other_nodes = addresses_from(allocation.range, seed.wrapping_add(node.0));
+        match of_other_nodes.find(is_available).filter(|_| may_borrow) {
+            Some(address) => Ok(FreeAddress {
+                network,
+                address,
+                new_block: None,
+            }),
+            None => Err(AllocationError::NoFreeTaskAddress {
+                network: self.network_name(network),
+            }),
+        }
     }
 
     /// Fails if a task cannot get this fixed address. Another task with the same fixed address is
@@ -242,6 +216,22 @@ impl State {
         }
         Ok(())
     }
+}
+
+/// Returns an unassigned block with a free address. First choice is one that was never assigned.
+fn free_block(
+    allocation: &NetworkAllocation,
+    free: impl Fn(Subnet) -> Option<IpAddr>,
+) -> Option<(Subnet, IpAddr)> {
+    let last = allocation.blocks.keys().next_back().copied();
+    let never_assigned = allocation.node_blocks().filter(|it| Some(*it) > last);
+    let unassigned = allocation
+        .node_blocks()
+        .filter(|it| !allocation.blocks.contains_key(it));
+
+    never_assigned
+        .chain(unassigned)
+        .find_map(|block| Some((block, free(block)?)))
 }
 
 /// Fixed addresses (`ipv4_address`) that the spec requests for its tasks.
