@@ -371,9 +371,11 @@ pub struct Rule {
     pub protocol: u8,
 }
 
+const FRA_GOTO: u16 = 4;
 const FRA_PRIORITY: u16 = 6;
 const FRA_FWMARK: u16 = 10;
 const FRA_TABLE: u16 = 15;
+const FRA_FWMASK: u16 = 16;
 const FRA_PROTOCOL: u16 = 21;
 
 impl Entry for Rule {
@@ -395,6 +397,62 @@ impl Entry for Rule {
             table: number(attributes, FRA_TABLE)?,
             priority: number(attributes, FRA_PRIORITY)?,
             protocol: array::<1>(attributes, FRA_PROTOCOL)?[0],
+        })
+    }
+}
+
+/// One of two rules with which most packets jump over a long list of [`Rule`]s.
+#[derive(Debug, Clone, Copy)]
+pub struct JumpRule {
+    pub priority: u32,
+    pub protocol: u8,
+    /// `None` is the rule on which they land. It does nothing.
+    pub jump: Option<Jump>,
+}
+
+/// Packets whose mark differs in the bits of the mask go on at the rule with this priority.
+#[derive(Debug, Clone, Copy)]
+pub struct Jump {
+    pub mark: u32,
+    pub mask: u32,
+    pub to_priority: u32,
+}
+
+impl Entry for JumpRule {
+    const ADD: u16 = RTM_NEWRULE;
+    const FLAGS: u16 = CREATE | EXCLUSIVE;
+
+    fn write(&self) -> Attributes {
+        const GOTO: u8 = 2;
+        const NOTHING: u8 = 3;
+        const INVERT: u32 = 2;
+
+        let rule = |action, flags: u32| {
+            Attributes::after(&[[AF_INET, 0, 0, 0], [0, 0, 0, action], flags.to_ne_bytes()])
+                .put(FRA_PRIORITY, self.priority.to_ne_bytes())
+                .put(FRA_PROTOCOL, [self.protocol])
+        };
+        match self.jump {
+            None => rule(NOTHING, 0),
+            Some(jump) => rule(GOTO, INVERT)
+                .put(FRA_FWMARK, jump.mark.to_ne_bytes())
+                .put(FRA_FWMASK, jump.mask.to_ne_bytes())
+                .put(FRA_GOTO, jump.to_priority.to_ne_bytes()),
+        }
+    }
+
+    fn read(_: &[u8], attributes: &[u8]) -> Option<JumpRule> {
+        let jump = || {
+            Some(Jump {
+                mark: number(attributes, FRA_FWMARK)?,
+                mask: number(attributes, FRA_FWMASK)?,
+                to_priority: number(attributes, FRA_GOTO)?,
+            })
+        };
+        Some(JumpRule {
+            priority: number(attributes, FRA_PRIORITY)?,
+            protocol: array::<1>(attributes, FRA_PROTOCOL)?[0],
+            jump: jump(),
         })
     }
 }

@@ -9,7 +9,9 @@ mod set_names;
 mod sets;
 
 pub(crate) use fields::protocol_number;
-pub(crate) use rules::{INGRESS_MARK_MASK, INGRESS_NODE_MARK, LOCAL_INGRESS_MARK};
+pub(crate) use rules::{
+    INGRESS_MARK_MASK, INGRESS_NODE_MARK, INGRESS_NODE_MASK, LOCAL_INGRESS_MARK,
+};
 
 use crate::error::{Context, KernelError};
 use agent_core::network::balancing::BalancingTable;

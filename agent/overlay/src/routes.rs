@@ -1,14 +1,16 @@
 //! VXLAN devices, routes, routing rules and neighbor entries.
 
 use crate::error::{Context, KernelError};
-use crate::firewall::INGRESS_NODE_MARK;
+use crate::firewall::{INGRESS_NODE_MARK, INGRESS_NODE_MASK};
 use agent_core::network::difference::TunnelChange;
 use agent_core::network::kernel_state::{RouteEntry, TunnelDevice};
 use agent_core::network::plan::{Bridge, TUNNEL_OVERHEAD};
 use agent_core::network::tunnel::Tunnel;
 use agent_core::network::{BRIDGE_PREFIX, MacAddress};
 use common::network::{Subnet, is_virtual_interface};
-use netlink::route::{Address, ArpEntry, Device, FdbEntry, Route, RouteSocket, Rule, Vxlan};
+use netlink::route::{
+    Address, ArpEntry, Device, FdbEntry, Jump, JumpRule, Route, RouteSocket, Rule, Vxlan,
+};
 use nix::libc::{RTN_LOCAL, RTN_UNICAST, RTN_UNREACHABLE};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -279,6 +281,11 @@ impl Routes {
                 .await
                 .context("add a routing rule")?;
         }
+        if entry == RouteEntry::SkipReturnPaths {
+            for rule in skipping_rules() {
+                self.socket.put(&rule).await.context("add a routing rule")?;
+            }
+        }
         match self.route(entry) {
             Some(route) => self.socket.put(&route).await.context("add a route"),
             None => Ok(()),
@@ -292,6 +299,14 @@ impl Routes {
                 .remove(&return_rule(number))
                 .await
                 .context("remove a routing rule")?;
+        }
+        if entry == RouteEntry::SkipReturnPaths {
+            for rule in skipping_rules() {
+                self.socket
+                    .remove(&rule)
+                    .await
+                    .context("remove a routing rule")?;
+            }
         }
         if let RouteEntry::Neighbor {
             inner,
@@ -335,7 +350,7 @@ impl Routes {
         };
 
         Some(match entry {
-            RouteEntry::Neighbor { .. } => return None,
+            RouteEntry::Neighbor { .. } | RouteEntry::SkipReturnPaths => return None,
             RouteEntry::Node { inner } => Route {
                 device: Some(self.device_to(inner)),
                 ..route(inner, 32)
@@ -397,6 +412,13 @@ impl Routes {
             .filter_map(|route| read_route(route, &return_tables, &self.tunnels))
             .collect();
         entries.extend(self.neighbors().await?);
+
+        if rules
+            .iter()
+            .any(|it| it.protocol == PROTOCOL && it.priority == RULE_PRIORITY - 1)
+        {
+            entries.insert(RouteEntry::SkipReturnPaths);
+        }
 
         let addresses = self.addresses().await?;
         let mut tunnels = BTreeMap::new();
@@ -478,6 +500,25 @@ fn return_rule(number: u16) -> Rule {
         priority: RULE_PRIORITY,
         protocol: PROTOCOL,
     }
+}
+
+fn skipping_rules() -> [JumpRule; 2] {
+    let landing = JumpRule {
+        priority: RULE_PRIORITY + 1,
+        protocol: PROTOCOL,
+        jump: None,
+    };
+    let jump = Jump {
+        mark: INGRESS_NODE_MARK,
+        mask: INGRESS_NODE_MASK,
+        to_priority: landing.priority,
+    };
+    let take_off = JumpRule {
+        priority: RULE_PRIORITY - 1,
+        protocol: PROTOCOL,
+        jump: Some(jump),
+    };
+    [landing, take_off]
 }
 
 fn read_route(

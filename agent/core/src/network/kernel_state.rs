@@ -62,6 +62,8 @@ pub enum RouteEntry {
     ProxyAddress(Ipv4Addr),
     /// Rule and table that send replies back through the node by which a connection came in.
     ReturnPath { number: u16, through: Ipv4Addr },
+    /// Rules with which all other packets skip those of the return paths, one for each node.
+    SkipReturnPaths,
 }
 
 /// An element of an nftables set or map.

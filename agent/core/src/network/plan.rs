@@ -253,6 +253,7 @@ impl Plan<'_> {
         }
 
         if self.needs_return_paths() {
+            self.add_route(RouteEntry::SkipReturnPaths);
             for node in others {
                 self.add_route(RouteEntry::ReturnPath {
                     number: node.number,

@@ -260,6 +260,7 @@ fn nodes_and_networks_are_added_and_removed() {
                 10.1.15.1 routes to {"10.1.1.2": 30, "10.1.2.2": 30}
             published a port
                 + ReturnPath { number: 2, through: 10.9.0.2 }
+                + SkipReturnPaths
                 + PublishedTarget(10.1.1.2, Tcp, 80)
                 + IngressNode(MacAddress([2, 115, 107, 0, 0, 2]), 2)
                 Tcp 8080 routes to {"10.1.1.2:80": 30, "10.1.2.2:80": 30}
@@ -272,6 +273,7 @@ fn nodes_and_networks_are_added_and_removed() {
                 - Node { inner: 10.9.0.2 }
                 - Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 - ReturnPath { number: 2, through: 10.9.0.2 }
+                - SkipReturnPaths
                 - ClusterSubnet(10.9.0.2/32)
                 - NodeAddress(192.168.0.2)
                 - BridgePeer("sk0000000000001", 10.9.0.2)
@@ -423,6 +425,7 @@ fn ports_of_internal_networks_are_not_published() {
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 + ReturnPath { number: 2, through: 10.9.0.2 }
+                + SkipReturnPaths
                 + ClusterSubnet(10.1.0.0/20)
                 + ClusterSubnet(10.9.0.1/32)
                 + ClusterSubnet(10.9.0.2/32)
@@ -472,6 +475,7 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 + ReturnPath { number: 2, through: 10.9.0.2 }
                 + ReturnPath { number: 32770, through: 240.1.0.2 }
+                + SkipReturnPaths
                 - Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 + ClusterSubnet(240.1.0.1/32)
                 + ClusterSubnet(240.1.0.2/32)
@@ -490,6 +494,7 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 + ReturnPath { number: 2, through: 10.9.0.2 }
+                + SkipReturnPaths
                 - Neighbor { inner: 240.1.0.2, mac: MacAddress([2, 115, 107, 0, 128, 2]), address: 240.0.0.2 }
                 - Node { inner: 240.1.0.2 }
                 - Block { subnet: 10.1.2.0/24, through: 240.1.0.2 }

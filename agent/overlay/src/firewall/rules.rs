@@ -36,7 +36,7 @@ pub(crate) const INGRESS_NODE_MARK: u32 = 0x736b_0000;
 pub(crate) const LOCAL_INGRESS_MARK: u32 = 0x736a_0000;
 /// Matches both marks.
 pub(crate) const INGRESS_MARK_MASK: u32 = 0xfffe_0000;
-const INGRESS_NODE_MASK: u32 = 0xffff_0000;
+pub(crate) const INGRESS_NODE_MASK: u32 = 0xffff_0000;
 
 // Each priority is 10 below that of the table in iptables, so skep's chains come before Docker's.
 const PRIORITY_RAW: i32 = -310;
