@@ -65,6 +65,7 @@ mod services;
 mod shutdown;
 mod sidecars;
 mod slow_engine;
+mod slow_links;
 mod smoke;
 mod stack_files;
 mod stack_versions;

@@ -68,3 +68,18 @@ pub(super) const NFTA_FIB_FLAGS: u16 = 3;
 pub(super) const NFTA_NG_DREG: u16 = 1;
 pub(super) const NFTA_NG_MODULUS: u16 = 2;
 pub(super) const NFTA_NG_TYPE: u16 = 3;
+
+pub(super) const NFTA_RT_DREG: u16 = 1;
+pub(super) const NFTA_RT_KEY: u16 = 2;
+
+pub(super) const NFTA_BYTEORDER_SREG: u16 = 1;
+pub(super) const NFTA_BYTEORDER_DREG: u16 = 2;
+pub(super) const NFTA_BYTEORDER_OP: u16 = 3;
+pub(super) const NFTA_BYTEORDER_LEN: u16 = 4;
+pub(super) const NFTA_BYTEORDER_SIZE: u16 = 5;
+
+pub(super) const NFTA_EXTHDR_TYPE: u16 = 2;
+pub(super) const NFTA_EXTHDR_OFFSET: u16 = 3;
+pub(super) const NFTA_EXTHDR_LEN: u16 = 4;
+pub(super) const NFTA_EXTHDR_OP: u16 = 6;
+pub(super) const NFTA_EXTHDR_SREG: u16 = 7;

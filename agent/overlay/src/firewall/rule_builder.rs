@@ -177,6 +177,35 @@ impl RuleBuilder {
         self
     }
 
+    /// Lowers the maximum segment size in a SYN packet to what the routes in both directions carry:
+    /// `tcp option maxseg size set rt mtu`.
+    pub(super) fn clamp_mss(self) -> RuleBuilder {
+        const NFT_RT_TCPMSS: i32 = 3;
+        const NFT_BYTEORDER_HTON: i32 = 1;
+        const NFT_EXTHDR_OP_TCPOPT: i32 = 1;
+        const TCPOPT_MAXSEG: u8 = 2;
+
+        let to_network_order = [
+            (NFTA_BYTEORDER_SREG, FIRST),
+            (NFTA_BYTEORDER_DREG, FIRST),
+            (NFTA_BYTEORDER_OP, NFT_BYTEORDER_HTON),
+            (NFTA_BYTEORDER_LEN, 2),
+            (NFTA_BYTEORDER_SIZE, 2),
+        ];
+        let into_option = [
+            (NFTA_EXTHDR_SREG, FIRST),
+            (NFTA_EXTHDR_OP, NFT_EXTHDR_OP_TCPOPT),
+            (NFTA_EXTHDR_OFFSET, 2),
+            (NFTA_EXTHDR_LEN, 2),
+        ];
+
+        self.with("rt", &[(NFTA_RT_DREG, FIRST), (NFTA_RT_KEY, NFT_RT_TCPMSS)])
+            .with("byteorder", &to_network_order)
+            .with_all("exthdr", |it| {
+                numbers(it, &into_option).put(NFTA_EXTHDR_TYPE, [TCPOPT_MAXSEG])
+            })
+    }
+
     pub(super) fn in_set(self, fields: &[Field], set: &str) -> RuleBuilder {
         self.load(fields)
             .with_lookup(set, &[(NFTA_LOOKUP_SREG, FIRST)])

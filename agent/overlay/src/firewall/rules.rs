@@ -224,6 +224,7 @@ fn chains(has_zones: bool) -> Vec<Chain> {
         Chain::hooked("nat_prerouting", dnat_in, nat_prerouting()),
         Chain::hooked("nat_output", dnat_out, nat_output()),
         // These filter the packets that the node forwards.
+        Chain::regular("fit_into_tunnel", fit_into_tunnel()),
         Chain::regular("drop_unencrypted", drop_unencrypted()),
         Chain::regular("from_containers", from_containers()),
         Chain::regular("from_nodes", from_nodes()),
@@ -565,6 +566,7 @@ fn to_published_ports() -> [RuleBuilder; 2] {
 /// through published ports.
 fn filter_forward() -> Vec<RuleBuilder> {
     let on_return_path = rule().came_through_other_node(PACKET_MARK);
+    let handshake = rule().is(PROTOCOL, &[TCP]).any_of(TCP_FLAGS, SYN);
     let from_encrypted = rule().in_set(&[SOURCE], ENCRYPTED_SUBNETS);
     let directly_to_encrypted = rule()
         .in_set(&[DESTINATION], ENCRYPTED_SUBNETS)
@@ -577,12 +579,19 @@ fn filter_forward() -> Vec<RuleBuilder> {
         on_return_path.set_meta(NFT_META_MARK, &[0; 4]),
         from_encrypted.jump("drop_unencrypted"),
         directly_to_encrypted.jump("drop_unencrypted"),
+        handshake.jump("fit_into_tunnel"),
         rule().any_of(STATE, ESTABLISHED_OR_RELATED).accept(),
         from(BRIDGES).jump("from_containers"),
         from(TUNNELS).jump("from_nodes"),
         to(BRIDGES).jump("from_outside"),
         to(TUNNELS).jump("from_outside"),
     ]
+}
+
+/// Over a VPN, the tunnel carries smaller packets than containers and clients send. They would find
+/// that out only by ICMP, which many firewalls drop.
+fn fit_into_tunnel() -> Vec<RuleBuilder> {
+    vec![to(TUNNELS).clamp_mss(), from(TUNNELS).clamp_mss()]
 }
 
 /// Packets of encrypted networks may only come from a bridge or from the encrypted tunnel.
