@@ -11,7 +11,7 @@ macro_rules! string_enum {
         pub enum $name:ident { $($(#[$of:meta])* $variant:ident = $word:literal),* $(,)? }
     ) => {
         $(#[$about])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
         pub enum $name {
             $($(#[$of])* $variant,)*
         }

@@ -84,7 +84,7 @@ string_enum! {
 
 string_enum! {
     /// The observed state of a task. It only moves forward: the greater state is the later one.
-    #[derive(PartialOrd, Ord, Hash)]
+    #[derive(PartialOrd, Ord)]
     pub enum TaskState {
         New = "New",
         Pending = "Pending",

@@ -165,6 +165,10 @@ impl Peers {
 
         peer.acknowledge(&datagram.acknowledged);
 
+        if !datagram.ended.is_empty() {
+            self.ended_tasks.forget_unknown(now);
+        }
+
         // A replayed end is still true, or the next heartbeat corrects it.
         let mut ended = datagram.ended.clone();
         ended.retain(|it| self.ended_tasks.may_announce(datagram.from, *it));

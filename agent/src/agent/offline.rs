@@ -156,8 +156,7 @@ impl Offline {
         }
 
         if std::mem::take(&mut self.uses_stored_map) {
-            self.networks
-                .update_map(NetworkMap::default().complete(false));
+            self.networks.update_map(NetworkMap::default().complete());
         }
         Some(AssignmentSet::Changes {
             put: self.restarts.give_up_all(worker),
@@ -264,7 +263,7 @@ impl Offline {
         if self.networks.read_map(|it| it.peers.is_empty())
             && let Some(map) = self.store.load_network()
         {
-            self.networks.update_map(map.complete(false));
+            self.networks.update_map(map.complete());
             self.uses_stored_map = true;
 
             // The map still lists them as serving, as they were before the reboot.

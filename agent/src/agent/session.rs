@@ -22,9 +22,9 @@ use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationOrder;
 use common::volume::writers::RunningWriter;
 use common::{
-    IdGen, NodeId,
+    ConfigId, IdGen, NodeId,
     config::ConfigSet,
-    network::map::MapUpdate,
+    network::map::{MapUpdate, NetworkMap},
     task::assignment::{AssignedTasks, AssignmentSet},
 };
 use proto::v1;
@@ -135,8 +135,9 @@ pub(crate) struct Session {
     pub(crate) rng: IdGen,
     /// The address of a leader whose node has stopped responding, and since when.
     lost_leader: Option<(String, Instant)>,
-    /// The digest of the peers in the network map that the agent has.
-    peers_digest: Option<u64>,
+    /// What the leaders have sent so far. A new session continues from there.
+    map: NetworkMap,
+    configs: BTreeSet<ConfigId>,
     /// This is `None` until the first assignments arrive.
     assigned: Option<AssignedTasks>,
     /// A leader has refused this machine as a clone. Until the daemon restarts, it says so in each
@@ -223,7 +224,8 @@ pub(crate) fn start(
         inspected_paths,
         path_states,
         lost_leader: None,
-        peers_digest: None,
+        map: NetworkMap::default(),
+        configs: BTreeSet::new(),
         assigned: None,
         is_clone: false,
         rng: IdGen::from_seed(runtime::clock::seed()),
@@ -401,6 +403,11 @@ impl Session {
         self.reported
             .clone_from(&self.node_report.borrow_and_update());
 
+        // Without assignments, the agent may have replaced the configs by its stored ones.
+        if self.assigned.is_none() {
+            self.configs.clear();
+        }
+
         let node_report = self.reported.as_ref();
         v1::Hello {
             description: node_report.map(|it| v1::NodeDescription::from(&it.description)),
@@ -408,7 +415,9 @@ impl Session {
             volumes: node_report.and_then(stream::volumes),
             kind: v1::NodeKind::from(self.kind).into(),
             address: address.to_string(),
-            peers_digest: self.peers_digest,
+            peers_digest: self.map.peers_digest(),
+            networks_digest: self.map.networks_digest(),
+            configs: self.configs.iter().map(|it| it.0).collect(),
             is_clone: self.is_clone,
             membership_version: self.membership.version.map(Into::into),
             milestone: self.membership.milestone.map(|it| it.0),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub enum Auth {
     /// The secret has a line `USER:PASSWORD` for each user. Its newest version counts.
     Basic(Name),
@@ -15,7 +15,7 @@ pub enum Auth {
 }
 
 /// A service such as Authelia, which the proxy asks before each request.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ForwardAuth {
     pub service: Name,
     pub port: u16,

@@ -18,15 +18,15 @@ pub const HOP_BY_HOP: [&str; 8] = [
 const NAME_BYTES_MAX: usize = 128;
 
 /// The name of a header that a route may set, in lower case.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResponseHeaderName(String);
 
 /// One line of ASCII. An empty value removes its header.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ResponseHeaderValue(String);
 
 /// A path of the same site, or a URL.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RedirectTarget(String);
 
 /// Whether all servers read the name alike. For CGI and PHP, `A_B` and `A.B` are `A-B`.

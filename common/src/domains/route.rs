@@ -15,7 +15,7 @@ use std::time::Duration;
 const PORT_DEFAULT: u16 = 80;
 pub const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct Route {
     pub name: DomainName,
     /// A machine outside the cluster, which gets the requests instead of tasks.
@@ -49,7 +49,7 @@ pub struct Route {
 }
 
 /// Whole segments without a slash at the end, such as `/api/v1`. The default matches all paths.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoutePath(String);
 
 string_enum! {
@@ -75,7 +75,7 @@ string_enum! {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AllowedClients {
     All,
     /// Clients with private addresses, and those in the node's own IPv6 network, except `Cluster`.

@@ -1,6 +1,13 @@
 //! The network map: addresses and DNS names of all nodes, networks, services and tasks.
 //!
-//! Every node gets the same map, so that each node can route to any healthy task.
+//! Every node gets all peers and subnets. It gets the blocks and services of a network only if it
+//! is on that network, or if it forwards a published port or a domain to it.
+
+mod digests;
+mod rows;
+
+pub use digests::MapDigests;
+pub use rows::{BlockRows, ServiceRows};
 
 use super::external::ExternalContainer;
 use super::floating::MappedAddresses;
@@ -48,7 +55,7 @@ pub struct Peer {
 }
 
 /// An overlay network with its addresses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Segment {
     pub name: Name,
     /// Containers reach the whole subnet without a gateway.
@@ -109,7 +116,7 @@ pub struct MappedService {
 }
 
 /// The address and the names of a service on one network.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Hash, Serialize, Deserialize)]
 pub struct MappedEndpoint {
     /// `None` means that the name resolves to the addresses of the tasks.
     pub virtual_ip: Option<IpAddr>,
@@ -120,7 +127,7 @@ pub struct MappedEndpoint {
 }
 
 /// A port that every node forwards to the service's tasks.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublishedPort {
     pub published: u16,
     pub protocol: Protocol,
@@ -132,7 +139,7 @@ pub struct PublishedPort {
 }
 
 /// A route that the proxy of every node serves.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MappedRoute {
     pub route: Route,
     /// The network through which the proxies reach the tasks, if they are on one.
@@ -158,7 +165,7 @@ impl MappedRoute {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MappedTask {
     pub id: TaskId,
     pub slot: Slot,
@@ -176,15 +183,17 @@ pub struct MapUpdate {
     pub peers: Edits<NodeId, Peer>,
     pub segments: Edits<NetworkId, Segment>,
     pub services: Edits<ServiceId, MappedService>,
+    /// The segments and services of which only rows have changed. They are not in the edits.
+    pub block_rows: BTreeMap<NetworkId, Arc<BlockRows>>,
+    pub service_rows: BTreeMap<ServiceId, Arc<ServiceRows>>,
     /// `None` means that it has not changed.
     pub proxy: Option<Arc<ProxyConfig>>,
     /// `None` means that they have not changed.
     pub floating: Option<MappedAddresses>,
-    /// A hash of all peers after this update, which the agent tells the next leader. `None` means
-    /// that they have not changed.
-    pub peers_digest: Option<u64>,
     /// Whether the complete map leaves out the peers, because the agent has them already.
     pub keeps_peers: bool,
+    /// The same for the segments and services.
+    pub keeps_networks: bool,
 }
 
 /// The entries of a map that are new or changed, and the keys of those that are removed.
@@ -217,24 +226,17 @@ impl NetworkMap {
         self.services.values().flat_map(|it| &it.routes)
     }
 
-    /// Returns the complete map, for a new session.
-    pub fn complete(&self, keeps_peers: bool) -> MapUpdate {
-        let peers = if keeps_peers {
-            Edits::default()
-        } else {
-            Edits::all(&self.peers)
-        };
-
+    /// Returns the update that replaces any map by this one.
+    pub fn complete(&self) -> MapUpdate {
         MapUpdate {
             is_complete: true,
             key: self.key.clone(),
-            peers,
+            peers: Edits::all(&self.peers),
             segments: Edits::all(&self.segments),
             services: Edits::all(&self.services),
             proxy: Some(Arc::clone(&self.proxy)),
             floating: Some(self.floating.clone()),
-            peers_digest: None,
-            keeps_peers,
+            ..MapUpdate::default()
         }
     }
 
@@ -248,6 +250,7 @@ impl NetworkMap {
             floating: (self.floating != old.floating).then(|| self.floating.clone()),
             ..MapUpdate::default()
         };
+        update.reduce_to_rows(old);
         if self.key != old.key {
             update.key = self.key.clone();
         }
@@ -263,13 +266,16 @@ impl NetworkMap {
 
         if update.is_complete {
             self.key = None;
-            self.segments.clear();
-            self.services.clear();
+            if !update.keeps_networks {
+                self.segments.clear();
+                self.services.clear();
+            }
             if !update.keeps_peers {
                 self.peers.clear();
             }
         }
 
+        update.apply_rows_to(self);
         if update.key.is_some() {
             self.key = update.key;
         }
@@ -383,7 +389,7 @@ mod tests {
     #[test]
     fn a_complete_map_replaces_the_old_one() {
         let mut updated = map(&[(1, 1), (2, 2)]);
-        updated.update(map(&[(3, 3)]).complete(false));
+        updated.update(map(&[(3, 3)]).complete());
         assert_eq!(updated, map(&[(3, 3)]));
     }
 }

@@ -11,6 +11,7 @@ pub mod assignments;
 pub mod config_assignments;
 mod inherited_tasks;
 pub mod liveness;
+pub mod map_version;
 pub mod membership;
 mod network_faults;
 pub mod network_map;

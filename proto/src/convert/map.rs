@@ -5,14 +5,16 @@ use super::field::{Field, messages, same_messages};
 use crate::v1;
 use common::network::floating::{FloatingAddress, MappedAddress, MappedAddresses};
 use common::network::map::{
-    Edits, MapUpdate, MappedEndpoint, MappedRoute, MappedService, MappedTask, Peer, PublishedPort,
-    Segment,
+    BlockRows, Edits, MapUpdate, MappedEndpoint, MappedRoute, MappedService, MappedTask, Peer,
+    PublishedPort, Segment, ServiceRows,
 };
 use common::secret::Secret;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 same_messages! {
+    "block_rows": BlockRows;
+    "service_rows": ServiceRows;
     "peer": Peer;
     "segment": Segment;
     "mapped_service": MappedService;
@@ -55,7 +57,9 @@ impl TryFrom<v1::MapUpdate> for MapUpdate {
             services: read_edits(wire.services, wire.services_gone)?,
             proxy: Field::read(wire.proxy, "map")?,
             floating: Field::read(wire.floating, "map")?,
-            peers_digest: wire.peers_digest,
+            block_rows: Field::read(wire.block_rows, "map")?,
+            service_rows: Field::read(wire.service_rows, "map")?,
+            keeps_networks: wire.keeps_networks,
             keeps_peers: wire.keeps_peers,
         })
     }
@@ -74,7 +78,9 @@ impl From<&MapUpdate> for v1::MapUpdate {
             services_gone: update.services.remove.write(),
             proxy: update.proxy.write(),
             floating: update.floating.write(),
-            peers_digest: update.peers_digest,
+            block_rows: update.block_rows.write(),
+            service_rows: update.service_rows.write(),
+            keeps_networks: update.keeps_networks,
             keeps_peers: update.keeps_peers,
         }
     }

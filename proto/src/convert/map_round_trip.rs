@@ -3,7 +3,8 @@
 use crate::v1;
 use common::network::external::{ExternalContainer, ExternalEndpoint};
 use common::network::map::{
-    Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, Peer, PublishedPort, Segment,
+    BlockRows, Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, Peer, PublishedPort,
+    Segment, ServiceRows,
 };
 use common::network::{Protocol, PublicKey, Subnet};
 use common::secret::Secret;
@@ -99,11 +100,23 @@ fn full() -> MapUpdate {
             other_subnets: ["172.18.0.0/16".parse().unwrap()].into(),
         }],
     };
+    let blocks = BlockRows {
+        put: segment().blocks,
+        remove: [segment().subnet].into(),
+    };
+    let tasks = ServiceRows {
+        put: service().tasks,
+        remove: [TaskId(9)].into(),
+        listening_ports: service().listening_ports,
+    };
+
     MapUpdate {
         proxy: Some(Default::default()),
         floating: Some(Default::default()),
         is_complete: true,
-        peers_digest: Some(5),
+        block_rows: [(NETWORK, Arc::new(blocks))].into(),
+        service_rows: [(ServiceId(2), Arc::new(tasks))].into(),
+        keeps_networks: true,
         keeps_peers: true,
         key: Some(Secret::new(vec![1, 2, 3])),
         peers: Edits {

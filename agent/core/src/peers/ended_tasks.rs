@@ -97,6 +97,13 @@ impl EndedTasks {
         }
     }
 
+    /// Forgets the ends on networks that this node is not on. No change of its map follows them.
+    pub(super) fn forget_unknown(&mut self, now: BootTime) {
+        self.ended.retain(|task, ended| {
+            self.nodes.contains_key(task) || ended.received_at + MAP_IS_BEHIND > now
+        });
+    }
+
     pub(super) fn update_map(&mut self, map: &NetworkMap, now: BootTime) {
         let tasks = map.services.values().flat_map(|it| &it.tasks);
         self.nodes = tasks.clone().map(|it| (it.id, it.node)).collect();

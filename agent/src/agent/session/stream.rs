@@ -8,6 +8,7 @@ use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeRepo
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
 use common::Version;
+use common::config::{ConfigSet, Extent};
 use common::network::report::NetworkReport;
 use common::node::{HEARTBEAT_PERIOD, Role};
 use common::volume::home_report::HomeReport;
@@ -444,13 +445,18 @@ impl Session {
                 SessionEvent::Assignments(set)
             }
             Of::Map(update) => {
-                let update = MapUpdate::try_from(update)?;
-                if update.is_complete || update.peers_digest.is_some() {
-                    self.peers_digest = update.peers_digest;
-                }
-                SessionEvent::Map(update)
+                self.map.update(MapUpdate::try_from(update)?);
+                SessionEvent::Map(self.map.complete())
             }
-            Of::Configs(configs) => SessionEvent::Configs(configs.try_into()?),
+            Of::Configs(configs) => {
+                let set = ConfigSet::try_from(configs)?;
+                match &set.extent {
+                    Extent::Complete => self.configs.clear(),
+                    Extent::Changes { remove } => self.configs.retain(|it| !remove.contains(it)),
+                }
+                self.configs.extend(set.put.iter().map(|it| it.file));
+                SessionEvent::Configs(set)
+            }
             Of::RemoveVolumes(volumes) => {
                 SessionEvent::VolumesToRemove(volumes.words.into_iter().collect())
             }

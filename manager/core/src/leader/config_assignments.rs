@@ -17,6 +17,19 @@ pub fn complete(state: &State, node: NodeId) -> (ConfigSet, SentConfigs) {
     (set, needed)
 }
 
+/// Returns the first message of a session, whose agent still has the configs `known`.
+pub(super) fn first(
+    state: &State,
+    node: NodeId,
+    mut known: SentConfigs,
+) -> (Option<ConfigSet>, SentConfigs) {
+    if known.is_empty() {
+        let (set, sent) = complete(state, node);
+        return (Some(set), sent);
+    }
+    (difference(state, node, &mut known), known)
+}
+
 /// Returns the changes since `sent`, if there are any, and updates `sent`.
 pub fn difference(state: &State, node: NodeId, sent: &mut SentConfigs) -> Option<ConfigSet> {
     let needed = needed(state, node);

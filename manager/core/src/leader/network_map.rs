@@ -17,16 +17,13 @@ use common::service::{Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The last map that was sent, and the keys of entries that may have changed since.
+/// The last map, and the keys of entries that may have changed since.
 #[derive(Debug, Default)]
 pub struct NetworkMapBuilder {
     map: NetworkMap,
-    /// A hash of the peers in `map`. An agent that reports it does not get the peers again.
-    peers_digest: u64,
     peers: BTreeSet<NodeId>,
     segments: BTreeSet<NetworkId>,
     services: BTreeSet<ServiceId>,
@@ -52,15 +49,6 @@ impl NetworkMapBuilder {
             || !self.peers.is_empty()
             || !self.segments.is_empty()
             || !self.services.is_empty()
-    }
-
-    /// Returns the whole map. The peers are left out if the agent has them already.
-    pub fn complete(&self, known_peers: Option<u64>) -> MapUpdate {
-        let complete = self.map.complete(known_peers == Some(self.peers_digest));
-        MapUpdate {
-            peers_digest: Some(self.peers_digest),
-            ..complete
-        }
     }
 
     pub(super) fn set_listening_ports(&mut self, task: &Task, ports: &ListeningPorts) {
@@ -156,7 +144,7 @@ impl NetworkMapBuilder {
         let floating = (!self.peers.is_empty()).then(|| state.mapped_addresses());
         let peers = std::mem::take(&mut self.peers);
         let segments = std::mem::take(&mut self.segments);
-        let mut update = MapUpdate {
+        let update = MapUpdate {
             key: (self.map.key.as_ref() != Some(&key)).then_some(key),
             peers: edits(peers, &self.map.peers, |id| peer(state, id)),
             segments: edits(segments, &self.map.segments, |id| segment(state, id)),
@@ -170,13 +158,6 @@ impl NetworkMapBuilder {
         }
 
         self.map.update(update.clone());
-        if update.peers != Edits::default() {
-            let mut hasher = DefaultHasher::new();
-            self.map.peers.hash(&mut hasher);
-            self.peers_digest = hasher.finish();
-            update.peers_digest = Some(self.peers_digest);
-        }
-
         Some(update)
     }
 

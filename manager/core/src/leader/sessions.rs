@@ -5,6 +5,7 @@
 
 use super::Output;
 use super::inherited_tasks::InheritedTasks;
+use super::map_version::MapVersion;
 use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
 use crate::leader::assignments::{self, DirtyTask};
@@ -17,7 +18,7 @@ use common::ServiceId;
 use common::Version;
 use common::config::ConfigSet;
 use common::image::NodeImage;
-use common::network::map::MapUpdate;
+use common::network::map::{MapDigests, MapUpdate};
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
@@ -28,6 +29,7 @@ use common::volume::replication::ReplicationOrder;
 use common::{NodeId, Timestamp, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of a session. The caller assigns it, and never gives a leader the same number twice.
@@ -51,9 +53,11 @@ pub struct Hello {
 
 /// The digests of what an agent has received in earlier sessions. If that is still valid, it is not
 /// sent again: after an election, all nodes connect at the same time.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Digests {
-    pub peers: Option<u64>,
+    pub map: MapDigests,
+    /// The IDs are enough, because the content of a config never changes.
+    pub configs: SentConfigs,
     pub assignments: Option<u64>,
 }
 
@@ -148,6 +152,7 @@ struct Session {
     node: NodeId,
     sent_assignments: AssignedTasks,
     sent_configs: SentConfigs,
+    sent_map: Arc<MapVersion>,
     sent_lease_version: Option<Version>,
     sent_volume_removals: BTreeSet<String>,
     /// It is `None` until the first round.
@@ -166,6 +171,18 @@ struct Session {
 }
 
 impl Session {
+    /// `changes` are those of the whole map since the version that the agent has.
+    fn advance_map(
+        &mut self,
+        newest: &Arc<MapVersion>,
+        changes: Option<&MapUpdate>,
+    ) -> Option<AgentCommand> {
+        let old = std::mem::replace(&mut self.sent_map, Arc::clone(newest));
+        newest
+            .update_for(self.node, &old, changes?)
+            .map(AgentCommand::NetworkMap)
+    }
+
     fn take_ack(&mut self) -> Option<AgentCommand> {
         let is_due = std::mem::take(&mut self.is_ack_due);
         is_due.then_some(AgentCommand::StatusesCommitted(self.acknowledged))
@@ -197,14 +214,18 @@ pub(super) struct Sessions {
     /// What all agents were asked to inspect.
     inspected_paths: BTreeSet<String>,
     pub(super) inherited: InheritedTasks,
-    /// All sessions share one map, because every agent has received the same version.
     pub(super) map: NetworkMapBuilder,
+    newest_map: Arc<MapVersion>,
+    /// Some sessions do not have the newest map yet.
+    is_map_due: bool,
     /// What the leader returns from the current call.
     pub(super) out: Vec<Output>,
 }
 
 impl Sessions {
     pub(super) fn new(state: &State) -> Sessions {
+        let map = NetworkMapBuilder::new(state);
+
         Sessions {
             sessions: BTreeMap::new(),
             by_node: BTreeMap::new(),
@@ -216,7 +237,9 @@ impl Sessions {
             scaled: ScaledServices::new(state),
             inspected_paths: BTreeSet::new(),
             inherited: InheritedTasks::new(state),
-            map: NetworkMapBuilder::new(state),
+            newest_map: Arc::new(MapVersion::new(map.map())),
+            map,
+            is_map_due: false,
             out: Vec::new(),
         }
     }
@@ -247,18 +270,19 @@ impl Sessions {
             self.close(old);
         }
 
-        // Only tasks need the newest map. Otherwise each join would start a round.
+        // Only tasks need the newest map. Otherwise each join would make a version.
         if state.load(node.id).tasks > 0 {
-            self.send_map(state);
+            self.refresh_map(state);
         }
 
         let membership = self.memberships(state).of(node.spec.role).clone();
-        let (configs, sent_configs) = config_assignments::complete(state, node.id);
+        let (configs, sent_configs) = config_assignments::first(state, node.id, digests.configs);
         let (set, sent_assignments) = self.first_assignments(state, node.id, digests.assignments);
         let session = Session {
             node: node.id,
             sent_assignments,
             sent_configs,
+            sent_map: Arc::clone(&self.newest_map),
             sent_lease_version: None,
             sent_volume_removals: BTreeSet::new(),
             sent_replications: None,
@@ -279,11 +303,13 @@ impl Sessions {
 
         // The order matters: the assignments need the configs and the network map.
         self.send(id, welcome);
-        self.send(id, AgentCommand::Configs(configs));
+        if let Some(configs) = configs {
+            self.send(id, AgentCommand::Configs(configs));
+        }
         if self.map.map().key.is_some() {
             self.send(
                 id,
-                AgentCommand::NetworkMap(self.map.complete(digests.peers)),
+                AgentCommand::NetworkMap(self.newest_map.first_update(node.id, digests.map)),
             );
         }
 
@@ -453,14 +479,33 @@ impl Sessions {
         }
     }
 
-    fn send_map(&mut self, state: &State) {
-        let Some(update) = self.map.update(state) else {
-            return;
-        };
+    fn refresh_map(&mut self, state: &State) {
+        if self.map.update(state).is_some() {
+            self.newest_map = Arc::new(MapVersion::new(self.map.map()));
+            self.is_map_due = true;
+        }
+    }
 
-        for session in self.sessions.keys().copied() {
-            let message = AgentCommand::NetworkMap(update.clone());
-            self.out.push(Output::Send { session, message });
+    fn send_map(&mut self, state: &State) {
+        self.refresh_map(state);
+        if !std::mem::take(&mut self.is_map_due) {
+            return;
+        }
+
+        let newest = &self.newest_map;
+        let mut changes_since = BTreeMap::new();
+
+        for (id, session) in &mut self.sessions {
+            let changes = changes_since
+                .entry(Arc::as_ptr(&session.sent_map))
+                .or_insert_with(|| newest.map.since(&session.sent_map.map));
+
+            if let Some(message) = session.advance_map(newest, changes.as_ref()) {
+                self.out.push(Output::Send {
+                    session: *id,
+                    message,
+                });
+            }
         }
     }
 
@@ -525,7 +570,7 @@ impl Sessions {
     }
 
     pub(super) fn is_round_due(&self, has_backlog: bool, now: Timestamp) -> bool {
-        let has_changes = !self.changed.is_empty() || self.map.is_outdated();
+        let has_changes = !self.changed.is_empty() || self.is_map_due || self.map.is_outdated();
         has_changes && self.rounds.paused_until(has_backlog, now).is_none()
     }
 

@@ -12,6 +12,7 @@ use common::service::update::UpdateOrder;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
 use common::{IdGen, Name, NodeId, Stamp, TaskId, Version};
+use manager_core::leader::map_version::MapVersion;
 use manager_core::leader::network_map::NetworkMapBuilder;
 use manager_core::leader::{AgentCommand, Hello, Input, Leader, Output, SessionId};
 use manager_core::planner::draft::Draft;
@@ -32,6 +33,8 @@ struct World {
     builder: NetworkMapBuilder,
     /// The map of a node that has received all updates.
     received: NetworkMap,
+    /// The last versions, each of which a slow node may still have.
+    versions: Vec<MapVersion>,
 }
 
 impl World {
@@ -45,6 +48,7 @@ impl World {
             ids,
             builder,
             received,
+            versions: Vec::new(),
         };
         world.must(vec![Change::InitCluster(Box::new(cluster()))]);
         world.must((1..=nodes).map(node).collect());
@@ -68,11 +72,33 @@ impl World {
             NetworkMapBuilder::new(&self.state).map(),
             "the updates lead to the complete map"
         );
+        self.check_parts_of_nodes();
+
         applied
             .refused
             .into_iter()
             .map(|(_, conflict)| conflict)
             .collect()
+    }
+
+    /// From each earlier version, an update and a new session both lead to the node's current part.
+    fn check_parts_of_nodes(&mut self) {
+        let newest = MapVersion::new(&self.received);
+
+        for old in self.versions.iter().rev().take(6) {
+            let changes = newest.map.since(&old.map).unwrap_or_default();
+
+            for node in (1..=3).map(NodeId) {
+                let mut updated = part_of(old, node);
+                updated.update(newest.update_for(node, old, &changes).unwrap_or_default());
+                assert_eq!(updated, part_of(&newest, node));
+
+                let mut resumed = part_of(old, node);
+                resumed.update(newest.first_update(node, resumed.digests()));
+                assert_eq!(resumed, updated);
+            }
+        }
+        self.versions.push(newest);
     }
 
     #[track_caller]
@@ -801,4 +827,37 @@ fn a_network_holds_more_nodes_than_it_has_blocks() {
         let best = routes.max_by_key(|(it, _)| it.prefix_bits());
         assert_eq!(best.map(|(_, node)| *node), Some(task.node));
     }
+}
+
+fn part_of(version: &MapVersion, node: NodeId) -> NetworkMap {
+    let mut map = NetworkMap::default();
+    map.update(version.first_update(node, Default::default()));
+    map
+}
+
+#[test]
+fn one_more_replica_is_one_row_for_the_nodes_of_its_network() {
+    let mut world = World::new(3);
+    world.network("back", "").expect("it is created");
+    let mut web = service("web", &["back"], 20);
+    Arc::make_mut(&mut web.task).constraints =
+        vec![format!("node.id!={}", NodeId(3)).parse().unwrap()];
+    world.service(web).expect("it is created");
+    world.settle();
+
+    let old = MapVersion::new(&world.received);
+    world.scale("web", 21);
+    world.settle();
+    let new = MapVersion::new(&world.received);
+    let changes = new.map.since(&old.map).expect("it has changed");
+
+    let update = new
+        .update_for(NodeId(1), &old, &changes)
+        .expect("it is on the network");
+    let rows = update.service_rows.values().flat_map(|it| &it.put);
+    assert_eq!((update.services.put.len(), rows.count()), (0, 1));
+    assert_eq!(new.update_for(NodeId(3), &old, &changes), None);
+
+    let resumed = new.first_update(NodeId(1), part_of(&new, NodeId(1)).digests());
+    assert!(resumed.keeps_peers && resumed.keeps_networks);
 }

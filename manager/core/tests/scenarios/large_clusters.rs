@@ -3,6 +3,7 @@
 use crate::new_cluster::cluster;
 use common::cluster::FEATURE_LEVEL;
 use common::container::ContainerSpec;
+use common::network::map::NetworkMap;
 use common::node::{DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::assignment::{AssignedTasks, AssignmentSet};
@@ -203,9 +204,10 @@ fn a_new_leader_sends_only_what_has_changed() {
     apply(&mut state, vec![service(1, 4)]);
     plan_all(&mut state, 10);
     let mut digests = Digests::default();
+    let mut known = NetworkMap::default();
     let mut assigned = AssignedTasks::default();
     let mut received = |state: &State| {
-        let commands = connect(&mut elect(state), 2, digests);
+        let commands = connect(&mut elect(state), 2, digests.clone());
         let [
             ..,
             AgentCommand::NetworkMap(map),
@@ -215,8 +217,10 @@ fn a_new_leader_sends_only_what_has_changed() {
             panic!("{commands:?}");
         };
         assigned.apply(set);
+        known.update(map.clone());
         digests = Digests {
-            peers: map.peers_digest,
+            map: known.digests(),
+            configs: Default::default(),
             assignments: Some(assigned.digest()),
         };
         (

@@ -169,8 +169,8 @@ impl Agent {
 
     pub(crate) fn digests(&self) -> Digests {
         Digests {
-            peers: None,
             assignments: self.assigned.as_ref().map(AssignedTasks::digest),
+            ..Digests::default()
         }
     }
 

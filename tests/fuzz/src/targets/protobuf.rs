@@ -124,7 +124,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         ),
         seed(
             MAP_UPDATE,
-            &v1::MapUpdate::from(&cluster.network_map().complete(false)),
+            &v1::MapUpdate::from(&cluster.network_map().complete()),
         ),
         seed(
             ASSIGNMENTS,

@@ -3,6 +3,7 @@
 use agent_core::manager_selector::ManagerSelector;
 use anyhow::{Context as _, ensure};
 use common::cluster::token::JoinToken;
+use common::network::map::{MapUpdate, NetworkMap, Peer};
 use common::node::resources::Resources;
 use common::node::{HEARTBEAT_PERIOD, Role};
 use common::task::assignment::AssignedTasks;
@@ -76,7 +77,7 @@ pub(super) struct Agent {
     credentials: Credentials,
     selector: ManagerSelector,
     reports: u64,
-    peers_digest: Option<u64>,
+    map: NetworkMap,
     assigned: AssignedTasks,
     pub(super) observed: Arc<Mutex<Observed>>,
 }
@@ -128,7 +129,7 @@ impl Agent {
             credentials,
             selector,
             reports: 0,
-            peers_digest: None,
+            map: NetworkMap::default(),
             assigned: AssignedTasks::default(),
             observed: Arc::new(Mutex::new(Observed {
                 node: joined.node,
@@ -224,11 +225,28 @@ impl Agent {
                     self.observed().uncommitted.take_if(|it| *it <= number);
                 }
                 Some(manager_message::Of::Map(update)) => {
-                    self.peers_digest = update.peers_digest.or(self.peers_digest);
+                    self.update_map(update)?;
                 }
                 _ => {}
             }
         }
+    }
+
+    /// All agents share their peers, of which 5,000 agents would have 25 million.
+    fn update_map(&mut self, wire: v1::MapUpdate) -> anyhow::Result<()> {
+        static PEERS: Mutex<BTreeMap<NodeId, Arc<Peer>>> = Mutex::new(BTreeMap::new());
+
+        let mut update = MapUpdate::try_from(wire)?;
+        let mut shared = PEERS.lock().expect("no agent panics");
+        for (id, peer) in &mut update.peers.put {
+            match shared.get(id) {
+                Some(known) if known == peer => *peer = Arc::clone(known),
+                _ => drop(shared.insert(*id, Arc::clone(peer))),
+            }
+        }
+
+        self.map.update(update);
+        Ok(())
     }
 
     fn obey(&mut self, assignment: &v1::Assignment) -> anyhow::Result<(u64, TaskState)> {
@@ -287,7 +305,9 @@ impl Agent {
             volumes: Some(v1::Volumes::default()),
             kind: v1::NodeKind::AgentOnly.into(),
             address: format!("{}:7373", self.ip),
-            peers_digest: self.peers_digest,
+            peers_digest: self.map.peers_digest(),
+            networks_digest: self.map.networks_digest(),
+            configs: Vec::new(),
             assignments_digest: Some(self.assigned.digest()),
         }
     }

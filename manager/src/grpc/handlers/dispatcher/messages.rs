@@ -7,10 +7,11 @@ use crate::grpc::errors::{Reply, invalid};
 use common::cluster::MembershipVersion;
 use common::image::NodeImage;
 use common::network::ListeningPorts;
+use common::network::map::MapDigests;
 use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
 use common::volume::{NamedVolume, NamedVolumes, VolumeInstance};
-use common::{NodeId, TaskId, Timestamp, WallTime};
+use common::{ConfigId, NodeId, TaskId, Timestamp, WallTime};
 use manager_core::leader::{
     AgentCommand, Digests, Disconnect, Heartbeat, Hello, Input, Membership, SessionId,
 };
@@ -44,7 +45,11 @@ pub(super) fn read_hello(message: v1::AgentMessage) -> Reply<Hello> {
         kind,
         milestone: hello.milestone.map(Timestamp),
         digests: Digests {
-            peers: hello.peers_digest,
+            map: MapDigests {
+                peers: hello.peers_digest,
+                networks: hello.networks_digest,
+            },
+            configs: hello.configs.into_iter().map(ConfigId).collect(),
             assignments: hello.assignments_digest,
         },
         address: address.map_err(|_| invalid("no address in the hello"))?,
