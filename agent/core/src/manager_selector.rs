@@ -27,6 +27,8 @@ pub struct ManagerSelector {
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT_PERIODS: u32 = 3;
+/// A new session could only be with the same, busy manager. TCP notices a dead machine earlier.
+const ANSWER_LIMIT_OF_ONLY_MANAGER: Duration = Duration::from_secs(15);
 const REDIRECTS_MAX: u32 = 3;
 /// Parts of the stagger. The first attempt begins after the election.
 const FIRST_TURN_PERCENT: Range<u64> = 50..200;
@@ -77,12 +79,23 @@ impl ManagerSelector {
         }
     }
 
-    /// Returns how long the leader may leave the heartbeats of a session unanswered. The session's
+    /// Returns how long the leader may be silent in a session. The session's
     /// `period` is the default one until the welcome arrives, and a longer one on the leader's own
     /// node.
     pub fn answer_limit(&self, period: Duration) -> Duration {
         let period_of_workers = HEARTBEAT_PERIOD + self.stagger;
-        period.max(period_of_workers) * ANSWER_LIMIT_PERIODS
+        let limit = period.max(period_of_workers) * ANSWER_LIMIT_PERIODS;
+
+        if self.has_choice() {
+            limit
+        } else {
+            limit.max(ANSWER_LIMIT_OF_ONLY_MANAGER)
+        }
+    }
+
+    /// Whether another manager could become the leader.
+    pub fn has_choice(&self) -> bool {
+        self.managers.len() > 1
     }
 
     /// Returns how long to wait before the next connection, or `None` to connect at once.

@@ -43,7 +43,6 @@ use tokio::time::Instant;
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
 /// Until the election, followers redirect to a failed leader. A connection to it would only wait.
 const LOST_LEADER_SKIPPED_FOR: Duration = Duration::from_secs(1);
-const ASSIGNMENTS_BYTES_MAX: usize = 64 << 20;
 const EVENTS_MAX: usize = 64;
 const REPORTS_MAX: usize = 16;
 const ANSWERS_MAX: usize = 2;

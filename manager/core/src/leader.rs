@@ -15,6 +15,7 @@ pub mod map_version;
 pub mod membership;
 mod network_faults;
 pub mod network_map;
+pub mod outbox;
 mod pending_reports;
 mod proposal;
 mod rounds;
@@ -107,6 +108,14 @@ pub enum Input {
         hello: Box<Hello>,
     },
     SessionClosed {
+        session: SessionId,
+    },
+    /// The session's [`outbox`] has filled up.
+    SessionCongested {
+        session: SessionId,
+    },
+    /// That outbox is empty again.
+    SessionDrained {
         session: SessionId,
     },
     SessionRefused {
@@ -319,6 +328,8 @@ impl Leader {
                 }
                 self.sessions.ended(session);
             }
+            Input::SessionCongested { session } => self.sessions.pause(session),
+            Input::SessionDrained { session } => self.sessions.resume(session, &self.state),
             Input::SessionRefused { node, cause } => self.reported.set_refusal(node, cause, now.at),
             Input::Heartbeat { session, heartbeat } => self.heartbeat(session, &heartbeat, now),
             Input::TaskReports {

@@ -1,13 +1,11 @@
 //! The handle of the leader loop. It passes events and queries to the loop through a queue.
 
 use super::error::ClusterError;
-use manager_core::leader::{AgentCommand, Input, Leader, SessionId};
+use super::outbox::{self, OutboxReader, OutboxWriter};
+use manager_core::leader::{Input, Leader, SessionId};
 use runtime::supervisor::panic_text;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use tokio::sync::{mpsc, oneshot, watch};
-
-/// Messages queued for one agent. If the queue is full, the agent must reconnect.
-const OUTBOX_MAX: usize = 64;
 
 /// A read-only query of the leader's memory. It runs in the leader loop.
 type LeaderQuery = Box<dyn FnOnce(&Leader) + Send>;
@@ -20,8 +18,10 @@ pub(super) enum Message {
     Open {
         input: Input,
         session: SessionId,
-        outbox: mpsc::Sender<AgentCommand>,
+        outbox: OutboxWriter,
     },
+    /// A congested outbox is empty.
+    Drained(SessionId),
     Query(LeaderQuery),
 }
 
@@ -47,8 +47,8 @@ impl LeaderHandle {
         &self,
         session: SessionId,
         input: Input,
-    ) -> Result<mpsc::Receiver<AgentCommand>, ClusterError> {
-        let (outbox, commands) = mpsc::channel(OUTBOX_MAX);
+    ) -> Result<OutboxReader, ClusterError> {
+        let (outbox, commands) = outbox::open(session, self.clone());
         let open = Message::Open {
             input,
             session,

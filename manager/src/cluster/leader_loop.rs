@@ -3,10 +3,12 @@
 
 use super::leader::Message;
 use super::link::Link;
+use super::outbox::OutboxWriter;
 use crate::raft::{Committed, ProposeError, RaftNode};
 use common::{IdGen, NodeId};
 use futures_util::future::BoxFuture;
-use manager_core::leader::{AgentCommand, Input, Leader, Output, SessionId, Uplink};
+use manager_core::leader::outbox::Pressure;
+use manager_core::leader::{Input, Leader, Output, SessionId, Uplink};
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Event;
 use runtime::threads::run_blocking;
@@ -29,7 +31,7 @@ pub(super) struct LeaderLoop {
     raft_node: RaftNode,
     messages: mpsc::Receiver<Message>,
     events: broadcast::Receiver<Arc<[Event]>>,
-    outboxes: BTreeMap<SessionId, mpsc::Sender<AgentCommand>>,
+    outboxes: BTreeMap<SessionId, OutboxWriter>,
     /// The open proposal. It is pending forever if there is none.
     proposed: BoxFuture<'static, Result<Committed, ProposeError>>,
     /// It is pending forever if no check was requested.
@@ -134,6 +136,12 @@ impl LeaderLoop {
                 self.outboxes.insert(session, outbox);
                 self.input(input);
             }
+            Message::Drained(session) => {
+                if let Some(outbox) = self.outboxes.get(&session) {
+                    outbox.end_congestion();
+                    self.input(Input::SessionDrained { session });
+                }
+            }
             Message::Query(query) => query(&self.core),
         }
     }
@@ -200,10 +208,13 @@ impl LeaderLoop {
                 let Some(outbox) = self.outboxes.get(&session) else {
                     return;
                 };
-                if outbox.try_send(message).is_err() {
-                    // The agent is disconnected or too far behind: it must reconnect.
-                    self.outboxes.remove(&session);
-                    self.input(Input::SessionClosed { session });
+                match outbox.push(message) {
+                    Some(Pressure::Unchanged) => {}
+                    Some(Pressure::Congested) => self.input(Input::SessionCongested { session }),
+                    Some(Pressure::Overflowed) | None => {
+                        self.outboxes.remove(&session);
+                        self.input(Input::SessionClosed { session });
+                    }
                 }
             }
             Output::Close { session } => {

@@ -8,6 +8,7 @@ mod leader_loop;
 mod leadership;
 mod link;
 pub(crate) mod node_streams;
+pub(crate) mod outbox;
 mod start;
 pub(crate) mod voters;
 

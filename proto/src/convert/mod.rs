@@ -55,7 +55,7 @@ pub struct Malformed {
 }
 
 impl Malformed {
-    fn because(field: &'static str, reason: impl Display) -> Malformed {
+    pub(crate) fn because(field: &'static str, reason: impl Display) -> Malformed {
         Malformed {
             field,
             reason: reason.to_string(),

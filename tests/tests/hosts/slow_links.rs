@@ -1,6 +1,6 @@
 //! Nodes behind a VPN or a slow link.
 
-use tests::cluster::{WAIT_LIMIT, boot, form};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form};
 
 const ON_WORKER: &str = "--constraint node.hostname==rasp2";
 
@@ -28,4 +28,44 @@ fn large_requests_pass_a_small_mtu_without_icmp() {
         request("a: b").is_ok()
     });
     request(&format!("a: {}", "b".repeat(8_000))).ok();
+}
+
+/// The transfer takes longer than a lease, and than any limit for the answer to a heartbeat.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn large_configs_arrive_in_one_session_and_end_no_lease() {
+    let lab = boot("slowlink", 2);
+    form(&lab, 1);
+    let manager = lab.host(1);
+    let worker = lab.host(2);
+
+    manager
+        .shell(&format!(
+            "skep service create --name db --at-most-one {ON_WORKER} box:1 sleep"
+        ))
+        .ok();
+    let observe = || {
+        let sessions = worker
+            .daemon_log(1_000)
+            .matches("connected to the leader")
+            .count();
+        (sessions, containers(worker, "db"))
+    };
+
+    let mut create = format!("skep service create --name web {ON_WORKER}");
+    for number in 0..6 {
+        manager
+            .shell(&format!(
+                "head -c 1000000 /dev/urandom | skep config create c{number} -"
+            ))
+            .ok();
+        create += &format!(" --config c{number}");
+    }
+
+    let before = observe();
+    manager
+        .shell("tc qdisc add dev eth0 root tbf rate 2mbit burst 32kb latency 200ms")
+        .ok();
+    manager.shell(&format!("{create} box:1 sleep")).ok();
+    assert_eq!(observe(), before);
 }

@@ -1,8 +1,6 @@
 //! One session with one leader, from the hello message to its end.
 
-use super::{
-    ASSIGNMENTS_BYTES_MAX, Disconnect, Refusal, RefusalCause, Session, SessionEnd, SessionEvent,
-};
+use super::{Disconnect, Refusal, RefusalCause, Session, SessionEnd, SessionEvent};
 use crate::replication;
 use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeReport};
 use agent_core::lease::BootTime;
@@ -16,6 +14,7 @@ use common::volume::is_anonymous;
 use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
 use proto::limits;
 use proto::metadata::{LEADER, REPLACED};
+use proto::pieces::{Assembler, MESSAGE_BYTES_MAX};
 use proto::v1::{agent_message, manager_message};
 use proto::{convert::Malformed, v1, v1::dispatcher_client::DispatcherClient};
 use runtime::threads::nearest_timer_tick;
@@ -36,6 +35,7 @@ pub(super) struct Stream {
     pub(super) manager: String,
     to_manager: mpsc::Sender<v1::AgentMessage>,
     incoming: Streaming<v1::ManagerMessage>,
+    pieces: Assembler,
 }
 
 impl Stream {
@@ -52,7 +52,7 @@ impl Stream {
             .expect("the receiver is used below");
 
         let mut client =
-            DispatcherClient::new(channel).max_decoding_message_size(ASSIGNMENTS_BYTES_MAX);
+            DispatcherClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let answer = client
             .session(ReceiverStream::new(queue))
             .await
@@ -61,6 +61,7 @@ impl Stream {
             manager: manager.to_owned(),
             to_manager,
             incoming: answer.into_inner(),
+            pieces: Assembler::default(),
         })
     }
 
@@ -94,7 +95,7 @@ impl Stream {
     }
 }
 
-/// When to send the next heartbeat, and when the leader last responded to one.
+/// When to send the next heartbeat, and when the leader last sent anything.
 #[derive(Debug)]
 struct Heartbeat {
     /// This is `None` until the leader's welcome has arrived.
@@ -102,7 +103,7 @@ struct Heartbeat {
     number: u64,
     period: Duration,
     next: Instant,
-    last_answer: Instant,
+    last_heard: Instant,
     /// The numbers of the latest heartbeats, and when they were sent.
     sent: VecDeque<(u64, BootTime)>,
 }
@@ -114,7 +115,7 @@ impl Heartbeat {
             number: 0,
             period: HEARTBEAT_PERIOD,
             next: now,
-            last_answer: now,
+            last_heard: now,
             sent: VecDeque::new(),
         }
     }
@@ -130,8 +131,7 @@ impl Heartbeat {
     }
 
     /// Records a response. Returns when that heartbeat was sent, if it is still remembered.
-    fn answered(&mut self, number: u64, now: Instant) -> Option<BootTime> {
-        self.last_answer = now;
+    fn answered(&mut self, number: u64) -> Option<BootTime> {
         self.sent.retain(|(it, _)| *it >= number);
 
         match self.sent.front() {
@@ -143,7 +143,7 @@ impl Heartbeat {
     /// One missing answer is enough if the leader's node sends no heartbeats to this one either.
     fn is_leader_lost(&self, unresponsive: &BTreeSet<NodeId>) -> bool {
         self.leader.is_some_and(|it| unresponsive.contains(&it))
-            && self.last_answer.elapsed() > self.period * 4 / 3
+            && self.last_heard.elapsed() > self.period * 4 / 3
     }
 
     /// Varies the period by up to 10 %, so that not all nodes send their heartbeats together.
@@ -199,13 +199,16 @@ impl Session {
         }
 
         let mut heartbeat = Heartbeat::begin(Instant::now());
-        while !heartbeat.is_leader_lost(&self.unresponsive_peers.borrow()) {
+        while !self.manager_selector.has_choice()
+            || !heartbeat.is_leader_lost(&self.unresponsive_peers.borrow())
+        {
             tokio::select! {
                 received = stream.incoming.message() => {
-                    let read = self.on_message(received, &mut heartbeat, &stream.manager);
+                    let read = self.on_message(received, &mut heartbeat, &mut stream);
                     if let Err(end) = read.await {
                         return end;
                     }
+                    heartbeat.last_heard = Instant::now();
                 }
                 Some(batch) = self.reports.recv(), if stream.has_room() => {
                     stream.send(task_reports(batch));
@@ -213,7 +216,7 @@ impl Session {
                 () = tokio::time::sleep_until(heartbeat.next) => {
                     let now = Instant::now();
                     let limit = self.manager_selector.answer_limit(heartbeat.period);
-                    if now - heartbeat.last_answer > limit {
+                    if now - heartbeat.last_heard > limit {
                         return SessionEnd::Failed("no answer to our heartbeats".to_owned());
                     }
                     if self.has_network_again(&stream.manager) {
@@ -360,10 +363,15 @@ impl Session {
         &mut self,
         received: Result<Option<v1::ManagerMessage>, Status>,
         heartbeat: &mut Heartbeat,
-        manager: &str,
+        stream: &mut Stream,
     ) -> Result<(), SessionEnd> {
         let closed = || SessionEnd::Failed("the manager has closed the session".to_owned());
         let message = received.map_err(refusal)?.ok_or_else(closed)?;
+
+        let malformed = |error| SessionEnd::Failed(format!("malformed message: {error}"));
+        let Some(message) = stream.pieces.add(message).map_err(malformed)? else {
+            return Ok(());
+        };
 
         if let Some(manager_message::Of::Heartbeat(response)) = &message.of
             && self.follow_history(response)
@@ -376,8 +384,8 @@ impl Session {
         }
 
         let event = self
-            .read(message, heartbeat, manager)
-            .map_err(|malformed| SessionEnd::Failed(format!("malformed message: {malformed}")))?;
+            .read(message, heartbeat, &stream.manager)
+            .map_err(malformed)?;
         let Some(event) = event else { return Ok(()) };
 
         let is_removed = matches!(event, SessionEvent::NodeRemoved);
@@ -411,7 +419,7 @@ impl Session {
     ) -> Result<Option<SessionEvent>, Malformed> {
         use manager_message::Of;
 
-        // A newer manager may send a message that this agent does not support.
+        // It is only a sign of life, or from a newer manager.
         let Some(of) = message.of else {
             return Ok(None);
         };
@@ -433,7 +441,7 @@ impl Session {
             }
             Of::Membership(membership) => self.read_membership(membership)?,
             Of::Heartbeat(v1::HeartbeatResponse { number, lease, .. }) => {
-                match heartbeat.answered(number, Instant::now()) {
+                match heartbeat.answered(number) {
                     Some(sent) if lease => SessionEvent::Lease(sent),
                     Some(_) | None => return Ok(None),
                 }
@@ -478,6 +486,7 @@ impl Session {
                 })
             }
             Of::VolumesHandedOver(v1::Empty {}) => SessionEvent::VolumesHandedOver,
+            Of::Piece(_) => return Ok(None),
             Of::Removed(v1::Empty {}) => SessionEvent::NodeRemoved,
         };
         Ok(Some(event))

@@ -167,6 +167,8 @@ struct Session {
     acknowledged: u64,
     /// The next round sends the acknowledgement.
     is_ack_due: bool,
+    /// The agent reads slowly, so the rounds leave it out.
+    is_paused: bool,
     disconnect: DisconnectState,
 }
 
@@ -181,6 +183,17 @@ impl Session {
         newest
             .update_for(self.node, &old, changes?)
             .map(AgentCommand::NetworkMap)
+    }
+
+    /// Returns the tasks that the agent has or should have.
+    fn all_tasks(&self, state: &State) -> Vec<DirtyTask> {
+        let sent = self.sent_assignments.0.keys();
+        let removed = sent.filter(|it| state.task(**it).is_none());
+        let existing = state.tasks_on(self.node);
+
+        let mut tasks = Vec::from_iter(removed.map(|it| DirtyTask::new(*it, None)));
+        tasks.extend(existing.map(|it| DirtyTask::new(it.id, Some(it))));
+        tasks
     }
 
     fn take_ack(&mut self) -> Option<AgentCommand> {
@@ -292,6 +305,7 @@ impl Sessions {
             in_proposal: 0,
             acknowledged: 0,
             is_ack_due: false,
+            is_paused: false,
             disconnect: DisconnectState::No,
         };
 
@@ -329,6 +343,35 @@ impl Sessions {
         if !self.inspected_paths.is_empty() {
             self.send(id, AgentCommand::InspectPaths(self.inspected_paths.clone()));
         }
+    }
+
+    pub(super) fn pause(&mut self, id: SessionId) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.is_paused = true;
+        }
+    }
+
+    /// Sends all that has changed during the pause. It does not wait for a round, because the next
+    /// heartbeat can get a lease.
+    pub(super) fn resume(&mut self, id: SessionId, state: &State) {
+        self.refresh_map(state);
+        let Some(session) = self.sessions.get_mut(&id).filter(|it| it.is_paused) else {
+            return;
+        };
+        session.is_paused = false;
+
+        let node = session.node;
+        let mut tasks = session.all_tasks(state);
+        let sharing = assignments::with_accepted_writers(state).into_iter();
+        tasks.extend(sharing.filter(|(on, _)| *on == node).map(|(_, task)| task));
+
+        let changes = self.newest_map.map.since(&session.sent_map.map);
+        if let Some(message) = session.advance_map(&self.newest_map, changes.as_ref()) {
+            self.send(id, message);
+        }
+
+        self.changed.remove(&node);
+        self.send_changes_of_node(state, node, tasks);
     }
 
     pub(super) fn inspect_paths(&mut self, paths: BTreeSet<String>) {
@@ -445,13 +488,7 @@ impl Sessions {
                 // An entry without tasks is enough to compare the volumes in the next round.
                 let tasks = self.changed.entry(session.node).or_default();
                 if event == Event::Resync {
-                    let sent = session.sent_assignments.0.keys();
-                    let removed = sent.filter(|it| state.task(**it).is_none());
-                    let existing = state.tasks_on(session.node);
-
-                    tasks.clear();
-                    tasks.extend(removed.map(|it| DirtyTask::new(*it, None)));
-                    tasks.extend(existing.map(|it| DirtyTask::new(it.id, Some(it))));
+                    *tasks = session.all_tasks(state);
                 }
             }
 
@@ -495,7 +532,7 @@ impl Sessions {
         let newest = &self.newest_map;
         let mut changes_since = BTreeMap::new();
 
-        for (id, session) in &mut self.sessions {
+        for (id, session) in self.sessions.iter_mut().filter(|(_, it)| !it.is_paused) {
             let changes = changes_since
                 .entry(Arc::as_ptr(&session.sent_map))
                 .or_insert_with(|| newest.map.since(&session.sent_map.map));
@@ -609,7 +646,7 @@ impl Sessions {
         let Some(id) = self.of_node(node) else {
             return;
         };
-        let Some(session) = self.sessions.get_mut(&id) else {
+        let Some(session) = self.sessions.get_mut(&id).filter(|it| !it.is_paused) else {
             return;
         };
 

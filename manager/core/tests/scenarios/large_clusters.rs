@@ -359,3 +359,39 @@ fn a_forecast_is_short_and_counts_the_nodes_that_it_has_not_examined() {
 
     assert_eq!(forecast::of_node(&cluster, NodeId(1_000)).nodes.len(), 1);
 }
+
+#[test]
+fn a_slow_agent_skips_versions() {
+    let mut state = with_nodes(1);
+    let mut leader = elect(&state);
+    let session = SessionId(1);
+    connect(&mut leader, 1, Digests::default());
+    leader.plan_and_send(at(0));
+    leader.handle(Input::SessionCongested { session }, at(0));
+
+    for id in 2..6 {
+        apply(&mut state, vec![node(id), service(id, 5)]);
+        plan_all(&mut state, 10);
+
+        let changed = Input::StateChanged {
+            state: Arc::new(state.clone()),
+            events: vec![Event::Resync],
+        };
+        leader.handle(changed, at(id));
+        assert_eq!(commands(leader.plan_and_send(at(id)).0), []);
+    }
+
+    let sent = commands(leader.handle(Input::SessionDrained { session }, at(9)));
+    let [
+        AgentCommand::NetworkMap(map),
+        AgentCommand::Assignments(set),
+    ] = &sent[..]
+    else {
+        panic!("{sent:?}");
+    };
+    let mut assigned = AssignedTasks::default();
+    assigned.apply(set);
+
+    assert_eq!(map.peers.put.len(), 4);
+    assert_eq!(assigned.0.len(), state.tasks_on(NodeId(1)).count());
+}

@@ -121,6 +121,8 @@ impl LeaderProcess {
             | Input::Traffic { .. }
             | Input::Described { .. }
             | Input::QuorumConfirmed { .. }
+            | Input::SessionCongested { .. }
+            | Input::SessionDrained { .. }
             | Input::UplinkChecked(_)
             | Input::DeliveryEnded { .. }
             | Input::SplitProbed { .. }

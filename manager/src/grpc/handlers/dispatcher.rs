@@ -1,6 +1,7 @@
 //! The dispatcher service: agents open a session, report to the leader, and receive its commands.
 
 mod messages;
+mod outgoing;
 
 use super::convert::until_error;
 use crate::cluster::ClusterHandle;
@@ -14,7 +15,7 @@ use crate::grpc::rate_limits::{RunningCall, cost};
 use crate::raft::Leadership;
 use common::NodeId;
 use common::cluster::MembershipVersion;
-use manager_core::leader::{AgentCommand, Input, SessionId};
+use manager_core::leader::{Input, SessionId};
 use manager_core::planner::reported_state::SessionRefusal;
 use manager_core::requests::joining::check_address;
 use messages::Message;
@@ -27,7 +28,6 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -104,7 +104,7 @@ pub(crate) async fn session(
     let task = session.run(incoming);
     cluster.scope().spawn("session", OnFailure::Log, task);
 
-    Ok(outgoing(cluster.clone(), commands, requests))
+    Ok(outgoing::stream(cluster.clone(), commands, requests))
 }
 
 /// Returns the leader loop. The error has the address of the leader, if that is another manager.
@@ -182,22 +182,6 @@ async fn is_connected_elsewhere(
         .ask_in_session(node, ping, PING_LIMIT)
         .await
         .is_ok()
-}
-
-/// Merges the leader's commands and the requests for streams. The result ends with the commands,
-/// even if the queue of requests is still open.
-fn outgoing(
-    leader: ClusterHandle,
-    commands: mpsc::Receiver<AgentCommand>,
-    requests: mpsc::Receiver<v1::ManagerMessage>,
-) -> Replies<v1::ManagerMessage> {
-    // `None` marks the end.
-    let commands = ReceiverStream::new(commands)
-        .map(move |it| Some(messages::write(it, &leader)))
-        .chain(tokio_stream::once(None));
-    let requests = ReceiverStream::new(requests).map(Some);
-
-    Box::pin(commands.merge(requests).map_while(|it| it.map(Ok)))
 }
 
 /// The receiving side of a session.

@@ -181,6 +181,7 @@ impl Agent {
             .collect();
         send(self.report(states)).await;
         let mut ticks = tokio::time::interval(HEARTBEAT_PERIOD);
+        let mut pieces = proto::pieces::Assembler::default();
         let mut number = 0;
         let mut last_answer = Instant::now();
         loop {
@@ -202,7 +203,9 @@ impl Agent {
                     continue;
                 }
             };
-            match message.of {
+
+            last_answer = Instant::now();
+            match pieces.add(message)?.and_then(|it| it.of) {
                 Some(manager_message::Of::Welcome(welcome)) => {
                     let period = Duration::from_millis(welcome.heartbeat_period_millis);
                     self.selector.opened(manager);
@@ -211,7 +214,6 @@ impl Agent {
                     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
                     self.observed().leader = Some(manager.to_owned());
                 }
-                Some(manager_message::Of::Heartbeat(_)) => last_answer = Instant::now(),
                 // The benchmark removes no tasks.
                 Some(manager_message::Of::Assignments(it)) if !it.put.is_empty() => {
                     let states = it

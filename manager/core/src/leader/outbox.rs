@@ -1,0 +1,145 @@
+//! The commands that wait for the connection of one agent.
+//!
+//! On a slow link, configs can take minutes. Two rules keep that from looking like a failure:
+//!
+//! - An outbox that fills up is *congested*. The leader then sends no changes until it is empty,
+//!   and after that only the difference to the newest state.
+//! - The renewal of a lease overtakes all other commands.
+
+use super::AgentCommand;
+use common::config::{ConfigSet, Extent};
+use std::collections::VecDeque;
+
+const CONGESTED_AT: usize = 16;
+/// A few kinds of command are sent despite a congestion. So many mean that the agent does not read.
+const COMMANDS_MAX: usize = 512;
+
+#[derive(Debug, Default)]
+pub struct Outbox {
+    in_order: VecDeque<AgentCommand>,
+    renewal: Option<AgentCommand>,
+    /// Whether the last answer to a heartbeat has granted a lease.
+    has_lease: bool,
+    is_congested: bool,
+}
+
+/// What the leader must know after it has added a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pressure {
+    Unchanged,
+    Congested,
+    Overflowed,
+}
+
+impl Outbox {
+    pub fn push(&mut self, command: AgentCommand) -> Pressure {
+        if let AgentCommand::HeartbeatAck { lease, .. } = command {
+            self.push_answer(command, lease);
+        } else {
+            self.in_order.push_back(command);
+        }
+
+        if self.in_order.len() > COMMANDS_MAX {
+            Pressure::Overflowed
+        } else if self.in_order.len() >= CONGESTED_AT && !self.is_congested {
+            self.is_congested = true;
+            Pressure::Congested
+        } else {
+            Pressure::Unchanged
+        }
+    }
+
+    /// While a node had no lease, its tasks may have been replaced. So the first lease must arrive
+    /// after the current assignments, and only its renewals may overtake.
+    fn push_answer(&mut self, answer: AgentCommand, has_lease: bool) {
+        let is_answer = |it: &AgentCommand| matches!(it, AgentCommand::HeartbeatAck { .. });
+
+        if has_lease && self.has_lease {
+            match self.in_order.iter_mut().find(|it| is_answer(it)) {
+                Some(first_lease) => *first_lease = answer,
+                None => self.renewal = Some(answer),
+            }
+        } else if !(has_lease && self.is_congested) {
+            self.has_lease = has_lease;
+            self.in_order.retain(|it| !is_answer(it));
+            self.in_order.push_back(answer);
+        }
+    }
+
+    /// Returns the command that may be sent even in the middle of another one.
+    pub fn pop_renewal(&mut self) -> Option<AgentCommand> {
+        self.renewal.take()
+    }
+
+    /// Returns additional configs one by one, so that a new session need not repeat them all.
+    pub fn pop(&mut self) -> Option<AgentCommand> {
+        if let Some(AgentCommand::Configs(set)) = self.in_order.front_mut()
+            && set.extent != Extent::Complete
+            && set.put.len() > 1
+        {
+            return Some(AgentCommand::Configs(ConfigSet {
+                extent: Extent::Changes {
+                    remove: Default::default(),
+                },
+                key: set.key.clone(),
+                put: Vec::from_iter(set.put.pop()),
+            }));
+        }
+        self.in_order.pop_front()
+    }
+
+    pub fn is_congested(&self) -> bool {
+        self.is_congested
+    }
+
+    /// Call this just before the leader sends what the agent has missed.
+    pub fn end_congestion(&mut self) {
+        self.is_congested = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OTHER: AgentCommand = AgentCommand::VolumesHandedOver;
+
+    fn answer(number: u64, lease: bool) -> AgentCommand {
+        AgentCommand::HeartbeatAck { number, lease }
+    }
+
+    /// Adds the commands, and returns all in the order in which they are sent.
+    fn pass(outbox: &mut Outbox, commands: &[AgentCommand]) -> Vec<AgentCommand> {
+        for command in commands {
+            outbox.push(command.clone());
+        }
+        std::iter::from_fn(|| outbox.pop_renewal().or_else(|| outbox.pop())).collect()
+    }
+
+    #[test]
+    fn only_the_renewal_of_a_lease_overtakes() {
+        let outbox = &mut Outbox::default();
+
+        let first = pass(outbox, &[OTHER, answer(1, true), answer(2, true)]);
+        assert_eq!(first, [OTHER, answer(2, true)]);
+
+        let renewed = pass(outbox, &[OTHER, answer(3, true)]);
+        assert_eq!(renewed, [answer(3, true), OTHER]);
+
+        let after_gap = pass(outbox, &[answer(4, false), OTHER, answer(5, true)]);
+        assert_eq!(after_gap, [OTHER, answer(5, true)]);
+    }
+
+    #[test]
+    fn no_lease_begins_while_assignments_are_held_back() {
+        let outbox = &mut Outbox::default();
+        pass(outbox, &[OTHER; CONGESTED_AT]);
+        assert_eq!(pass(outbox, &[answer(1, true), answer(2, true)]), []);
+
+        outbox.end_congestion();
+        assert_eq!(
+            pass(outbox, &[OTHER, answer(3, true)]),
+            [OTHER, answer(3, true)]
+        );
+    }
+}
