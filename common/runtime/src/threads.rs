@@ -2,7 +2,7 @@
 
 use crate::supervisor::{OnFailure, Scope};
 use std::fmt::Display;
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::oneshot;
@@ -12,15 +12,41 @@ use tokio::time::Instant;
 const TICK: Duration = Duration::from_millis(64);
 
 static WHEEL_START: OnceLock<Instant> = OnceLock::new();
+static WORKERS: Mutex<Vec<Weak<BusySince>>> = Mutex::new(Vec::new());
+
+/// When the worker thread of a runtime has woken up. It is `None` while that has nothing to do.
+type BusySince = Mutex<Option<Instant>>;
 
 /// The runtime of a daemon. One worker thread is enough: the daemons mostly wait, and a second
 /// thread would wake up together with the first.
 pub fn runtime() -> std::io::Result<Runtime> {
     WHEEL_START.get_or_init(Instant::now);
+
+    let on_sleep = Arc::new(BusySince::default());
+    let on_wake_up = Arc::clone(&on_sleep);
+    lock(&WORKERS).push(Arc::downgrade(&on_sleep));
+
     Builder::new_multi_thread()
         .worker_threads(1)
+        .on_thread_park(move || *lock(&on_sleep) = None)
+        .on_thread_unpark(move || *lock(&on_wake_up) = Some(Instant::now()))
         .enable_all()
         .build()
+}
+
+/// Returns for how long a runtime of this process has had work without a break. Messages and
+/// handshakes that have arrived in this time may still be unread.
+pub fn backlog() -> Duration {
+    let workers = lock(&WORKERS);
+    let wake_ups = workers
+        .iter()
+        .filter_map(Weak::upgrade)
+        .filter_map(|it| *lock(&it));
+    wake_ups.min().map_or(Duration::ZERO, |it| it.elapsed())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs blocking work. Other async tasks continue on another thread.

@@ -183,6 +183,8 @@ pub enum Input {
     QuorumConfirmed {
         at: Timestamp,
     },
+    /// The process has been busy for so long, and may not have read what has arrived since.
+    Backlog(Duration),
     UplinkChecked(Uplink),
     /// A session begins with an empty report.
     Network {
@@ -420,6 +422,7 @@ impl Leader {
                 disconnect,
             } => self.disconnect(session, disconnect),
             Input::QuorumConfirmed { at } => self.network.quorum_confirmed(at),
+            Input::Backlog(length) => self.liveness.set_backlog(length),
             Input::UplinkChecked(uplink) => self.network.uplink_checked(uplink),
         }
 

@@ -187,6 +187,7 @@ impl LeaderLoop {
     }
 
     fn plan(&mut self) {
+        self.input(Input::Backlog(runtime::threads::backlog()));
         self.input(Input::QuorumConfirmed {
             at: self.raft_node.quorum_at(),
         });

@@ -53,6 +53,8 @@ const CHECK_PAUSE_MAX: Duration = Duration::from_millis(100);
 const OWN_LATENESS_PERIOD_DIVISOR: u32 = 2;
 /// After such a delay, every node has at least this time to send a heartbeat.
 const GRACE_AFTER_OWN_LATENESS: Duration = Duration::from_secs(1);
+/// A backlog that lasts longer than this is a task that spins, and must not prevent failovers.
+const BACKLOG_MAX: Duration = Duration::from_secs(600);
 
 /// A node that is not overdue yet counts as silent after so many periods without a heartbeat.
 const SILENT_AFTER_PERIODS: u32 = 2;
@@ -66,6 +68,8 @@ pub struct Liveness {
     last_check: Timestamp,
     /// When the next check should run. A later check shows that the leader itself was delayed.
     expected_check: Timestamp,
+    /// For how long heartbeats may have been waiting in the sockets of the leader.
+    backlog: Duration,
 }
 
 /// What the leader has observed of one node.
@@ -246,6 +250,7 @@ impl Liveness {
             own,
             last_check: now,
             expected_check: now,
+            backlog: Duration::ZERO,
         }
     }
 
@@ -438,12 +443,33 @@ impl Liveness {
             }
         }
 
+        self.excuse_backlog(now);
         self.last_check = now;
         self.count_witnesses(now);
         let period = self.periods();
         let failure =
             |(id, it): (&NodeId, &mut Watched)| Some((*id, it.failure(period(*id), now)?));
         self.nodes.iter_mut().filter_map(failure).collect()
+    }
+
+    pub fn set_backlog(&mut self, length: Duration) {
+        self.backlog = length;
+    }
+
+    /// The time of a backlog does not count as silence, except for nodes that their peers miss too.
+    /// So overload may delay a failover, but does not cause one.
+    fn excuse_backlog(&mut self, now: Timestamp) {
+        let tolerated = HEARTBEAT_PERIOD / OWN_LATENESS_PERIOD_DIVISOR;
+        if !(tolerated..BACKLOG_MAX).contains(&self.backlog) {
+            return;
+        }
+
+        let shift = self.backlog.min(now.since(self.last_check));
+        for watched in self.nodes.values_mut() {
+            if !watched.is_confirmed_by_peers || watched.may_be_late {
+                watched.last_seen = (watched.last_seen + shift).min(now);
+            }
+        }
     }
 
     /// Returns when to call [`Liveness::overdue`] next. The leader measures its own delay against

@@ -120,6 +120,7 @@ impl LeaderProcess {
             | Input::Loads { .. }
             | Input::Traffic { .. }
             | Input::Described { .. }
+            | Input::Backlog(_)
             | Input::QuorumConfirmed { .. }
             | Input::SessionCongested { .. }
             | Input::SessionDrained { .. }

@@ -286,3 +286,18 @@ fn a_node_with_an_unavailable_engine_is_down() {
     liveness.next_check_at(|_| true);
     assert_eq!(liveness.overdue(Timestamp(4_200)), vec![]);
 }
+
+#[test]
+fn the_backlog_of_a_leader_with_punctual_timers_is_not_silence() {
+    let mut liveness = Liveness::new(LEADER, Timestamp(0));
+    liveness.watch(NODE, None, Timestamp(0));
+    liveness.on_heartbeat(NODE, "", Timestamp(0));
+
+    let down_at = (0..60_000).step_by(100).find(|now| {
+        let backlog = if *now < 30_000 { *now } else { 0 };
+        liveness.set_backlog(Duration::from_millis(backlog));
+        liveness.next_check_at(|_| true);
+        !liveness.overdue(Timestamp(*now)).is_empty()
+    });
+    assert_eq!(down_at, Some(31_800));
+}
