@@ -5,6 +5,8 @@
 //!
 //! A point has no storage of its own. Each of its parts names a snapshot of the backups, or a kept
 //! copy on the node of a standby.
+//!
+//! Each point stays for its whole time, because skep cannot know which upgrade has ruined the data.
 
 use crate::state::State;
 use crate::state::backups::BackupPart;
@@ -14,7 +16,7 @@ use crate::state::volume_groups::{self, VolumeGroup};
 use common::backup::{Snapshot, SnapshotId};
 use common::image::ImageRef;
 use common::service::{Service, ServiceSpec};
-use common::volume::kept::KEPT_FOR;
+use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::volume::replication::Replication;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, ReplicationId, ServiceId, Stamp, Timestamp};
@@ -22,15 +24,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The number of points that a stack keeps.
-const POINTS_MAX: usize = 10;
-/// The same if they are full copies instead of snapshots.
-const FULL_COPIES_MAX: usize = 3;
+/// With so many full copies of some data, its next upgrade waits until one is gone.
+pub(crate) const FULL_COPIES_MAX: usize = 5;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestorePoints {
     /// The oldest comes first.
     pub saved: Vec<RestorePoint>,
+    /// Those from before `stack rm`. Their versions are gone, but their snapshots must stay.
+    pub former: Vec<RestorePoint>,
     /// Since the last one was saved, data was rolled back, or an upgrade has skipped its point.
     pub is_last_outdated: bool,
     pub saving: Option<RestorePoint>,
@@ -102,23 +104,6 @@ impl PointChange {
 
 impl RestorePoints {
     fn add(&mut self, point: RestorePoint, now: Timestamp) {
-        let is_full_copy = point
-            .parts
-            .iter()
-            .any(|it| matches!(it.copy, PointCopy::Kept(_)));
-        let limit = if is_full_copy {
-            FULL_COPIES_MAX
-        } else {
-            POINTS_MAX
-        };
-
-        // Repeated attempts at an upgrade must not push out the data from before the first one. So
-        // they go first, and the oldest point stays.
-        while self.saved.len() >= limit {
-            let retry = self.saved.iter().rposition(|it| it.is_retry);
-            self.saved.remove(retry.unwrap_or_default().max(1));
-        }
-
         self.saved.push(RestorePoint {
             saved_at: Some(now),
             ..point
@@ -219,9 +204,17 @@ impl State {
         self.tables
             .restore_points
             .values()
-            .flat_map(|it| it.saved.iter().chain(&it.saving))
+            .flat_map(|it| it.saved.iter().chain(&it.former).chain(&it.saving))
             .filter(|it| !it.has_expired(self.clock().at))
             .any(|point| point.parts.iter().any(|it| it.copy == *copy))
+    }
+
+    pub(crate) fn has_room_for_full_copy(&self, volumes: &BTreeSet<VolumeName>) -> bool {
+        let mut copies = self.kept_copies();
+        copies.retain(|it| {
+            it.kept.reason == KeptReason::Upgraded && !it.volumes.is_disjoint(volumes)
+        });
+        copies.len() < FULL_COPIES_MAX
     }
 
     /// Returns the parts for which no run of the backups has begun yet.
@@ -370,6 +363,19 @@ impl State {
     pub(super) fn drop_postponed_updates(&mut self, stack: &Name) {
         if self.has_postponed_updates(stack) {
             self.drop_unsaved_point(stack);
+        }
+    }
+
+    /// Call this when the last service of a stack is removed.
+    pub(super) fn retire_points(&mut self, stack: &Name) {
+        let Some(points) = Arc::make_mut(&mut self.tables.restore_points).remove(stack) else {
+            return;
+        };
+
+        let mut former = [points.former, points.saved].concat();
+        former.retain(|it| !it.has_expired(self.clock().at));
+        if !former.is_empty() {
+            self.points_mut(stack).former = former;
         }
     }
 

@@ -96,7 +96,7 @@ impl State {
         {
             self.tables.stacks.remove(stack);
             self.tables.deployments.remove(stack);
-            Arc::make_mut(&mut self.tables.restore_points).remove(stack);
+            self.retire_points(stack);
             self.forget_commit(stack);
         }
     }

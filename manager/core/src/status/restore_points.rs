@@ -4,7 +4,7 @@ use super::ClusterView;
 use super::operations::Operation;
 use crate::requests::backups::HELD;
 use crate::state::lookup::node_name;
-use crate::state::restore_points::{PointCopy, PointPart, RestorePoint};
+use crate::state::restore_points::{FULL_COPIES_MAX, PointCopy, PointPart, RestorePoint};
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::{Name, NodeId};
 
@@ -103,6 +103,13 @@ fn delay_of_snapshot(view: ClusterView<'_>, part: &PointPart, after_run: u64) ->
 fn delay_of_standby(view: ClusterView<'_>, part: &PointPart) -> Delay {
     let state = view.state;
     let name = part.name();
+
+    if !state.has_room_for_full_copy(&part.volumes) {
+        return Delay::Failing(format!(
+            "{name} has {FULL_COPIES_MAX} copies from earlier upgrades (if all of these went well, \
+             remove one with `skep volume kept rm`, or set up backups, which need less space)"
+        ));
+    }
 
     let standbys = state.replications_of(name).filter(|it| it.step.syncs());
     let Some(newest) = standbys.max_by_key(|it| (state.is_up(it.target), it.version)) else {

@@ -9,7 +9,6 @@ use crate::planner::draft::Draft;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::kept_copies::KeptCopy;
 use crate::state::replications::ReplicationChange;
-use crate::state::restore_points::PointCopy;
 use common::Timestamp;
 use common::task::TaskState;
 use common::volume::kept::{KEPT_FOR, KeptReason};
@@ -93,13 +92,8 @@ pub(crate) fn fate(draft: &Draft<'_>, all: &[KeptCopy<'_>], copy: &KeptCopy<'_>)
     }
 
     let is_replaced = if copy.kept.reason == KeptReason::Upgraded {
-        let is_listed = draft
-            .state
-            .is_part_of_restore_point(&PointCopy::Kept(copy.kept.id));
-        !is_listed
-            && newer
-                .clone()
-                .any(|it| it.kept.reason == KeptReason::Upgraded)
+        // Any later data may be the result of a bad upgrade.
+        false
     } else if is_replica(copy) {
         has_standby
     } else {

@@ -21,6 +21,10 @@ pub(super) fn save(draft: &mut Draft<'_>, group: &VolumeGroup) -> bool {
         return false;
     };
 
+    if !state.has_room_for_full_copy(&group.volumes) {
+        return false;
+    }
+
     let mut standbys = Vec::from_iter(group.standbys(state).filter(|it| is_up(draft, it.target)));
     standbys.sort_by_key(|it| it.version);
 

@@ -155,7 +155,7 @@ fn a_rollback_has_the_rows_of_the_old_version_and_no_others() {
 }
 
 #[test]
-fn many_upgrades_keep_the_oldest_point_and_the_two_newest() {
+fn an_upgrade_waits_instead_of_removing_an_earlier_point() {
     let mut life = Life::with_standby(0);
     for _ in 0..6 {
         life.take(UPGRADE);
@@ -164,11 +164,23 @@ fn many_upgrades_keep_the_oldest_point_and_the_two_newest() {
 
     let state = life.world.log.state();
     let points = state.restore_points(&name("shop"));
-    assert_eq!(Vec::from_iter(points.iter().map(|it| it.number)), [1, 5, 6]);
+    assert_eq!(
+        Vec::from_iter(points.iter().map(|it| it.number)),
+        [1, 2, 3, 4, 5]
+    );
 
     let mut copies = state.kept_copies();
     copies.retain(|it| it.kept.reason == KeptReason::Upgraded);
-    assert_eq!(copies.len(), 3);
+    assert_eq!(copies.len(), 5);
+
+    life.take(Step::RemoveKept(0));
+    life.run_until(|it| {
+        it.world
+            .log
+            .state()
+            .point_being_saved(&name("shop"))
+            .is_none()
+    });
 }
 
 #[test]
@@ -199,7 +211,7 @@ fn neither_a_used_point_nor_retries_push_out_the_point_before_the_first_attempt(
 
     let points = life.world.log.state().restore_points(&name("shop"));
     let found = Vec::from_iter(points.iter().map(|it| (it.number, it.is_retry)));
-    assert_eq!(found, [(2, false), (3, true), (5, true)]);
+    assert_eq!(found, [(2, false), (3, true), (4, true), (5, true)]);
 }
 
 #[test]
