@@ -151,8 +151,7 @@ pub(crate) async fn plan(
     let (preview, _) = resolved.preview(&state)?;
     let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
 
-    let mut risks = risks::describe(&state, &preview.changes, &resolved.spec.services);
-    risks.extend(writers.describe());
+    let risks = all_risks(cluster, &state, &preview, &resolved.spec, &writers).await?;
 
     let mut plan = describe(cluster, &state, &preview).await?;
     plan.warnings.splice(..0, resolved.warnings);
@@ -182,7 +181,12 @@ pub(crate) async fn deploy(
         // The user confirms the whole deployment, before a migration changes anything.
         let (preview, records) = resolved.preview(&state)?;
         let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
-        writers.check(&state, &preview.changes, &spec.services, confirmation)?;
+        if !is_confirmed {
+            let risks = all_risks(cluster, &state, &preview, spec, &writers).await?;
+            if !risks.is_empty() {
+                return Err(OperationError::NeedsConfirmation { risks });
+            }
+        }
 
         if let Some(git) = &resolved.git {
             first_step
@@ -385,6 +389,24 @@ pub(crate) async fn remove(
 ) -> OperationResult<Vec<ServiceId>> {
     let changes = stacks::remove(&cluster.state(), given)?;
     services::commit_and_list(cluster, changes).await
+}
+
+/// Returns what the user must confirm before a deployment.
+async fn all_risks(
+    cluster: &ClusterHandle,
+    state: &State,
+    preview: &StackPlan,
+    spec: &StackSpec,
+    writers: &SecondWriters,
+) -> Result<Vec<String>, ClusterError> {
+    let mut found = risks::describe(state, &preview.changes, &spec.services);
+    found.extend(writers.describe());
+
+    let changes = preview.changes.clone();
+    let of_pruning =
+        cluster.read(move |it| requests::risks::of_pruning(it.state, it.reported, &changes));
+    found.extend(of_pruning.await?.iter().map(ToString::to_string));
+    Ok(found)
 }
 
 async fn second_writers(

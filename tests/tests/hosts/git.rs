@@ -275,3 +275,23 @@ fn an_image_is_built_from_a_repository() {
         "hello"
     );
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_commit_gives_up_no_anonymous_volume() {
+    let lab = boot("gitprune", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    create_repository(host);
+    serve_over_http(&lab, host);
+
+    let file = "services: {db: {image: box:1, command: sleep, volumes: [/rows]}}";
+    push(
+        host,
+        &format!("mkdir -p stacks/shop; echo '{file}' >stacks/shop/compose.yml"),
+    );
+    look(&lab, OVER_HTTP).ok();
+
+    push(host, "sed -i s/db/postgres/ stacks/shop/compose.yml");
+    assert_refused(&lab, "anonymous volume at /rows is given up");
+}

@@ -6,6 +6,7 @@
 //! whether a flag, a Compose file or a rollback causes them.
 
 use crate::planner::anonymous_volumes;
+use crate::planner::reported_state::ReportedState;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
 use crate::state::volume_groups::{main_volume, unjoined_group_of};
@@ -19,7 +20,7 @@ use common::service::{Mode, Service, ServiceSpec};
 use common::task::{Slot, Task};
 use common::volume::kept::Kept;
 use common::volume::replication::ReplicationStep;
-use common::volume::{HomeReason, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::volume::{HomeReason, VolumeHolderPhase, VolumeKind, VolumeName, is_anonymous};
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
 
@@ -69,6 +70,11 @@ pub enum Risk {
          volume there"
     )]
     AnonymousVolumeReplaced { service: Name, target: String },
+    #[error(
+        "{service} is removed, and its data in the anonymous volume at {target} is given up. A \
+         renamed service starts without it"
+    )]
+    AnonymousVolumePruned { service: Name, target: String },
     #[error(
         "{service} has {} at {target}, but would get a copy of the files on this machine instead. \
          To keep the path of the node, set `x-volume-policy: strict` in its `bind`",
@@ -220,6 +226,32 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
+    }
+    risks
+}
+
+/// Returns the risks of removing the services that a file no longer has. No other service can name
+/// their anonymous volumes. Only the nodes know those that an image declares.
+pub fn of_pruning(state: &State, reported: &ReportedState, changes: &[Change]) -> Vec<Risk> {
+    let mut risks = Vec::new();
+
+    for change in changes {
+        if let Change::RemoveService { service, .. } = change
+            && let Some(service) = state.service(*service)
+        {
+            let mut targets = anonymous_volumes::kept(reported, service, &service.spec.task);
+            for volume in homes::volumes_of_service(state, service) {
+                // It is from a takeover.
+                if is_anonymous(volume.name.as_str()) {
+                    targets.insert(volume.source.target);
+                }
+            }
+
+            risks.extend(targets.into_iter().map(|it| Risk::AnonymousVolumePruned {
+                service: service.spec.name.clone(),
+                target: it.to_owned(),
+            }));
+        }
     }
     risks
 }
