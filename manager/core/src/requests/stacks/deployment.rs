@@ -53,8 +53,11 @@ impl StackPlan {
         }
 
         let mut plan = StackPlan::of_spec(state, spec.clone(), ids)?;
-        let warning = restore_points::warning(state, spec, &plan);
-        plan.warnings.extend(warning);
+        let warnings = [
+            restore_points::warning(state, spec, &plan),
+            restore_points::warning_for_unused_data(state, &spec.name, &plan),
+        ];
+        plan.warnings.extend(warnings.into_iter().flatten());
         Ok(plan)
     }
 }

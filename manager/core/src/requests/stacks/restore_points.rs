@@ -10,6 +10,7 @@ use common::formats::text::joined;
 use common::service::ServiceSpec;
 use common::stack::{PlannedAction, StackSpec};
 use common::volume::VolumeName;
+use std::collections::BTreeSet;
 
 /// Lets the upgrade that waits for a point go on without it.
 pub fn skip_restore_point(state: &State, stack: &Name) -> Answer<Vec<Change>> {
@@ -37,6 +38,37 @@ pub(super) fn warning(state: &State, spec: &StackSpec, plan: &StackPlan) -> Opti
         format!(
             "there is no restore point for {}, so a rollback cannot undo what the new image does \
              to that data: `skep backup setup` or a standby gives you one",
+            joined(&unsaved, ", ")
+        )
+    })
+}
+
+/// Names the protected data that a new service finds, as after `stack rm`. It gets no point,
+/// because the version that has written it is unknown.
+pub(super) fn warning_for_unused_data(
+    state: &State,
+    stack: &Name,
+    plan: &StackPlan,
+) -> Option<String> {
+    if state.volumes().next().is_none() || !is_upgrade(state, stack, plan) {
+        return None;
+    }
+
+    let saved_in = |state: &State| {
+        BTreeSet::from_iter(
+            state
+                .parts_of_new_point(stack)
+                .into_iter()
+                .flat_map(|it| it.volumes),
+        )
+    };
+    let after = state.dry_run(plan.changes.clone()).ok()?;
+    let unsaved = Vec::from_iter(&saved_in(&after) - &saved_in(state));
+
+    (!unsaved.is_empty()).then(|| {
+        format!(
+            "no restore point is saved of {}, which the stack does not use now: before an \
+             upgrade, deploy the version that has written that data",
             joined(&unsaved, ", ")
         )
     })
