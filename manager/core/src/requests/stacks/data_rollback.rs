@@ -200,6 +200,7 @@ fn restores(draft: &Draft<'_>, point: &RestorePoint, ids: &mut IdGen) -> Answer<
             PointCopy::Kept(id) => proposals.push(kept_copies::put_to_use(draft, &id.to_string())?),
             PointCopy::Snapshot(id) => {
                 for volume in one_of_each_group(draft.state, &part.volumes) {
+                    check_home_is_up(draft.state, volume)?;
                     let given = VolumeRestore {
                         volume: volume.to_string(),
                         snapshot: Some(id.clone()),
@@ -214,6 +215,17 @@ fn restores(draft: &Draft<'_>, point: &RestorePoint, ids: &mut IdGen) -> Answer<
         }
     }
     Ok(proposals)
+}
+
+fn check_home_is_up(state: &State, volume: &VolumeName) -> Answer<()> {
+    match state.home(volume).filter(|it| !state.is_up(*it)) {
+        None => Ok(()),
+        Some(home) => conflict(format!(
+            "{} has {volume}, and is down: start it, or first bring the data to another node, as \
+             `skep status` shows",
+            state.holder_name(volume, home)
+        )),
+    }
 }
 
 /// The restore of a volume includes its group. The volumes that have no home count as one group.
