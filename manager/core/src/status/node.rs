@@ -24,6 +24,7 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
     let mut obstacles = obstacles::of_networks(view.state, node, networks);
     let ports = node.description.foreign_ports.iter().copied();
     obstacles.extend(obstacles::of_ports(view.state, ports));
+    obstacles.extend(unreachable_containers(view, node));
 
     // The last reports of a node that is down are outdated.
     let mut load = None;
@@ -45,4 +46,27 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
         load,
         overload: overload.map(|it| it.detail.clone()),
     }
+}
+
+/// Describes the external containers whose fixed addresses the other nodes route elsewhere.
+fn unreachable_containers(view: ClusterView<'_>, node: &Node) -> Vec<String> {
+    let mut found = Vec::new();
+
+    for container in &node.description.external_containers {
+        for network in container.endpoints.keys().copied() {
+            if let Some(address) = container.address_on(network)
+                && let Some(allocation) = view.state.allocation(network)
+                && let Some((block, _)) = allocation.blocks.iter().find(|(_, it)| **it == node.id)
+                && let Some(range) = block.last_quarter()
+                && !range.contains(address)
+            {
+                found.push(format!(
+                    "the container {} has the address {address}, with which it finds no services: \
+                     choose one in {range}",
+                    container.name
+                ));
+            }
+        }
+    }
+    found
 }
