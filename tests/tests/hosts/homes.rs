@@ -240,8 +240,13 @@ fn existing_files_attract_a_task_and_anonymous_volumes_survive_updates() {
     );
 
     skep(&lab, "service rm one two three cache").ok();
-    lab.wait_for("the anonymous volumes are removed", WAIT_LIMIT, || {
-        lab.hosts()
-            .all(|it| it.docker(&["volume", "ls", "-q"]).lines().is_empty())
+    lab.wait_for("only the volume with a file is left", WAIT_LIMIT, || {
+        let left = |host| {
+            lab.host(host)
+                .shell("docker volume ls -q; docker ps -aq")
+                .lines()
+                .len()
+        };
+        [1, 2].map(left) == [0, 1]
     });
 }

@@ -2,14 +2,15 @@
 //!
 //! Their names follow from the service, the slot and the path, so the agent keeps no record. Docker
 //! counts them as named volumes and does not remove them with a container. Instead, the agent
-//! removes each one when the last container that mounts it is gone.
+//! removes each one when the last container that mounts it is gone, but only if it is empty. One
+//! with files may be a database, and stays as after `docker compose down`.
 //!
 //! They stay when the node leaves its cluster. Each has the ID of its node as a label, so that a
 //! later membership of the same machine does not remove them either.
 
 use super::convert::NODE_LABEL;
 use super::error::{Context, operation_failure};
-use super::{Docker, allow_missing};
+use super::{Docker, allow_missing, volume_files};
 use crate::engine::{EngineResult, OperationResult};
 use archive::Digest;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
@@ -108,8 +109,14 @@ impl Docker {
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let unused = self.quickly(client.list_volumes(Some(options))).await?;
 
-        for volume in unused.volumes.into_iter().flatten() {
-            let removed = client.remove_volume(&volume.name, None::<RemoveVolumeOptions>);
+        let unused = unused.volumes.unwrap_or_default();
+        if unused.is_empty() {
+            return Ok(());
+        }
+
+        let unused = volume_files::look_into_all(unused).await;
+        for (name, _) in unused.iter().filter(|(_, it)| it.is_empty) {
+            let removed = client.remove_volume(name, None::<RemoveVolumeOptions>);
             self.quickly(Box::pin(async { allow_missing(removed.await) }))
                 .await?;
         }

@@ -167,7 +167,10 @@ pub(super) async fn run(
     match command {
         VolumeCommand::Create(given) => create(client, given).await,
         VolumeCommand::Prune { all: false, .. } => {
-            out::note("No anonymous volumes are left. Add --all to remove unused named volumes.");
+            out::note(
+                "Add --all to remove unused named volumes. For anonymous ones, use \
+                 `docker volume rm` on their nodes.",
+            );
             Ok(())
         }
         VolumeCommand::Prune { filters, force, .. } => prune(client, &filters, force).await,
