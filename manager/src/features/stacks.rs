@@ -403,9 +403,14 @@ async fn all_risks(
     found.extend(writers.describe());
 
     let changes = preview.changes.clone();
-    let of_pruning =
-        cluster.read(move |it| requests::risks::of_pruning(it.state, it.reported, &changes));
-    found.extend(of_pruning.await?.iter().map(ToString::to_string));
+    let specs = spec.services.clone();
+    let of_anonymous_volumes = cluster.read(move |view| {
+        let pruned = requests::risks::of_pruning(view.state, view.reported, &changes);
+        let replaced = requests::risks::of_image_volumes(view.state, view.reported, &specs);
+        [pruned, replaced].concat()
+    });
+
+    found.extend(of_anonymous_volumes.await?.iter().map(ToString::to_string));
     Ok(found)
 }
 

@@ -4,6 +4,7 @@ use crate::backups::start_sftp_server;
 use nix::sys::signal::Signal;
 use tests::cluster::{WAIT_LIMIT, boot, containers, form, leader, rows, skep, text, wait_running};
 use tests::hosts::{Daemon, Host, Lab, Output};
+use tests::images::testbox;
 
 const OVER_HTTP: &str = "http://127.0.0.1:8000/cgi-bin/git/home.git#main:stacks";
 
@@ -279,19 +280,25 @@ fn an_image_is_built_from_a_repository() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_commit_gives_up_no_anonymous_volume() {
-    let lab = boot("gitprune", 1);
+    let lab = Lab::with_image("gitprune", 1, &testbox("box:1").volume("/rows").archive());
     form(&lab, 1);
     let host = lab.host(1);
     create_repository(host);
     serve_over_http(&lab, host);
 
-    let file = "services: {db: {image: box:1, command: sleep, volumes: [/rows]}}";
+    let file = "services: {db: {image: box:1, command: sleep}}";
     push(
         host,
         &format!("mkdir -p stacks/shop; echo '{file}' >stacks/shop/compose.yml"),
     );
     look(&lab, OVER_HTTP).ok();
 
+    push(
+        host,
+        "sed -i 's|sleep|&, volumes: [/srv/rows:/rows]|' stacks/shop/compose.yml",
+    );
+    assert_refused(&lab, "would start with another volume there");
+
     push(host, "sed -i s/db/postgres/ stacks/shop/compose.yml");
-    assert_refused(&lab, "anonymous volume at /rows is given up");
+    assert_refused(&lab, "anonymous volume at /rows is left behind");
 }

@@ -71,7 +71,7 @@ pub enum Risk {
     )]
     AnonymousVolumeReplaced { service: Name, target: String },
     #[error(
-        "{service} is removed, and its data in the anonymous volume at {target} is given up. A \
+        "{service} is removed, and its data in the anonymous volume at {target} is left behind. A \
          renamed service starts without it"
     )]
     AnonymousVolumePruned { service: Name, target: String },
@@ -251,6 +251,35 @@ pub fn of_pruning(state: &State, reported: &ReportedState, changes: &[Change]) -
                 service: service.spec.name.clone(),
                 target: it.to_owned(),
             }));
+        }
+    }
+    risks
+}
+
+/// Returns the risks of mounting something where an image has had its own `VOLUME` so far.
+pub fn of_image_volumes(
+    state: &State,
+    reported: &ReportedState,
+    specs: &[ServiceSpec],
+) -> Vec<Risk> {
+    let mut risks = Vec::new();
+
+    for new in specs {
+        let Some(old) = state.service_named(new.name.as_str()) else {
+            continue;
+        };
+        let of_spec = old.spec.task.container.anonymous_volumes([]);
+        let of_image = &anonymous_volumes::kept(reported, old, &old.spec.task) - &of_spec;
+        let still_anonymous = new.task.container.anonymous_volumes([]);
+
+        for mount in &new.task.container.mounts {
+            let target = mount.target.trim_end_matches('/');
+            if of_image.contains(target) && !still_anonymous.contains(target) {
+                risks.push(Risk::AnonymousVolumeReplaced {
+                    service: new.name.clone(),
+                    target: target.to_owned(),
+                });
+            }
         }
     }
     risks
