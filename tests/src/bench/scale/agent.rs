@@ -229,6 +229,15 @@ impl Agent {
                 Some(manager_message::Of::Map(update)) => {
                     self.update_map(update)?;
                 }
+                // The leader waits for this answer before it deploys a new stack.
+                Some(manager_message::Of::OpenStream(v1::OpenStream {
+                    id,
+                    request: Some(v1::open_stream::Request::Compose(_)),
+                })) => {
+                    let none = v1::frame::Of::ComposeProjects(v1::ComposeProjects::default());
+                    let frame = Some(v1::Frame { of: Some(none) });
+                    send(agent_message::Of::Answer(v1::SessionAnswer { id, frame })).await;
+                }
                 _ => {}
             }
         }
