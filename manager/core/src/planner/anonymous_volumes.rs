@@ -10,10 +10,9 @@ use common::service::{Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Whether a task gets the volumes of the previous one. Each run of a job starts without them, and
-/// with `start-first` two tasks would write at once.
+/// Whether a task gets the volumes of the previous one. Each run of a job starts without them.
 pub(crate) fn are_kept(service: &Service) -> bool {
-    !service.spec.mode.is_job() && !service.spec.starts_first()
+    !service.spec.mode.is_job()
 }
 
 /// Returns the paths of the anonymous volumes in the container. Those of the image are known once

@@ -13,6 +13,11 @@ use common::service::Service;
 use common::task::{DesiredState, Task};
 use std::collections::BTreeSet;
 
+/// Whether a task with this volume waits until the previous one has stopped.
+pub(crate) fn is_guarded(volume: &TaskVolume<'_>) -> bool {
+    volume.source.is_writable && matches!(volume.tie, Tie::Home | Tie::PreferHome)
+}
+
 /// Returns why a prepared task must not start on its node yet.
 pub(crate) fn start_delay(
     draft: &Draft<'_>,
@@ -43,7 +48,7 @@ pub(crate) fn tasks<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) ->
     let state = draft.state;
     let spec = service.task_spec(task.template);
     let mut written = homes::volumes(state, service, spec, task.slot);
-    written.retain(|it| it.source.is_writable && matches!(it.tie, Tie::Home | Tie::PreferHome));
+    written.retain(is_guarded);
 
     let has_anonymous = !anonymous_volumes::kept(draft.reported, service, spec).is_empty();
     if written.is_empty() && !has_anonymous {

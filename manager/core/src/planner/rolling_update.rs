@@ -187,7 +187,7 @@ impl SlotReconciler<'_, '_> {
     fn waits_for_previous_task(&self, view: &SlotView) -> bool {
         self.decision == RolloutDecision::Continue
             && view.is_stopping
-            && order(self.service) == UpdateOrder::StopFirst
+            && order(self.draft, self.service) == UpdateOrder::StopFirst
     }
 
     /// Keeps one of the matching tasks and stops the others.
@@ -347,7 +347,7 @@ impl SlotReconciler<'_, '_> {
     }
 
     fn switch(&mut self, view: &SlotView, replacement: TaskId) {
-        match order(self.service) {
+        match order(self.draft, self.service) {
             UpdateOrder::StopFirst => {
                 for old in view.live.iter().filter(|it| !it.is_current) {
                     self.draft.raise_desired(old.id, DesiredState::Shutdown);

@@ -314,7 +314,7 @@ fn release(
     replaced: &Task,
     candidates: &mut [Candidate],
 ) -> Option<usize> {
-    if update_policy::order(group.service) != UpdateOrder::StopFirst {
+    if update_policy::order(draft, group.service) != UpdateOrder::StopFirst {
         return None;
     }
     let index = index_of(candidates, replaced.placement.node()?)?;

@@ -1,6 +1,9 @@
 //! What the policy of the current update or rollback says about a service and its tasks.
 
+use crate::planner::draft::Draft;
+use crate::planner::{anonymous_volumes, previous_writer};
 use crate::state::addresses::fixed_addresses;
+use crate::state::homes;
 use common::service::update::{Update, UpdateOrder, UpdatePolicy};
 use common::service::{RestartCondition, Service};
 use common::task::{DesiredState, Failure, Task, TaskState};
@@ -25,14 +28,28 @@ pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
     }
 }
 
-/// Returns the order of the policy, unless the tasks have fixed addresses. Then the previous task
-/// must stop first, because two tasks cannot have the same address.
-pub(crate) fn order(service: &Service) -> UpdateOrder {
+/// Returns the order of the policy, unless two tasks of a slot must not run at the same time.
+pub(crate) fn order(draft: &Draft<'_>, service: &Service) -> UpdateOrder {
+    match policy(service).order {
+        UpdateOrder::StartFirst if may_overlap(draft, service) => UpdateOrder::StartFirst,
+        UpdateOrder::StartFirst | UpdateOrder::StopFirst => UpdateOrder::StopFirst,
+    }
+}
+
+/// Whether a task may run beside the one that it replaces. Two tasks cannot have the same address,
+/// and two database servers would corrupt their files.
+fn may_overlap(draft: &Draft<'_>, service: &Service) -> bool {
     let task = &service.spec.task;
     if fixed_addresses(task).next().is_some() || task.has_fixed_address_on_node_network() {
-        return UpdateOrder::StopFirst;
+        return false;
     }
-    policy(service).order
+
+    let volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT);
+    if volumes.iter().any(previous_writer::is_guarded) {
+        return false;
+    }
+
+    anonymous_volumes::nodes_by_slot(draft, service).is_empty()
 }
 
 /// Returns when the update last made progress. `ran` is when its newest task began to run. The

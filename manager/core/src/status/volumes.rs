@@ -1,8 +1,8 @@
 //! Where the data of a service is, and why: for `stack plan`, `service ps` and `why`.
 
 use super::{ClusterView, replications};
-use crate::planner::anonymous_volumes;
 use crate::planner::replications::leases;
+use crate::planner::{anonymous_volumes, previous_writer};
 use crate::state::State;
 use crate::state::homes::{self, TaskVolume, Tie};
 use common::formats::units::display_bytes;
@@ -21,9 +21,10 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
     let mut locations: Vec<VolumeLocation> = located.take(LOCATIONS_MAX).collect();
 
     let fate = if anonymous_volumes::are_kept(service) {
-        "kept in updates, but lost in a failover or with the service"
+        let order = remark_on_order(service);
+        format!("kept in updates, but lost in a failover or with the service{order}")
     } else {
-        "each task starts with an empty one"
+        "each task starts with an empty one".to_owned()
     };
     for target in anonymous_volumes::all(view.reported, &service.spec.task) {
         locations.push(VolumeLocation {
@@ -118,6 +119,9 @@ fn location(
     if let Some(snapshot) = state.backups().snapshots_of(name).next() {
         place += &format!("; last backup {}", rfc3339(snapshot.time));
     }
+    if previous_writer::is_guarded(volume) {
+        place += remark_on_order(service);
+    }
 
     let explanation = match volume.tie {
         Tie::Home => place + &remark_on_replicas(state, service, volume),
@@ -158,17 +162,20 @@ fn asks_for_automatic_failover(state: &State, service: &Service, volume: &TaskVo
         .is_some_and(|it| it.is_automatic())
 }
 
+/// Returns a remark for data that has one writer at a time, if the spec asks for an overlap.
+fn remark_on_order(service: &Service) -> &'static str {
+    if service.spec.starts_first() {
+        "; despite start-first, the old task stops first, so that only one writes"
+    } else {
+        ""
+    }
+}
+
 /// Returns a remark on what the home means for a service with several tasks.
 fn remark_on_replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String {
     let is_single = service.spec.mode.slot_count() <= 1 && !service.spec.scales_out();
     if is_single || volume.source.is_per_slot() {
-        let has_overlap = service.spec.starts_first() && volume.source.is_writable;
-        let remark = if has_overlap {
-            "; with start-first, two tasks write to it in updates"
-        } else {
-            ""
-        };
-        return remark.to_owned();
+        return String::new();
     }
 
     let of_second = homes::volumes(state, service, &service.spec.task, homes::SECOND_SLOT);

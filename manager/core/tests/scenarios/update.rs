@@ -43,6 +43,51 @@ fn stop_first_replaces_one_slot_after_the_other() {
 }
 
 #[test]
+fn start_first_does_not_run_two_tasks_on_the_same_data() {
+    check(
+        "node a
+         service db replicas=1 order=start-first volume=data
+         service cache replicas=1 order=start-first volume=anonymous
+         settle
+         locations db
+         locations cache
+         update db image=web:2
+         update cache image=web:2
+         settle",
+        expect![[r#"
+            cache.1 on a new
+            db.1 on a new
+            --
+            --
+            --
+            volume data: on a, where its first task was placed; despite start-first, the old task stops first, so that only one writes
+            --
+            anonymous volume /data1: kept in updates, but lost in a failover or with the service; despite start-first, the old task stops first, so that only one writes; if it holds data, mount a named volume there
+            --
+            cache.1 on a prepared web:2
+            db.1 on a prepared web:2
+            next plan in 599998 ms
+            --
+            db.1 on a shutdown
+            next plan in 599997 ms
+            --
+            db.1 on a running
+            next plan in 599995 ms
+            --
+            next plan in 5000 ms
+            --
+            cache.1 on a shutdown
+            next plan in 4999 ms
+            --
+            cache.1 on a running
+            next plan in 4997 ms
+            --
+            next plan in 4996 ms
+        "#]],
+    );
+}
+
+#[test]
 fn start_first_starts_the_new_task_before_it_stops_the_old_one() {
     check(
         "node a

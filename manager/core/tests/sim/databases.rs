@@ -11,6 +11,7 @@ use common::container::{
     Access, BindMount, ContainerSpec, Device, Mount, MountSource, VolumeMount,
 };
 use common::node::{Node, NodeKind, NodeSpec, Role};
+use common::service::update::UpdateOrder;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
 use common::task::Slot;
@@ -127,6 +128,11 @@ pub(crate) fn deployment(world: &mut World, kind: Kind, manager: NodeId) -> Vec<
     let stack = kind.stack().parse().expect("a valid name");
     service.stack = Some(common::Name::clone(&stack));
     Arc::make_mut(&mut service.task).at_most_one = service.is_at_most_one_by_default();
+
+    // Files ask for this for all their services. It must not give a database a second writer.
+    if matches!(kind, Kind::Relative | Kind::PerSlot) {
+        service.update.order = UpdateOrder::StartFirst;
+    }
 
     let spec = StackSpec {
         name: stack,

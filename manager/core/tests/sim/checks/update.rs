@@ -91,8 +91,18 @@ fn stops_for_replacement(before: &State, after: &State, old: &Task) -> bool {
     may_stay && !is_data_leaving && is_outdated && runs && replacement(before, old).is_some()
 }
 
+/// A service that writes to data with a home stops first, whatever its policy says.
 fn order(state: &State, task: &Task) -> Option<UpdateOrder> {
-    state.service(task.service).map(|it| policy(it).order)
+    let service = state.service(task.service)?;
+    let has_data = homes::volumes_of_service(state, service).iter().any(|it| {
+        it.source.is_writable && matches!(it.tie, homes::Tie::Home | homes::Tie::PreferHome)
+    });
+
+    if has_data {
+        Some(UpdateOrder::StopFirst)
+    } else {
+        Some(policy(service).order)
+    }
 }
 
 fn not_ready(leading: &LeaderProcess, after: &State, old: &Task) -> Option<Violation> {
