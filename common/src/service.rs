@@ -157,7 +157,7 @@ impl ServiceSpec {
         self.autoscale.as_ref().is_some_and(|it| it.max > 1)
     }
 
-    /// Whether an update or a rollback runs a task beside the one that it replaces.
+    /// Whether the policy for updates or rollbacks asks for `start-first`. Data can overrule that.
     pub fn starts_first(&self) -> bool {
         self.update.order == UpdateOrder::StartFirst
             || self.rollback.order == UpdateOrder::StartFirst

@@ -113,7 +113,7 @@ string_enum! {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumeMount {
-    /// A volume without a name is anonymous. It is removed with the last container of its slot.
+    /// A volume without a name is anonymous. The next container of the slot gets the same one.
     pub name: Option<String>,
     pub driver: Option<String>,
     pub options: BTreeMap<String, String>,
