@@ -116,6 +116,7 @@ impl Docker {
 
         let unused = volume_files::look_into_all(unused).await;
         for (name, _) in unused.iter().filter(|(_, it)| it.is_empty) {
+            tracing::info!(volume = %name, "removing an anonymous volume that is empty and unused");
             let removed = client.remove_volume(name, None::<RemoveVolumeOptions>);
             self.quickly(Box::pin(async { allow_missing(removed.await) }))
                 .await?;
