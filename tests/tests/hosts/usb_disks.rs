@@ -161,11 +161,12 @@ fn no_task_stops_for_a_kept_copy_that_was_deleted() {
     let lab = boot("gone-kept", 2);
     form(&lab, 1);
     let [former, home] = [1, 2].map(|it| lab.host(it));
-    let prune_and_look = format!("{PRUNE}; docker run --rm -v notes:/data box:1 exists /data");
+    // With `docker run`, the node might see a writer, and list what that leaves as another copy.
+    let prune_and_create = format!("{PRUNE}; docker volume create notes");
 
     for (name, mount, deletion) in [
         ("rows", "type=volume,src=rows", PRUNE),
-        ("notes", "type=volume,src=notes", &prune_and_look),
+        ("notes", "type=volume,src=notes", &prune_and_create),
         ("/srv/rows", "type=bind,src=/srv/rows", "rm -r /srv/rows"),
     ] {
         former.shell("mkdir -p /srv/rows; touch /srv/rows/row").ok();
