@@ -22,9 +22,22 @@ impl ExternalNames {
             local: view.own_external_containers().cloned().collect(),
         };
 
+        // As with tasks, a node that does not respond counts only if no other one has the name.
+        let mut fallback = ExternalNames::default();
         for (node, peer) in &view.map.peers {
             for container in &peer.external_containers {
-                names.add(view, *node, container);
+                if view.unresponsive.contains(node) {
+                    fallback.add(view, *node, container);
+                } else {
+                    names.add(view, *node, container);
+                }
+            }
+        }
+
+        for (network, on_network) in fallback.addresses {
+            let known = names.addresses.entry(network).or_default();
+            for (name, addresses) in on_network {
+                known.entry(name).or_insert(addresses);
             }
         }
         names

@@ -397,6 +397,10 @@ fn answers_are_balanced() {
 
 /// The view of a node with the container `old-1`, which also has a network of Docker Compose.
 fn with_external_container(at: IpAddr) -> NameIndex {
+    NameIndex::of(&view_with_external_container(at))
+}
+
+fn view_with_external_container(at: IpAddr) -> LocalView {
     let endpoint = ExternalEndpoint {
         address: Some(at),
         aliases: ["Old", "shop_web"].map(str::to_owned).into(),
@@ -422,7 +426,34 @@ fn with_external_container(at: IpAddr) -> NameIndex {
     shared
         .blocks
         .insert("10.2.0.0/25".parse().unwrap(), view.own);
-    NameIndex::of(&view)
+    view
+}
+
+#[test]
+fn an_external_container_on_a_silent_node_is_the_last_choice() {
+    let near = address(SHARED, 100);
+    let far = address(SHARED, 200);
+    let other = NodeId(99);
+
+    let mut view = view_with_external_container(near);
+    let of_other = view_with_external_container(far).map.peers[&view.own].clone();
+    view.map.peers.insert(other, of_other);
+    let shared = Arc::make_mut(view.map.segments.get_mut(&SHARED).unwrap());
+    shared
+        .blocks
+        .insert("10.2.0.192/26".parse().unwrap(), other);
+
+    let resolve = |view: &LocalView| {
+        let names = external::ExternalNames::of(view);
+        names.addresses(SHARED, "old").map(<[IpAddr]>::to_vec)
+    };
+    assert_eq!(resolve(&view), Some(vec![near, far]));
+
+    view.unresponsive.insert(other);
+    assert_eq!(resolve(&view), Some(vec![near]));
+
+    view.map.peers.remove(&view.own);
+    assert_eq!(resolve(&view), Some(vec![far]));
 }
 
 #[test]
