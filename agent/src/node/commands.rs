@@ -129,6 +129,7 @@ where
             availability: request.availability().into(),
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             is_rejoin: join_as == JoinAs::ExistingNode,
+            is_address_detected: request.advertise_addr.is_empty(),
             ..v1::JoinRequest::default()
         };
 

@@ -16,7 +16,7 @@ use manager_core::requests::replications;
 use manager_core::requests::{RequestError, joining, thefts};
 use manager_core::state::State;
 use manager_core::state::change::Change;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,6 +60,10 @@ pub(crate) struct Applicant {
     pub(crate) name: Option<Name>,
     pub(crate) hostname: String,
     pub(crate) address: SocketAddr,
+    /// No user has chosen the address: it is the one from which the machine has connected.
+    pub(crate) is_address_detected: bool,
+    /// Where the connection has come from, as the first manager sees it.
+    pub(crate) source: Option<IpAddr>,
     pub(crate) kind: NodeKind,
     pub(crate) availability: Availability,
     pub(crate) program_version: String,
@@ -146,6 +150,15 @@ pub(crate) async fn join(
     if subject.role == Role::Manager && applicant.kind == NodeKind::AgentOnly {
         return Err(JoinError::AgentOnlyManager);
     }
+    if let Some(source) = applicant.source {
+        let advertised = applicant.address.ip();
+        joining::check_address(&state, subject.node, advertised, source)?;
+
+        if applicant.is_address_detected {
+            joining::check_not_behind_nat(advertised, source)?;
+        }
+    }
+
     let certificate_pem = certificates::issue(&state, &applicant.csr_der, subject)?;
     let key = ca::key_of_issued(&certificate_pem);
 

@@ -11,6 +11,8 @@ pub(super) const AUTHOR: &str = "skep-author";
 pub(super) const OPERATOR: &str = "skep-operator";
 /// Marks the calls of a read-only operator or login.
 pub(super) const READ_ONLY: &str = "skep-read-only";
+/// The source address of a caller without a certificate, such as a machine that joins.
+pub(super) const SOURCE: &str = "skep-source";
 /// The node for which a manager forwards a call.
 pub(super) const ON_BEHALF: &str = "skep-on-behalf";
 /// The serial number of that node's certificate.

@@ -1,6 +1,6 @@
-//! Nodes behind a VPN or a slow link.
+//! Nodes behind NAT, a VPN or a slow link.
 
-use tests::cluster::{WAIT_LIMIT, boot, containers, form};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, token};
 
 const ON_WORKER: &str = "--constraint node.hostname==rasp2";
 
@@ -68,4 +68,45 @@ fn large_configs_arrive_in_one_session_and_end_no_lease() {
         .ok();
     manager.shell(&format!("{create} box:1 sleep")).ok();
     assert_eq!(observe(), before);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn join_recognizes_nat_and_an_address_that_is_taken() {
+    let lab = boot("joinnat", 3);
+    form(&lab, 2);
+    let [leader, follower, machine] = [1, 2, 3].map(|it| lab.host(it));
+    machine.shell("skep leave").ok();
+
+    // The other hosts must not hear of its private addresses.
+    machine
+        .shell("sysctl net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2")
+        .ok();
+
+    // The machine is its own router. The follower passes on what it sees to the leader.
+    let join_from = |private: &str| {
+        let public = machine.address();
+        let manager = follower.address();
+        let behind_nat = format!(
+            "ip addr add {private}/32 dev lo
+             ip route replace {manager}/32 dev eth0 src {private}
+             iptables -t nat -A POSTROUTING -s {private} -o eth0 -j SNAT --to-source {public}"
+        );
+        machine.shell(&behind_nat).ok();
+
+        let token = token(leader, "worker");
+        machine
+            .skep(&["join", "--no-doctor", "--token", &token, manager])
+            .refused()
+    };
+
+    let behind_nat = join_from("192.168.1.2");
+    assert!(behind_nat.contains("is behind NAT"), "{behind_nat}");
+    assert!(behind_nat.contains(machine.address()), "{behind_nat}");
+
+    let duplicate = join_from(leader.address());
+    assert!(
+        duplicate.contains("is the address of node rasp1"),
+        "{duplicate}"
+    );
 }

@@ -143,8 +143,25 @@ pub fn check_address(state: &State, node: NodeId, claimed: IpAddr, source: IpAdd
         return Ok(());
     };
     conflict(format!(
-        "{claimed} is the address of node {name}, and this node connects from {source}: run \
-         `skep node rm {name}` if that node is gone, or `skep rejoin --advertise-addr {source}`"
+        "{claimed} is the address of node {name}, and this machine connects from {source}. If that \
+         node is gone, run `skep node rm {name}`. If the two are in different networks, connect \
+         all nodes to a VPN, and use its addresses. Otherwise choose another address with \
+         --advertise-addr"
+    ))
+}
+
+/// Fails if a router has replaced the source address of a machine's connection. Its session would
+/// work, but the tunnels would not, so most requests to its containers would fail.
+pub fn check_not_behind_nat(own: IpAddr, source: IpAddr) -> Answer<()> {
+    if own == source || source.is_loopback() {
+        return Ok(());
+    }
+
+    conflict(format!(
+        "this machine is behind NAT: it has the address {own}, but its connection arrives from \
+         {source}, so other nodes could not reach its containers. Connect all nodes to a VPN such \
+         as WireGuard or Tailscale, and join with the manager's address there. To join anyway, \
+         for tasks that need no other node, add `--advertise-addr {own}`"
     ))
 }
 

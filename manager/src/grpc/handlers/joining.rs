@@ -5,9 +5,10 @@ use crate::features::joining::{self, Applicant};
 use crate::features::thefts;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid};
+use crate::grpc::headers::SOURCE;
 use common::node::{NodeKind, Role};
 use proto::v1;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 pub(crate) async fn token(
     call: &Context,
@@ -31,7 +32,8 @@ pub(crate) async fn token(
 pub(crate) async fn join(call: &Context, request: v1::JoinRequest) -> Reply<v1::JoinResponse> {
     let cluster = call.cluster();
     let token = joining::check_token(cluster, &request.secret)?;
-    let joined = joining::join(cluster, token, read_applicant(request)?).await?;
+    let applicant = read_applicant(request, call.header(SOURCE))?;
+    let joined = joining::join(cluster, token, applicant).await?;
 
     Ok(v1::JoinResponse {
         node: joined.subject.node.0,
@@ -45,7 +47,7 @@ pub(crate) async fn join(call: &Context, request: v1::JoinRequest) -> Reply<v1::
     })
 }
 
-fn read_applicant(request: v1::JoinRequest) -> Reply<Applicant> {
+fn read_applicant(request: v1::JoinRequest, source: Option<IpAddr>) -> Reply<Applicant> {
     let name = match request.name.as_str() {
         "" => None,
         given => Some(read_name(given)?),
@@ -55,6 +57,8 @@ fn read_applicant(request: v1::JoinRequest) -> Reply<Applicant> {
         name,
         kind: NodeKind::try_from(request.kind())?,
         address: read_address(&request.address)?,
+        is_address_detected: request.is_address_detected,
+        source,
         availability: proto::convert::availability(request.availability()),
         hostname: request.hostname,
         program_version: request.program_version,

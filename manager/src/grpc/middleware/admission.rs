@@ -6,7 +6,7 @@ use crate::cluster::{ClusterHandle, voters};
 use crate::grpc::access::{self, Access, CallTarget, Rule, Visitor};
 use crate::grpc::errors::Reply;
 use crate::grpc::headers::{
-    AUTHOR, CONTACTED_NODE, FORWARDED, ON_BEHALF, OPERATOR, READ_ONLY, SERIAL,
+    AUTHOR, CONTACTED_NODE, FORWARDED, ON_BEHALF, OPERATOR, READ_ONLY, SERIAL, SOURCE,
 };
 use crate::grpc::local_role::LocalRole;
 use common::NodeId;
@@ -100,6 +100,12 @@ pub(super) async fn admit(
         if is_read_only {
             headers.insert(READ_ONLY, HeaderValue::from_static("true"));
         }
+        if rule.access == Access::Unauthenticated
+            && let Some(source) = client.address
+        {
+            let source = HeaderValue::from_str(&source.to_canonical().to_string());
+            headers.insert(SOURCE, source.expect("an address is ASCII"));
+        }
     }
 
     let raft_node = cluster.raft_node();
@@ -175,7 +181,9 @@ fn with_caller(author: String, headers: &HeaderMap) -> String {
 
 /// Replaces the internal headers, so that callers cannot forge them.
 fn set_headers(headers: &mut HeaderMap, me: NodeId, caller: &Caller, author: Option<String>) {
-    for name in [AUTHOR, OPERATOR, READ_ONLY, FORWARDED, ON_BEHALF, SERIAL] {
+    for name in [
+        AUTHOR, OPERATOR, READ_ONLY, FORWARDED, ON_BEHALF, SERIAL, SOURCE,
+    ] {
         headers.remove(name);
     }
 
