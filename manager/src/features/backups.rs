@@ -101,7 +101,7 @@ pub(crate) async fn set_up(
     Ok(())
 }
 
-/// Returns the recorded snapshots that the repository lacks. Fails if that cannot be read.
+/// Returns the snapshots that the repository has lost. Fails if that cannot be read.
 pub(crate) async fn find_lost(
     cluster: &ClusterHandle,
     limit: Duration,
@@ -109,7 +109,7 @@ pub(crate) async fn find_lost(
     // These records are older than the list, so a snapshot that is saved meanwhile is not lost.
     let state = cluster.state();
     let listed = list(cluster, &state, limit).await?;
-    Ok(state.backups().lost_snapshots(&listed))
+    Ok(state.unexpectedly_lost_snapshots(&listed))
 }
 
 /// Returns the snapshots in the repository. It is not asked if there is no record to compare.
@@ -161,12 +161,15 @@ async fn mark_found(cluster: &ClusterHandle) -> OperationResult {
 async fn update_records(cluster: &ClusterHandle) -> OperationResult<Vec<SnapshotId>> {
     mark_found(cluster).await?;
 
-    let lost = Box::pin(find_lost(cluster, PREPARE_LIMIT)).await?;
-    if !lost.is_empty() {
-        let change = BackupChange::MarkLost(lost.clone());
+    let state = cluster.state();
+    let listed = Box::pin(list(cluster, &state, PREPARE_LIMIT)).await?;
+
+    let missing = state.backups().lost_snapshots(&listed);
+    if !missing.is_empty() {
+        let change = BackupChange::MarkLost(missing);
         cluster.commit(vec![Change::Backup(change)]).await?;
     }
-    Ok(lost)
+    Ok(state.unexpectedly_lost_snapshots(&listed))
 }
 
 /// After a disaster, a user may set up a new cluster instead of restoring the old one.

@@ -1,7 +1,6 @@
 //! Decides what the leader does next for the backups.
 
 use crate::state::backups::{BackupChange, BackupPart, PartResult};
-use crate::state::restore_points::PointCopy;
 use crate::state::volume_groups::{self, VolumeGroup};
 use crate::state::{State, lookup};
 use common::backup::{
@@ -68,7 +67,7 @@ pub fn next_step(state: &State, leader: NodeId, now: WallTime) -> Step {
         BackupPart::Volumes(volume) => plan_volumes(state, settings, &volume, &mut assignment),
         BackupPart::State => Ok(()),
         BackupPart::Check => plan_check(state, &mut assignment),
-        BackupPart::Cleanup => plan_cleanup(state, settings, &mut assignment),
+        BackupPart::Cleanup => plan_cleanup(state, &mut assignment),
     };
 
     match planned {
@@ -266,10 +265,9 @@ fn plan_check(state: &State, assignment: &mut Assignment) -> Planned {
     Ok(())
 }
 
-fn plan_cleanup(state: &State, settings: &BackupSettings, assignment: &mut Assignment) -> Planned {
+fn plan_cleanup(state: &State, assignment: &mut Assignment) -> Planned {
     let backups = state.backups();
-    let mut snapshots = settings.retention.expired(&backups.snapshots);
-    snapshots.retain(|it| !state.is_part_of_restore_point(&PointCopy::Snapshot(it.clone())));
+    let snapshots = state.expired_snapshots();
 
     // The last state in the repository may list expired snapshots as the newest ones.
     let is_state_saved = !backups.failures.contains_key(&BackupPart::State);

@@ -5,6 +5,7 @@
 
 use crate::state::homes::Tie;
 use crate::state::outcome::{Conflict, Event, Outcome};
+use crate::state::restore_points::PointCopy;
 use crate::state::{State, homes, volume_groups};
 use common::backup::{BackupRepository, BackupSettings, Location, Snapshot, SnapshotId};
 use common::secret::Secret;
@@ -355,6 +356,27 @@ impl State {
         }
 
         &names - &self.excluded_from_backups()
+    }
+
+    /// Returns the snapshots that the retention no longer keeps, and that no restore point needs.
+    pub(crate) fn expired_snapshots(&self) -> Vec<SnapshotId> {
+        let Some(settings) = &self.backups().settings else {
+            return Vec::new();
+        };
+
+        let mut expired = settings.retention.expired(&self.backups().snapshots);
+        expired.retain(|it| !self.is_part_of_restore_point(&PointCopy::Snapshot(it.clone())));
+        expired
+    }
+
+    /// Leaves out the expired snapshots. A run saves the state before it deletes them, so a
+    /// restored state still lists them.
+    pub fn unexpectedly_lost_snapshots(&self, in_repository: &[SnapshotId]) -> Vec<SnapshotId> {
+        let expired = self.expired_snapshots();
+
+        let mut lost = self.backups().lost_snapshots(in_repository);
+        lost.retain(|it| !expired.contains(it));
+        lost
     }
 
     /// Returns the group that the current part saves.
