@@ -137,9 +137,6 @@ impl ServiceSpec {
         let Mode::Replicated { replicas } = self.mode else {
             return false;
         };
-        if self.starts_first() {
-            return false;
-        }
 
         // Replicas that write to the same storage already expect other writers.
         let is_single = replicas <= 1 && !self.scales_out();

@@ -9,13 +9,19 @@ use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;
 use crate::state::homes::{self, TaskVolume, Tie};
 use common::NodeId;
-use common::service::Service;
+use common::service::{Mode, Service};
 use common::task::{DesiredState, Task};
 use std::collections::BTreeSet;
 
-/// Whether a task with this volume waits until the previous one has stopped.
-pub(crate) fn is_guarded(volume: &TaskVolume<'_>) -> bool {
-    volume.source.is_writable && matches!(volume.tie, Tie::Home | Tie::PreferHome)
+/// Whether a task with this volume waits until the previous one on its node has stopped.
+pub(crate) fn is_guarded(service: &Service, volume: &TaskVolume<'_>) -> bool {
+    match volume.tie {
+        Tie::Home | Tie::PreferHome | Tie::AvoidHome => volume.source.is_writable,
+        Tie::EachNode => volume.is_written_data() && !service.spec.mode.is_job(),
+        // Replicas expect other writers there. A single one is at-most-one, unless a user objects.
+        Tie::Shared => volume.is_written_data() && service.spec.mode == Mode::Global,
+        Tie::PreferContent => false,
+    }
 }
 
 /// Returns why a prepared task must not start on its node yet.
@@ -48,9 +54,9 @@ pub(crate) fn tasks<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) ->
     let state = draft.state;
     let spec = service.task_spec(task.template);
     let mut written = homes::volumes(state, service, spec, task.slot);
-    written.retain(is_guarded);
+    written.retain(|it| is_guarded(service, it));
 
-    let has_anonymous = !anonymous_volumes::kept(draft.reported, service, spec).is_empty();
+    let has_anonymous = !service.anonymous_volumes(spec).is_empty();
     if written.is_empty() && !has_anonymous {
         return Vec::new();
     }

@@ -44,8 +44,8 @@ fn may_overlap(draft: &Draft<'_>, service: &Service) -> bool {
         return false;
     }
 
-    let volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT);
-    if volumes.iter().any(previous_writer::is_guarded) {
+    let mut volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT).into_iter();
+    if task.at_most_one || volumes.any(|it| previous_writer::is_guarded(service, &it)) {
         return false;
     }
 

@@ -210,9 +210,10 @@ fn check_updates(update: &UpdatePolicy, rollback: &UpdatePolicy) -> Checked {
     Ok(())
 }
 
-/// With start-first, two tasks of a slot run at the same time.
+/// With start-first, two tasks of a slot run at the same time. A writer of shared storage is
+/// at-most-one without asking for it, so it is accepted, and stops first like all tasks with data.
 fn check_order(spec: &ServiceSpec) -> Checked {
-    if !spec.task.at_most_one {
+    if !spec.task.at_most_one || spec.task.written_shared_storage().next().is_some() {
         return Ok(());
     }
 

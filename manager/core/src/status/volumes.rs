@@ -119,11 +119,10 @@ fn location(
     if let Some(snapshot) = state.backups().snapshots_of(name).next() {
         place += &format!("; last backup {}", rfc3339(snapshot.time));
     }
-    if previous_writer::is_guarded(volume) {
-        place += remark_on_order(service);
-    }
 
-    let explanation = match volume.tie {
+    let has_several_replicas =
+        !service.spec.has_single_replica() && !service.spec.mode.is_per_node();
+    let mut explanation = match volume.tie {
         Tie::Home => place + &remark_on_replicas(state, service, volume),
         Tie::PreferHome => format!("{place}; on another node, a task starts without the data"),
         // A task cannot lose data in files that it only reads.
@@ -135,6 +134,10 @@ fn location(
         }
         Tie::Shared => "shared storage; two tasks can write at the same time".to_owned(),
     };
+    let is_single_writer = volume.tie == Tie::Shared && service.spec.task.at_most_one;
+    if is_single_writer || previous_writer::is_guarded(service, volume) {
+        explanation += remark_on_order(service);
+    }
 
     let home = home
         .map(|it| state.holder_name(name, it.node))

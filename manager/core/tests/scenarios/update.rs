@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 
-use crate::world::check;
+use crate::world::{check, play};
 
 #[test]
 fn stop_first_replaces_one_slot_after_the_other() {
@@ -40,6 +40,31 @@ fn stop_first_replaces_one_slot_after_the_other() {
             next plan in 5000 ms
         "#]],
     );
+}
+
+#[test]
+fn start_first_overlaps_only_on_data_that_is_meant_for_several_writers() {
+    for (settings, overlaps) in [
+        ("replicas=2 volume=rows", false),
+        ("global volume=rows", false),
+        ("global volume=/nas:shared", false),
+        ("replicas=1 volume=/nas:shared at-most-one", false),
+        ("replicas=2 volume=/nas:shared", true),
+        ("replicas=2 volume=cache:none", true),
+        ("replicas=2 volume=/etc/app:ro", true),
+    ] {
+        let output = play(&format!(
+            "node a
+             service db order=start-first {settings}
+             settle
+             update db image=web:2
+             settle"
+        ));
+
+        let position = |text| output.find(text).expect("the update has taken place");
+        let starts_first = position(" running") < position(" shutdown");
+        assert_eq!(starts_first, overlaps, "{settings}: {output}");
+    }
 }
 
 #[test]

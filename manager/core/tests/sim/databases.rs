@@ -130,7 +130,7 @@ pub(crate) fn deployment(world: &mut World, kind: Kind, manager: NodeId) -> Vec<
     Arc::make_mut(&mut service.task).at_most_one = service.is_at_most_one_by_default();
 
     // Files ask for this for all their services. It must not give a database a second writer.
-    if matches!(kind, Kind::Relative | Kind::PerSlot) {
+    if matches!(kind, Kind::Relative | Kind::PerSlot | Kind::Shared) {
         service.update.order = UpdateOrder::StartFirst;
     }
 

@@ -5,6 +5,7 @@ use crate::leader::LeaderProcess;
 use common::service::update::{UpdateOrder, UpdatePolicy};
 use common::service::{Mode, Service};
 use common::task::{DesiredState, Slot, Task, TaskState};
+use common::volume::VolumePolicy;
 use common::{ServiceId, TaskId};
 use manager_core::state::State;
 use manager_core::state::change::{Batch, Change};
@@ -91,11 +92,15 @@ fn stops_for_replacement(before: &State, after: &State, old: &Task) -> bool {
     may_stay && !is_data_leaving && is_outdated && runs && replacement(before, old).is_some()
 }
 
-/// A service that writes to data with a home stops first, whatever its policy says.
+/// A service that writes to data stops first, whatever its policy says, unless its replicas share
+/// their storage on purpose.
 fn order(state: &State, task: &Task) -> Option<UpdateOrder> {
     let service = state.service(task.service)?;
+    let has_one_writer = service.spec.task.at_most_one || service.spec.mode.is_per_node();
     let has_data = homes::volumes_of_service(state, service).iter().any(|it| {
-        it.source.is_writable && matches!(it.tie, homes::Tie::Home | homes::Tie::PreferHome)
+        it.source.is_writable
+            && it.policy != Some(VolumePolicy::None)
+            && (it.tie != homes::Tie::Shared || has_one_writer)
     });
 
     if has_data {

@@ -281,7 +281,7 @@ fn one_writer_on_shared_storage_is_at_most_one_by_default() {
         ("volumes: ['nfs:/data'], deploy: {replicas: 2}", false),
         (
             "volumes: ['nfs:/data'], deploy: {update_config: {order: start-first}}",
-            false,
+            true,
         ),
     ] {
         let volumes = "volumes: {nfs: {driver_opts: {type: nfs, device: ':/export'}}}";
