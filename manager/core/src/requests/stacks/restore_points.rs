@@ -67,8 +67,8 @@ pub(super) fn warning_for_unused_data(
 
     (!unsaved.is_empty()).then(|| {
         format!(
-            "no restore point is saved of {}, which the stack does not use now: before an \
-             upgrade, deploy the version that has written that data",
+            "no restore point is saved of {}, because no service of the stack has it at the \
+             moment. If this is an upgrade, first deploy the version that has written that data",
             joined(&unsaved, ", ")
         )
     })
