@@ -168,7 +168,7 @@ pub trait ContainerEngine: Send + Sync + 'static {
 
     fn images(&self) -> impl Future<Output = EngineResult<Vec<NodeImage>>> + Send;
 
-    /// Returns all volumes of the driver `local`, without anonymous volumes.
+    /// Returns all volumes of the driver `local`, without the anonymous ones that have no home.
     fn volumes(&self) -> impl Future<Output = EngineResult<NamedVolumes>> + Send;
 
     /// Succeeds if the volume does not exist.

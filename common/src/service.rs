@@ -30,7 +30,7 @@ use crate::time::cron::TimeZone;
 use crate::volume::VolumePolicy;
 use crate::volume::standby::StandbyPolicy;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -463,6 +463,10 @@ pub struct Service {
     pub rebalancing: RebalancingState,
     #[serde(default, skip_serializing_if = "StopState::is_unused")]
     pub stop: StopState,
+    /// The paths at which one of its images has declared a `VOLUME` that no mount has replaced.
+    /// None is ever removed: see [`crate::volume::anonymous`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub image_volumes: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -508,6 +512,7 @@ impl Service {
             image_updates: ImageUpdateState::default(),
             rebalancing: RebalancingState::default(),
             stop: StopState::default(),
+            image_volumes: BTreeSet::new(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! "Volume" has the meaning of `volumes` in a Compose file here: a named volume or a bind mount.
 //! Devices belong to a node in the same way, so they are recorded as volumes too.
 
+pub mod anonymous;
 pub mod home_report;
 pub mod kept;
 mod paths;
@@ -10,16 +11,17 @@ pub mod replication;
 pub mod standby;
 pub mod writers;
 
+pub use anonymous::is_anonymous;
 pub use paths::{PathState, is_system_path, parent_paths};
 
-use crate::container::{ContainerSpec, MountSource, VolumeMount};
+use crate::container::VolumeMount;
 use crate::id::{NodeId, Version};
 use crate::name::Name;
 use crate::time::{Stamp, Timestamp, WallTime};
 use kept::Kept;
 use serde::{Deserialize, Serialize};
 use standby::StandbyPolicy;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// These values of a volume's option `type` mean storage on the network.
 const NETWORK_FILE_SYSTEMS: &[&str] = &[
@@ -298,28 +300,6 @@ impl VolumeMount {
     }
 }
 
-impl ContainerSpec {
-    /// Returns the paths in the container that get an anonymous volume: mounts without a source,
-    /// and each `VOLUME` of the image that no mount replaces.
-    pub fn anonymous_volumes<'a>(
-        &'a self,
-        of_image: impl IntoIterator<Item = &'a String>,
-    ) -> BTreeSet<&'a str> {
-        let of_image = of_image.into_iter().map(|it| it.trim_end_matches('/'));
-        let mut targets: BTreeSet<&str> = of_image.collect();
-
-        for mount in &self.mounts {
-            let target = mount.target.trim_end_matches('/');
-            if matches!(&mount.source, MountSource::Volume(it) if it.name.is_none()) {
-                targets.insert(target);
-            } else {
-                targets.remove(target);
-            }
-        }
-        targets
-    }
-}
-
 /// Returns the folder if these options of the driver `local` do nothing but bind one.
 pub fn bound_folder(driver_options: &BTreeMap<String, String>) -> Option<&str> {
     let mut flags = driver_options.get("o")?.split(',');
@@ -337,11 +317,6 @@ pub fn options_to_bind(folder: &str) -> BTreeMap<String, String> {
     options
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()
-}
-
-/// Docker names anonymous volumes with 64 hexadecimal digits.
-pub fn is_anonymous(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
 #[cfg(test)]

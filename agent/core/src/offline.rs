@@ -342,7 +342,7 @@ fn shut_down(assignment: Assignment) -> Assignment {
 }
 
 fn writes_data(assignment: &Assignment) -> bool {
-    !WritableMount::all_of(&assignment.spec).is_empty()
+    !WritableMount::of_task(assignment).is_empty()
 }
 
 fn has_run(container: &ContainerStatus) -> bool {

@@ -26,7 +26,7 @@ impl StartCheck {
         assignment: &Assignment,
         on_node: impl Iterator<Item = &'a Assignment>,
     ) -> Option<StartCheck> {
-        let mounts = WritableMount::all_of(&assignment.spec);
+        let mounts = WritableMount::of_task(assignment);
         // With `skep run`, a user asks for a command beside the service.
         if mounts.is_empty() || assignment.is_one_off() {
             return None;

@@ -260,6 +260,7 @@ async fn mounts_environment_and_output() {
         ..engine.script(script)
     };
     let mut assignment = engine.assignment(spec.clone());
+    assignment.is_job = true;
     assignment.spec = std::sync::Arc::new(TaskSpec {
         limits: Resources {
             cpu_nanos: 500_000_000,
@@ -328,7 +329,7 @@ async fn a_kept_anonymous_volume_is_removed_after_a_user_has_removed_the_last_co
         mounts,
         ..engine.script("true")
     });
-    assignment.keeps_anonymous_volumes = true;
+    assignment.slot = common::task::Slot::Replica(2);
 
     let attachments = NetworkAttachments::default();
     let id = engine

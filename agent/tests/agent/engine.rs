@@ -133,7 +133,7 @@ impl TestEngine {
             target_ports: Vec::new(),
             was_running: false,
             is_job: false,
-            keeps_anonymous_volumes: false,
+            image_volumes: [].into(),
             volume_instances: BTreeMap::new(),
             accepted_writers: Default::default(),
             data_lease: None,

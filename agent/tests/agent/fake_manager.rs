@@ -473,7 +473,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
-        keeps_anonymous_volumes: false,
+        image_volumes: [].into(),
         volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,

@@ -30,10 +30,11 @@ pub struct Assignment {
     pub target_ports: Vec<u16>,
     /// The node has reported the task as running, perhaps before a restart of its agent.
     pub was_running: bool,
-    /// The task runs to completion, so its agent waits for no port.
+    /// The task runs to completion, so its agent waits for no port, and its anonymous volumes end
+    /// with it.
     pub is_job: bool,
-    /// The container gets the anonymous volumes of the slot's previous container on the node.
-    pub keeps_anonymous_volumes: bool,
+    /// Where the service has had the `VOLUME` of an image. The node adds the paths of this image.
+    pub image_volumes: BTreeSet<String>,
     /// The named volumes in which the task must find its data. Docker would create them empty.
     pub volume_instances: BTreeMap<VolumeName, VolumeInstance>,
     /// The name of the container whose network a sidecar uses.

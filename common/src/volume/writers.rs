@@ -12,6 +12,7 @@ use crate::container::{Access, MountSource};
 use crate::id::TaskId;
 use crate::image::ImageRef;
 use crate::service::TaskSpec;
+use crate::task::assignment::Assignment;
 use std::path::Path;
 
 /// A running container with writable mounts, as its node sees it.
@@ -68,6 +69,11 @@ fn is_data_of(spec: &TaskSpec, source: &str) -> bool {
 impl WritableMount {
     pub fn has_source(&self, source: &str) -> bool {
         is_same_path(&self.source, source)
+    }
+
+    /// Like [`WritableMount::all_of`], with the anonymous volumes that get a name.
+    pub fn of_task(assignment: &Assignment) -> Vec<WritableMount> {
+        WritableMount::all_of(&assignment.spec_with_named_volumes())
     }
 
     /// Leaves out sockets, system paths, and what the user has declared as scratch space.

@@ -75,6 +75,8 @@ pub struct Planner {
     unused_due: bool,
     /// Nodes that reported their volumes, or whose tasks with volumes changed.
     volumes_due: BTreeSet<NodeId>,
+    /// Nodes that reported their images, which may declare volumes.
+    images_due: BTreeSet<NodeId>,
     /// Tasks may have to follow a volume to its home, or be free to leave a node that is down.
     homes_changed: bool,
     created_max: usize,
@@ -149,6 +151,8 @@ impl Planner {
                 }
                 // The new spec may give a volume an owner or a home.
                 self.homes_changed |= state.service(service).is_some_and(|it| has_volumes(it));
+                self.volumes_due
+                    .extend(anonymous_volumes::tasks_with_names(state, service).map(|it| it.0));
             }
             Event::TaskChanged {
                 service,
@@ -275,6 +279,11 @@ impl Planner {
         }
     }
 
+    /// Call this when a node has reported its images.
+    pub fn on_images_reported(&mut self, node: NodeId) {
+        self.images_due.insert(node);
+    }
+
     /// Call this when a node has reported its volumes.
     pub fn on_volumes_reported(&mut self, node: NodeId) {
         self.volumes_due.insert(node);
@@ -362,6 +371,7 @@ impl Planner {
             self.dirty.insert(*service);
         }
 
+        self.record_image_volumes(&mut draft);
         let unfinished = self.plan_services(&mut draft);
         self.autoscaler.plan(&mut draft);
 
@@ -408,6 +418,18 @@ impl Planner {
             inspected,
             unfinished,
             has_backlog,
+        }
+    }
+
+    /// Checks the services on the nodes with new images, except those that are reconciled anyway.
+    fn record_image_volumes(&mut self, draft: &mut Draft<'_>) {
+        let state = draft.state;
+        let nodes = std::mem::take(&mut self.images_due).into_iter();
+        let services: BTreeSet<ServiceId> = nodes.flat_map(|it| state.services_on(it)).collect();
+
+        let unmarked = services.difference(&self.dirty);
+        for service in unmarked.filter_map(|it| state.service(*it)) {
+            anonymous_volumes::record_those_of_image(draft, service);
         }
     }
 
@@ -468,6 +490,8 @@ impl Planner {
 
 /// Runs the stages that concern one service. They create at most `budget` tasks.
 fn reconcile_service(draft: &mut Draft<'_>, service: &Service, budget: usize) -> ReconcileOutcome {
+    anonymous_volumes::record_those_of_image(draft, service);
+
     let evicts_at = eviction::evict(draft, service);
     let moves_at = rebalance::continue_move(draft, service);
     let outcome = orchestrator::orchestrate(draft, service, budget);
@@ -490,12 +514,13 @@ fn remove_unused(draft: &mut Draft<'_>) {
 
 fn mounts_volumes(state: &State, task: &Task) -> bool {
     state
-        .task_spec(task)
-        .is_some_and(|it| homes::has_sources(it))
+        .service(task.service)
+        .is_some_and(|it| homes::has_sources(it, it.task_spec(task.template)))
 }
 
 /// Whether any spec of the service has volumes. Tasks of previous specs may still run.
 fn has_volumes(service: &Service) -> bool {
     let mut previous = service.history.iter().map(|it| &it.spec.task);
-    homes::has_sources(&service.spec.task) || previous.any(|it| homes::has_sources(it))
+    homes::has_sources(service, &service.spec.task)
+        || previous.any(|it| homes::has_sources(service, it))
 }

@@ -19,6 +19,7 @@ mod floating_addresses;
 pub mod git;
 pub mod homes;
 pub mod image_updates;
+mod image_volumes;
 pub mod kept_copies;
 pub mod lookup;
 mod lost_writes;

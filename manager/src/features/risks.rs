@@ -18,6 +18,7 @@ pub(crate) enum Confirmation {
 /// `resolved` are the specs of a deployment, whose tags have just got their digests.
 pub(super) fn describe(state: &State, changes: &[Change], resolved: &[ServiceSpec]) -> Vec<String> {
     let mut risks = risks::of_changes(state, changes);
+    risks.extend(risks::of_pruning(state, changes));
     risks.extend(risks::of_resolved_images(state, resolved));
     risks.iter().map(ToString::to_string).collect()
 }

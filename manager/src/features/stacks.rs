@@ -402,15 +402,12 @@ async fn all_risks(
     let mut found = risks::describe(state, &preview.changes, &spec.services);
     found.extend(writers.describe());
 
-    let changes = preview.changes.clone();
     let specs = spec.services.clone();
-    let of_anonymous_volumes = cluster.read(move |view| {
-        let pruned = requests::risks::of_pruning(view.state, view.reported, &changes);
-        let replaced = requests::risks::of_image_volumes(view.state, view.reported, &specs);
-        [pruned, replaced].concat()
+    let of_images = cluster.read(move |view| {
+        requests::risks::of_moved_image_volumes(view.state, view.reported, &specs)
     });
 
-    found.extend(of_anonymous_volumes.await?.iter().map(ToString::to_string));
+    found.extend(of_images.await?.iter().map(ToString::to_string));
     Ok(found)
 }
 

@@ -37,7 +37,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
-        keeps_anonymous_volumes: false,
+        image_volumes: [].into(),
         volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,

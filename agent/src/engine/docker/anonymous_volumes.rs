@@ -1,5 +1,8 @@
 //! Anonymous volumes that the next container of a slot takes over.
 //!
+//! Those of a first replica or a global service are [named volumes](common::volume::anonymous).
+//! This module looks after those of further replicas, which the managers do not record.
+//!
 //! Their names follow from the service, the slot and the path, so the agent keeps no record. Docker
 //! counts them as named volumes and does not remove them with a container. Instead, the agent
 //! removes each one when the last container that mounts it is gone, but only if it is empty. One
@@ -15,7 +18,6 @@ use crate::engine::{EngineResult, OperationResult};
 use archive::Digest;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
 use common::NodeId;
-use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::task::assignment::Assignment;
 use std::collections::HashMap;
 use std::sync::{Arc, atomic::Ordering};
@@ -31,7 +33,7 @@ pub(super) async fn name_volumes(
     image: &str,
 ) -> OperationResult<Assignment> {
     let mut named = assignment.clone();
-    if !assignment.keeps_anonymous_volumes {
+    if assignment.is_job {
         return Ok(named);
     }
 
@@ -41,35 +43,23 @@ pub(super) async fn name_volumes(
         .config
         .and_then(|it| it.volumes)
         .unwrap_or_default();
+    named.image_volumes.extend(of_image);
 
-    for target in assignment.spec.container.anonymous_volumes(&of_image) {
-        let mounts = &mut Arc::make_mut(&mut named.spec).container.mounts;
-        if let MountSource::Volume(volume) = &mut mount_at(mounts, target).source {
+    let mut spec = named.spec_with_named_volumes();
+    if !assignment.names_anonymous_volumes() {
+        let container = &assignment.spec.container;
+        for target in container.anonymous_volumes(&named.image_volumes) {
+            let volume = spec.container.anonymous_volume_mut(target);
             volume.name = Some(name(assignment, target));
-            volume
-                .labels
-                .insert(LABEL.to_owned(), assignment.slot_name());
-            volume
-                .labels
-                .insert(NODE_LABEL.to_owned(), node.to_string());
+
+            let labels = &mut volume.labels;
+            labels.insert(LABEL.to_owned(), assignment.slot_name());
+            labels.insert(NODE_LABEL.to_owned(), node.to_string());
         }
     }
+
+    named.spec = Arc::new(spec);
     Ok(named)
-}
-
-/// Returns the mount at this path. Adds an anonymous volume if there is none.
-fn mount_at<'a>(mounts: &'a mut Vec<Mount>, target: &str) -> &'a mut Mount {
-    let is_at_target = |it: &Mount| it.target.trim_end_matches('/') == target;
-    if let Some(position) = mounts.iter().position(is_at_target) {
-        return &mut mounts[position];
-    }
-
-    mounts.push(Mount {
-        target: target.to_owned(),
-        access: Access::ReadWrite,
-        source: MountSource::Volume(VolumeMount::default()),
-    });
-    mounts.last_mut().expect("a mount was just added")
 }
 
 /// The name has the form of Docker's own names, so that all tools treat the volume as anonymous.

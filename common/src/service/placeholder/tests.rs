@@ -22,7 +22,7 @@ fn assignment() -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
-        keeps_anonymous_volumes: false,
+        image_volumes: [].into(),
         volume_instances: Default::default(),
         accepted_writers: Default::default(),
         data_lease: None,

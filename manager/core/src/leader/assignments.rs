@@ -45,6 +45,13 @@ impl DirtyTask {
             must_be_sent: false,
         }
     }
+
+    fn to_send_again(task: &Arc<Task>) -> DirtyTask {
+        DirtyTask {
+            must_be_sent: true,
+            ..DirtyTask::new(task.id, Some(task))
+        }
+    }
 }
 
 /// Returns the tasks that may be waiting for a container which a user has accepted since.
@@ -62,14 +69,17 @@ pub(super) fn with_accepted_writers(state: &State) -> Vec<(NodeId, DirtyTask)> {
             && task.is_live()
             && task.ran.is_none()
         {
-            let dirty = DirtyTask {
-                must_be_sent: true,
-                ..DirtyTask::new(task.id, Some(task))
-            };
-            found.push((node, dirty));
+            found.push((node, DirtyTask::to_send_again(task)));
         }
     }
     found
+}
+
+/// Returns the tasks that may have been sent before the volumes of their image were recorded.
+pub(super) fn with_image_volumes(state: &State, service: ServiceId) -> Vec<(NodeId, DirtyTask)> {
+    let again = |(node, task): (NodeId, &Arc<Task>)| (node, DirtyTask::to_send_again(task));
+    let tasks = anonymous_volumes::tasks_with_names(state, service);
+    tasks.map(again).collect()
 }
 
 /// Returns the changes of these tasks since `sent`, if there are any, and updates `sent`.
@@ -122,7 +132,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         target_ports: ports.map(|it| it.target).chain(of_domains).collect(),
         was_running: task.ran.is_some(),
         is_job: service.spec.mode.is_job(),
-        keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
+        image_volumes: service.image_volumes.clone(),
         volume_instances: volume_instances(state, task),
         network_container: state.network_container(task),
         accepted_writers: state.accepted_writers(&service.spec),

@@ -483,6 +483,10 @@ impl Sessions {
         {
             let task = DirtyTask::new(task, state.task_of(service, task));
             self.changed.entry(node).or_default().push(task);
+        } else if let Event::ServiceChanged(service) = event {
+            for (node, task) in assignments::with_image_volumes(state, service) {
+                self.changed.entry(node).or_default().push(task);
+            }
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {
             for session in self.sessions.values() {
                 // An entry without tasks is enough to compare the volumes in the next round.

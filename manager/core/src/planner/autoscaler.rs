@@ -7,7 +7,7 @@
 //! any request, and the first one wakes it.
 
 use super::draft::Draft;
-use super::{anonymous_volumes, scheduler};
+use super::scheduler;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::Change;
 use common::formats::units::display_duration;
@@ -181,7 +181,9 @@ fn reason_to_wake(draft: &Draft<'_>, service: &Service, is_updating: bool) -> Op
 
 /// Says why the service must keep a task, although its minimum is 0.
 pub(crate) fn sleep_obstacle(draft: &Draft<'_>, service: &Service) -> Option<String> {
-    if let Some(path) = anonymous_volumes::all(draft.reported, &service.spec.task).first() {
+    if service.spec.scales_out()
+        && let Some(path) = service.anonymous_volumes(&service.spec.task).first()
+    {
         return Some(format!(
             "its data in {path} would be lost: mount a named volume there"
         ));

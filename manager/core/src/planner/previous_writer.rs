@@ -3,7 +3,6 @@
 //! A task that ignores SIGTERM keeps running for its grace period. Its replacement can be due on
 //! the same node long before that, such as after a short drain or when a stack is deployed again.
 
-use crate::planner::anonymous_volumes;
 use crate::planner::dependencies::removing_services;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;

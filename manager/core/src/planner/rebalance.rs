@@ -8,9 +8,9 @@
 //! that, its replacement is only prepared, and starts after the task has stopped.
 
 use crate::planner::draft::Draft;
+use crate::planner::memory;
 use crate::planner::scheduler::spread::{Goal, Move, Spread};
 use crate::planner::scheduler::{TaskGroup, stack_affinity};
-use crate::planner::{anonymous_volumes, memory};
 use crate::state::addresses::fixed_addresses;
 use crate::state::change::Change;
 use crate::state::homes::{self, TaskVolume, Tie};
@@ -84,11 +84,12 @@ impl Rebalancer {
 
     /// Marks the services that prefer the node with this service's data.
     pub(super) fn mark_followers_due(&mut self, state: &State, service: ServiceId) {
-        let Some(spec) = state.service(service).map(|it| &it.spec) else {
+        let Some(service) = state.service(service) else {
             return;
         };
 
-        if spec.stack.is_some() && homes::has_sources(&spec.task) {
+        let spec = &service.spec;
+        if spec.stack.is_some() && homes::has_sources(service, &spec.task) {
             let members = state
                 .active_services()
                 .filter(|it| it.spec.stack == spec.stack);
@@ -167,7 +168,7 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
     // Without a policy, nothing says that another node has the files too.
     let is_on_all_nodes =
         |it: &TaskVolume<'_>| it.tie == Tie::Shared || it.policy == Some(VolumePolicy::None);
-    let has_anonymous_volumes = !anonymous_volumes::kept(draft.reported, service, task).is_empty();
+    let has_anonymous_volumes = !service.anonymous_volumes(task).is_empty();
     let volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT);
 
     let has_own_address = !task.host_ports.is_empty()

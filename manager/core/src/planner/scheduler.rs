@@ -151,13 +151,16 @@ impl Placer<'_, '_> {
         let group = self.group;
         let mut candidates = candidates(self.draft, loads, group);
         let mut ranking = Ranking::default();
-        let previous_nodes = anonymous_volumes::nodes_by_slot(self.draft, group.service);
+        let mut previous_nodes = anonymous_volumes::nodes_by_slot(self.draft, group.service);
+        if let Some(node) = anonymous_volumes::node_with_unrecorded(self.draft, group.service) {
+            previous_nodes.insert(homes::FIRST_SLOT, node);
+        }
         // Only updates need this, so it is computed at its first use.
         let mut live_tasks = None;
         let mut alike = Vec::new();
 
         // The first slot chooses a new home, and further replicas depend on that choice.
-        if homes::has_sources(group.spec) {
+        if homes::has_sources(group.service, group.spec) {
             tasks.sort_by_key(|it| self.draft.task(*it).map(|task| task.slot));
         }
 

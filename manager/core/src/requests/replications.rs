@@ -3,7 +3,6 @@
 //! They need what the nodes have reported, so they read a [`Draft`] without changes.
 
 use super::{Answer, conflict, invalid, risks, volumes};
-use crate::planner::anonymous_volumes;
 use crate::planner::draft::Draft;
 use crate::planner::replications::failed_disks;
 use crate::planner::replications::{failover, target};
@@ -445,17 +444,9 @@ fn propose_move(
     }
 }
 
-/// Describes what stays on the former home: anonymous volumes, and tasks of other stacks.
+/// Describes what stays on the former home: the tasks of other stacks.
 fn left_behind(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
     let mut risks = Vec::new();
-    for service in target::services(draft, group) {
-        for path in anonymous_volumes::kept(draft.reported, service, &service.spec.task) {
-            let name = &service.spec.name;
-            risks.push(format!(
-                "{name} would leave its anonymous volume {path} behind"
-            ));
-        }
-    }
 
     let state = draft.state;
     let others = state

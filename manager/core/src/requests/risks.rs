@@ -5,7 +5,6 @@
 //! The risks follow from comparing the state before and after the changes. So they are the same
 //! whether a flag, a Compose file or a rollback causes them.
 
-use crate::planner::anonymous_volumes;
 use crate::planner::reported_state::ReportedState;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
@@ -16,7 +15,7 @@ use common::container::MountSource;
 use common::image::ImageRef;
 use common::node::{Availability, Node};
 use common::service::update::UpdateState;
-use common::service::{Mode, Service, ServiceSpec};
+use common::service::{Mode, Service, ServicePhase, ServiceSpec};
 use common::task::{Slot, Task};
 use common::volume::kept::Kept;
 use common::volume::replication::ReplicationStep;
@@ -33,6 +32,16 @@ pub enum Risk {
         volume.describe()
     )]
     ReplicasWithoutData {
+        service: Name,
+        volume: VolumeName,
+        home: String,
+    },
+    #[error(
+        "{service} keeps its data in {} on {home}. Only {service}.1 has it: each further replica \
+         starts with an empty volume of its own",
+        volume.describe()
+    )]
+    ReplicasWithOwnVolumes {
         service: Name,
         volume: VolumeName,
         home: String,
@@ -56,7 +65,7 @@ pub enum Risk {
         new: VolumeName,
     },
     #[error(
-        "{service} has its data in {} on {home}, but would start with nothing mounted at {target}",
+        "{service} has its data in {} on {home}, but would no longer have it at {target}",
         volume.describe()
     )]
     DataNotMounted {
@@ -66,10 +75,14 @@ pub enum Risk {
         home: String,
     },
     #[error(
-        "{service} has its data in an anonymous volume at {target}, but would start with another \
-         volume there"
+        "{service} has its data at {old}, but its new image declares a volume at {new} instead, \
+         which starts empty"
     )]
-    AnonymousVolumeReplaced { service: Name, target: String },
+    VolumeOfImageMoved {
+        service: Name,
+        old: String,
+        new: String,
+    },
     #[error(
         "{service} is removed, and its data in the anonymous volume at {target} is left behind. A \
          renamed service starts without it"
@@ -211,7 +224,7 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
     // A change of one service can tie or move others that mount the same volume.
     let all = before.active_services().chain(after.active_services());
     services.extend(
-        all.filter(|it| homes::has_sources(&it.spec.task))
+        all.filter(|it| homes::has_sources(it, &it.spec.task))
             .map(|it| it.id),
     );
 
@@ -220,9 +233,9 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         .filter(|it| services.contains(&it.id))
     {
         risks.extend(comparison.of_scaling(service));
+        risks.extend(comparison.of_scaling_with_anonymous_volumes(service));
         risks.extend(comparison.of_new_mounts(service));
         risks.extend(comparison.of_removed_mounts(service));
-        risks.extend(comparison.of_anonymous_volumes(service));
         risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
@@ -230,19 +243,33 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
     risks
 }
 
-/// Returns the risks of removing the services that a file no longer has. No other service can name
-/// their anonymous volumes. Only the nodes know those that an image declares.
-pub fn of_pruning(state: &State, reported: &ReportedState, changes: &[Change]) -> Vec<Risk> {
-    let mut risks = Vec::new();
+/// Returns the risks of removing the services that a file no longer has. Their anonymous volumes
+/// have the name of the service, so a renamed one gets others.
+pub fn of_pruning(before: &State, changes: &[Change]) -> Vec<Risk> {
+    let is_removal = |it: &Change| matches!(it, Change::RemoveService { .. });
+    if !changes.iter().any(is_removal) {
+        return Vec::new();
+    }
 
+    let Ok(after) = before.dry_run(changes.to_vec()) else {
+        return Vec::new();
+    };
+    let is_still_mounted = |name: &VolumeName| {
+        let mut users = after.services_with_volume(name);
+        users.any(|it| it.phase == ServicePhase::Active)
+    };
+
+    let mut risks = Vec::new();
     for change in changes {
         if let Change::RemoveService { service, .. } = change
-            && let Some(service) = state.service(*service)
+            && let Some(service) = before.service(*service)
         {
-            let mut targets = anonymous_volumes::kept(reported, service, &service.spec.task);
-            for volume in homes::volumes_of_service(state, service) {
-                // It is from a takeover.
-                if is_anonymous(volume.name.as_str()) {
+            let mut targets = service.anonymous_volumes(&service.spec.task);
+            for volume in homes::volumes_of_service(before, service) {
+                if is_still_mounted(&volume.name) {
+                    targets.remove(volume.source.target);
+                } else if is_anonymous(volume.name.as_str()) {
+                    // It is from a takeover.
                     targets.insert(volume.source.target);
                 }
             }
@@ -256,33 +283,32 @@ pub fn of_pruning(state: &State, reported: &ReportedState, changes: &[Change]) -
     risks
 }
 
-/// Returns the risks of mounting something where an image has had its own `VOLUME` so far.
-pub fn of_image_volumes(
+/// Returns the services whose new image keeps its data at another path than the present one, as
+/// Postgres 18 does. Only an image that some node has already can show that.
+pub fn of_moved_image_volumes(
     state: &State,
     reported: &ReportedState,
     specs: &[ServiceSpec],
 ) -> Vec<Risk> {
-    let mut risks = Vec::new();
+    let risk = |spec: &ServiceSpec| {
+        let service = state.service_named(spec.name.as_str())?;
+        let container = &spec.task.container;
 
-    for new in specs {
-        let Some(old) = state.service_named(new.name.as_str()) else {
-            continue;
-        };
-        let of_spec = old.spec.task.container.anonymous_volumes([]);
-        let of_image = &anonymous_volumes::kept(reported, old, &old.spec.task) - &of_spec;
-        let still_anonymous = new.task.container.anonymous_volumes([]);
+        let of_old = reported.volumes_of_image(&service.spec.task.container.image);
+        let of_new = reported.volumes_of_image(&container.image);
+        let old = of_old.iter().find(|it| !of_new.contains(it))?;
 
-        for mount in &new.task.container.mounts {
-            let target = mount.target.trim_end_matches('/');
-            if of_image.contains(target) && !still_anonymous.contains(target) {
-                risks.push(Risk::AnonymousVolumeReplaced {
-                    service: new.name.clone(),
-                    target: target.to_owned(),
-                });
-            }
-        }
-    }
-    risks
+        let anonymous = container.anonymous_volumes(of_new);
+        let known = container.anonymous_volumes(of_old.iter().chain(&service.image_volumes));
+        let new = anonymous.difference(&known).next()?;
+
+        Some(Risk::VolumeOfImageMoved {
+            service: spec.name.clone(),
+            old: old.clone(),
+            new: (*new).to_owned(),
+        })
+    };
+    specs.iter().filter_map(risk).collect()
 }
 
 fn of_stop(state: &State, id: ServiceId) -> Vec<Risk> {
@@ -477,6 +503,22 @@ impl Comparison<'_> {
         Some(self.before.describe_holder(volume, home))
     }
 
+    /// Names the nodes with the data before the changes: its home, or each node that has its own.
+    fn nodes_before(&self, name: &VolumeName) -> Option<String> {
+        if let Some(home) = self.home_before(name) {
+            return Some(home);
+        }
+
+        let holders = self.before.volume(name)?.holders.iter();
+        let with_data = holders.filter(|(_, it)| it.phase == VolumeHolderPhase::Kept);
+        let nodes = Vec::from_iter(with_data.map(|(it, _)| self.before.holder_name(name, *it)));
+        match &nodes[..] {
+            [] => None,
+            [only] => Some(only.clone()),
+            [first, others @ ..] => Some(format!("{first} and {} more", others.len())),
+        }
+    }
+
     fn of_scaling(&self, service: &Service) -> Vec<Risk> {
         let old = self.before.service(service.id);
         let old_max = old.map_or(0, |it| replicas_max(it));
@@ -521,6 +563,25 @@ impl Comparison<'_> {
             .collect()
     }
 
+    fn of_scaling_with_anonymous_volumes(&self, service: &Service) -> Vec<Risk> {
+        let old = self.before.service(service.id);
+        let was_single = old.is_none_or(|it| replicas_max(it) <= 1);
+        if !was_single || replicas_max(service) <= 1 {
+            return Vec::new();
+        }
+
+        let risk = |mounted: TaskVolume<'_>| {
+            Some(Risk::ReplicasWithOwnVolumes {
+                service: service.spec.name.clone(),
+                home: self.home_before(&mounted.name)?,
+                volume: mounted.name,
+            })
+        };
+        let mut volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
+        volumes.retain(|it| it.source.is_anonymous() && it.tie == Tie::Home);
+        volumes.into_iter().filter_map(risk).collect()
+    }
+
     /// A service has data, but the place where it expects that data gets another volume. This
     /// happens when a volume is renamed or renamed back, or when a file with relative paths moves.
     fn of_new_mounts(&self, service: &Service) -> Vec<Risk> {
@@ -545,7 +606,7 @@ impl Comparison<'_> {
                 None => self.replaced_since_removal(name, &new),
             };
             if let Some(old) = old {
-                let home = self.home_before(&old)?;
+                let home = self.nodes_before(&old)?;
                 return Some(Risk::OtherData {
                     service: name.clone(),
                     target,
@@ -574,24 +635,26 @@ impl Comparison<'_> {
         let Some(old) = self.before.service(service.id) else {
             return Vec::new();
         };
-        let mounts = &service.spec.task.container.mounts;
+
+        // A tmpfs does not count. `of_new_mounts` and `of_sent_files` have the other cases.
+        let remaining = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
         let is_mounted = |target| {
-            let mut targets = mounts.iter().map(|it| it.target.trim_end_matches('/'));
-            targets.any(|it| it == target) || has_files_at(service, target)
+            remaining.iter().any(|it| it.source.target == target) || has_files_at(service, target)
         };
 
         let mut volumes = homes::volumes(self.before, old, &old.spec.task, FIRST_SLOT);
-        volumes.retain(|it| it.tie == Tie::Home && it.source.is_writable);
+        volumes.retain(|it| is_data(it) && it.source.is_writable);
         volumes.retain(|it| it.name.kind() != VolumeKind::Device && !is_mounted(it.source.target));
 
         let risk = |mounted: TaskVolume<'_>| {
             let volume = mounted.name;
-            let phase = self.before.phase_on(&volume, self.before.home(&volume)?);
-            if phase != Some(VolumeHolderPhase::Kept) {
+            if let Some(home) = self.before.home(&volume)
+                && self.before.phase_on(&volume, home) != Some(VolumeHolderPhase::Kept)
+            {
                 return None;
             }
 
-            let home = self.home_before(&volume)?;
+            let home = self.nodes_before(&volume)?;
             Some(Risk::DataNotMounted {
                 service: service.spec.name.clone(),
                 target: mounted.source.target.to_owned(),
@@ -600,30 +663,6 @@ impl Comparison<'_> {
             })
         };
         volumes.into_iter().filter_map(risk).collect()
-    }
-
-    /// An anonymous volume of the spec gets a name, as it does when another service begins to share
-    /// it with `volumes_from`.
-    fn of_anonymous_volumes(&self, service: &Service) -> Vec<Risk> {
-        let old = self.before.service(service.id);
-        let Some(old) = old.filter(|it| anonymous_volumes::are_kept(it)) else {
-            return Vec::new();
-        };
-
-        let container = &service.spec.task.container;
-        let before = old.spec.task.container.anonymous_volumes([]);
-        let after = container.anonymous_volumes([]);
-
-        let targets = container
-            .mounts
-            .iter()
-            .map(|it| it.target.trim_end_matches('/'));
-        let replaced = targets.filter(|it| before.contains(it) && !after.contains(it));
-        let risk = |target: &str| Risk::AnonymousVolumeReplaced {
-            service: service.spec.name.clone(),
-            target: target.to_owned(),
-        };
-        replaced.map(risk).collect()
     }
 
     /// A path of a node gives way to files that are sent along, or the other way round. That can
@@ -663,7 +702,7 @@ impl Comparison<'_> {
         // With the same text, it is the volume of a new slot.
         let is_replaced = |it: &&TaskVolume<'_>| {
             let is_new_slot = it.source.is_per_slot() && it.source.text == new.source.text;
-            it.tie == Tie::Home && it.source.target == new.source.target && !is_new_slot
+            is_data(it) && it.source.target == new.source.target && !is_new_slot
         };
         old.iter().find(is_replaced).map(|it| it.name.clone())
     }
@@ -743,6 +782,11 @@ impl Comparison<'_> {
         };
         slots.into_iter().filter_map(risk).collect()
     }
+}
+
+/// Whether a task would miss what is in the volume. A user can declare it as scratch space.
+fn is_data(volume: &TaskVolume<'_>) -> bool {
+    volume.tie == Tie::Home || (volume.tie == Tie::EachNode && volume.is_written_data())
 }
 
 /// Whether the service's containers have files at this path that a deployment has sent along.

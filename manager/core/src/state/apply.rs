@@ -182,6 +182,7 @@ impl State {
                 service,
                 is_stopped,
             } => self.set_stopped(*service, *is_stopped),
+            Change::AddImageVolumes { task, paths } => self.add_image_volumes(*task, paths),
             Change::RemoveService { service, base } => self.remove_service(*service, *base),
             Change::DropService { service } => self.drop_service(*service),
             Change::CreateTask(task) => self.create_task(task),

@@ -410,7 +410,7 @@ impl State {
         for service in self.services() {
             let sources = &service.spec.task.backup.excluded;
             for volume in homes::volumes_of_service(self, service) {
-                if sources.contains(volume.source.text) {
+                if sources.contains(volume.key()) {
                     excluded.insert(volume.name);
                 }
             }

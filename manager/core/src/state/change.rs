@@ -143,6 +143,11 @@ pub enum Change {
         service: ServiceId,
         is_stopped: bool,
     },
+    /// The node of the task has reported that its image declares a `VOLUME` at these paths.
+    AddImageVolumes {
+        task: TaskId,
+        paths: BTreeSet<String>,
+    },
     /// A user removes the service. Its record stays until its last task is gone.
     RemoveService {
         service: ServiceId,

@@ -240,6 +240,7 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
             *new,
             trouble.as_ref(),
         )?,
+        Change::AddImageVolumes { .. } => return None,
         Change::SetStopped {
             service,
             is_stopped,

@@ -61,6 +61,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::RollBackService { .. }
         | Change::SetUpdateState { .. }
         | Change::SetStopped { .. }
+        | Change::AddImageVolumes { .. }
         | Change::RemoveService { .. }
         | Change::DropService { .. }
         | Change::CreateTask(_)

@@ -11,12 +11,25 @@ use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::service::placeholder::{depends_on_slot, expand_for_slot};
 use common::service::{Mode, Service, TaskSpec};
 use common::task::{Slot, Task};
-use common::volume::{Volume, VolumeKind, VolumeName, VolumePolicy, is_system_path, parent_paths};
+use common::volume::{
+    Volume, VolumeKind, VolumeName, VolumePolicy, anonymous, is_system_path, parent_paths,
+};
+use std::collections::BTreeMap;
 
 /// The slot that keeps the data when a service is scaled up or down.
 pub(crate) const FIRST_SLOT: Slot = Slot::Replica(1);
 /// All further slots have the same ties as this one.
 pub(crate) const SECOND_SLOT: Slot = Slot::Replica(2);
+
+/// What the `VOLUME` of an image mounts.
+static VOLUME_OF_IMAGE: VolumeMount = VolumeMount {
+    name: None,
+    driver: None,
+    options: BTreeMap::new(),
+    labels: BTreeMap::new(),
+    nocopy: false,
+    subpath: None,
+};
 
 /// What a mount means for the placement of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +62,7 @@ pub struct TaskVolume<'a> {
 /// A mount or device as the spec has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Source<'a> {
-    /// A name or a path, which may contain placeholders.
+    /// A name or a path, which may contain placeholders. It is empty for an anonymous volume.
     pub text: &'a str,
     /// The path in the container.
     pub target: &'a str,
@@ -59,6 +72,11 @@ pub struct Source<'a> {
 }
 
 impl TaskVolume<'_> {
+    /// Returns the key of its settings in the spec, such as its standby policy.
+    pub(crate) fn key(&self) -> &str {
+        self.source.key(&self.name)
+    }
+
     /// Whether a second writer would matter. It does not for scratch space and devices.
     pub(crate) fn is_written_data(&self) -> bool {
         self.source.is_writable
@@ -73,6 +91,18 @@ impl TaskVolume<'_> {
 }
 
 impl Source<'_> {
+    fn key<'a>(&'a self, name: &'a VolumeName) -> &'a str {
+        if self.is_anonymous() {
+            name.as_str()
+        } else {
+            self.text
+        }
+    }
+
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.named.is_some_and(|it| it.name.is_none())
+    }
+
     pub(crate) fn is_per_slot(&self) -> bool {
         depends_on_slot(self.text)
     }
@@ -81,13 +111,13 @@ impl Source<'_> {
 /// The volumes of the slot's tasks that have this spec.
 pub fn volumes<'a>(
     state: &State,
-    service: &Service,
+    service: &'a Service,
     spec: &'a TaskSpec,
     slot: Slot,
 ) -> Vec<TaskVolume<'a>> {
     let volume = |source: Source<'a>| {
-        let policy = policy(service, spec, source);
         let name = name(state, service, source, slot)?;
+        let policy = policy(service, spec, source, &name);
         if policy.is_none() && !source.is_relative && is_system_path(name.source()) {
             return None;
         }
@@ -100,7 +130,7 @@ pub fn volumes<'a>(
         volume.tie = tie(state, service, &volume, slot);
         Some(volume)
     };
-    let mut volumes: Vec<TaskVolume<'a>> = sources(spec).filter_map(volume).collect();
+    let mut volumes: Vec<TaskVolume<'a>> = sources(service, spec).filter_map(volume).collect();
 
     // A replica that another mount keeps beside the first one cannot avoid its data.
     let is_beside_first = |it: &TaskVolume<'_>| it.tie == Tie::Home && !it.source.is_per_slot();
@@ -134,8 +164,8 @@ pub fn volumes_of_service<'a>(state: &State, service: &'a Service) -> Vec<TaskVo
 }
 
 /// A quick check before [`volumes`]: if this is false, there are none.
-pub(crate) fn has_sources(spec: &TaskSpec) -> bool {
-    sources(spec).next().is_some()
+pub(crate) fn has_sources(service: &Service, spec: &TaskSpec) -> bool {
+    sources(service, spec).next().is_some()
 }
 
 /// The volume that keeps the task on this node, even while the node is down.
@@ -216,8 +246,12 @@ pub(crate) fn contains_path(outer: &VolumeName, inner: &VolumeName) -> bool {
     parent_paths(inner.source()).any(|it| it == outer.source())
 }
 
-fn sources(spec: &TaskSpec) -> impl Iterator<Item = Source<'_>> {
+fn sources<'a>(service: &'a Service, spec: &'a TaskSpec) -> impl Iterator<Item = Source<'a>> {
     let mounts = spec.container.mounts.iter().filter_map(source_of_mount);
+    let of_image = service
+        .image_volumes
+        .iter()
+        .filter_map(|it| source_of_image(spec, it));
     let devices = spec.container.kernel.devices.iter().map(|device| Source {
         text: &device.source,
         target: &device.target,
@@ -225,7 +259,23 @@ fn sources(spec: &TaskSpec) -> impl Iterator<Item = Source<'_>> {
         is_relative: false,
         named: None,
     });
-    mounts.chain(devices)
+    mounts.chain(of_image).chain(devices)
+}
+
+/// Returns `None` if a mount replaces the `VOLUME` of the image.
+fn source_of_image<'a>(spec: &TaskSpec, path: &'a str) -> Option<Source<'a>> {
+    let target = path.trim_end_matches('/');
+    if spec.container.has_mount_at(target) {
+        return None;
+    }
+
+    Some(Source {
+        text: "",
+        target,
+        is_writable: true,
+        is_relative: false,
+        named: Some(&VOLUME_OF_IMAGE),
+    })
 }
 
 fn source_of_mount(mount: &Mount) -> Option<Source<'_>> {
@@ -239,16 +289,13 @@ fn source_of_mount(mount: &Mount) -> Option<Source<'_>> {
             is_relative: bind.is_relative,
             named: None,
         }),
-        MountSource::Volume(volume) => {
-            let text = volume.name.as_deref()?;
-            Some(Source {
-                text,
-                target,
-                is_writable,
-                is_relative: false,
-                named: Some(volume),
-            })
-        }
+        MountSource::Volume(volume) => Some(Source {
+            text: volume.name.as_deref().unwrap_or_default(),
+            target,
+            is_writable,
+            is_relative: false,
+            named: Some(volume),
+        }),
         MountSource::Tmpfs(_) => None,
     }
 }
@@ -256,6 +303,15 @@ fn source_of_mount(mount: &Mount) -> Option<Source<'_>> {
 /// The name of the volume's record. There is none if the source depends on the node or on the task,
 /// because then no later task looks for the same data.
 fn name(state: &State, service: &Service, source: Source<'_>, slot: Slot) -> Option<VolumeName> {
+    if source.is_anonymous() {
+        if !service.names_anonymous_volumes(slot) {
+            return None;
+        }
+        let target = expand_for_slot(source.target, service, slot)?;
+        let name = anonymous::name(service.spec.name.as_str(), &target);
+        return Some(VolumeName::new(name));
+    }
+
     let text = expand_for_slot(source.text, service, slot)?;
     if source.named.is_some() {
         return Some(VolumeName::new(text));
@@ -276,15 +332,20 @@ fn name(state: &State, service: &Service, source: Source<'_>, slot: Slot) -> Opt
 
 /// The user's policy for a source. A new policy replaces no task, so it applies to the tasks of
 /// previous specs too.
-fn policy(service: &Service, spec: &TaskSpec, source: Source<'_>) -> Option<VolumePolicy> {
+fn policy(
+    service: &Service,
+    spec: &TaskSpec,
+    source: Source<'_>,
+    name: &VolumeName,
+) -> Option<VolumePolicy> {
     let current = &*service.spec.task;
-    let is_still_mounted = sources(current).any(|it| it.text == source.text);
+    let is_still_mounted = sources(service, current).any(|it| it.text == source.text);
     let policies = if is_still_mounted {
         &current.volume_policies
     } else {
         &spec.volume_policies
     };
-    policies.get(source.text).copied()
+    policies.get(source.key(name)).copied()
 }
 
 fn tie(state: &State, service: &Service, volume: &TaskVolume<'_>, slot: Slot) -> Tie {
@@ -312,7 +373,12 @@ fn default_of_writer(state: &State, service: &Service, volume: &TaskVolume<'_>, 
     }
 
     // Autoscaling must not switch between two meanings, so all its replicas stay with the data.
-    let is_single = service.spec.mode.slot_count() == 1 || service.spec.autoscale.is_some();
+    // They cannot share an anonymous volume, so a service that scales out keeps no data in one.
+    let is_single = if volume.source.is_anonymous() {
+        service.spec.has_single_replica()
+    } else {
+        service.spec.mode.slot_count() == 1 || service.spec.autoscale.is_some()
+    };
     if is_single || volume.source.is_per_slot() {
         return Tie::Home;
     }
@@ -341,7 +407,8 @@ fn is_written_on_each_node(state: &State, volume: &VolumeName) -> bool {
     }
 
     let writes = |service: &Service| {
-        let written = sources(&service.spec.task).filter(|it| it.is_writable && !it.is_per_slot());
+        let written =
+            sources(service, &service.spec.task).filter(|it| it.is_writable && !it.is_per_slot());
         written
             .filter_map(|it| name(state, service, it, FIRST_SLOT))
             .any(|it| it == *volume)

@@ -254,7 +254,7 @@ impl Graph {
 
         // The job of `skep run` only borrows the volumes, and must not change their group.
         for service in state.active_services() {
-            if homes::has_sources(&service.spec.task) && !service.spec.is_one_off() {
+            if homes::has_sources(service, &service.spec.task) && !service.spec.is_one_off() {
                 graph.add_service(state, service);
             }
         }
@@ -310,7 +310,7 @@ impl Graph {
                     service: service.id,
                     is_writable: mount.source.is_writable,
                     is_per_slot: mount.source.is_per_slot(),
-                    policy: spec.standby_policies.get(mount.source.text).copied(),
+                    policy: spec.standby_policies.get(mount.key()).copied(),
                 });
             }
         }

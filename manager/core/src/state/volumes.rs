@@ -447,7 +447,7 @@ impl State {
             return;
         };
         let is_owner = |it: &Arc<Volume>| it.owners.contains_key(&service.spec.name);
-        if !homes::has_sources(&service.spec.task) && !self.volumes().any(is_owner) {
+        if !homes::has_sources(&service, &service.spec.task) && !self.volumes().any(is_owner) {
             return;
         }
 
@@ -565,7 +565,7 @@ impl State {
 
     /// Records the homes for a task that was placed before it had ties. The scheduler has not
     /// looked for the data then, so the node of a task that only reads says nothing about it.
-    fn record_writer(&mut self, task: &Task) {
+    pub(super) fn record_writer(&mut self, task: &Task) {
         let volumes = homes::volumes_of_task(self, task);
         let written = volumes
             .iter()

@@ -249,7 +249,7 @@ pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
     let mut reasons = BTreeMap::new();
     for service in state.active_services().filter(|it| !it.spec.is_one_off()) {
         for mount in homes::volumes_of_service(state, service) {
-            let of_spec = service.spec.task.standby_policies.get(mount.source.text);
+            let of_spec = service.spec.task.standby_policies.get(mount.key());
 
             if of_spec.is_some_and(|it| it.copies > 0)
                 && mount.tie == Tie::EachNode

@@ -1,8 +1,8 @@
 //! Where the data of a service is, and why: for `stack plan`, `service ps` and `why`.
 
 use super::{ClusterView, replications};
+use crate::planner::previous_writer;
 use crate::planner::replications::leases;
-use crate::planner::{anonymous_volumes, previous_writer};
 use crate::state::State;
 use crate::state::homes::{self, TaskVolume, Tie};
 use common::formats::units::display_bytes;
@@ -20,20 +20,33 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
     let located = volumes.iter().filter_map(|it| location(view, service, it));
     let mut locations: Vec<VolumeLocation> = located.take(LOCATIONS_MAX).collect();
 
-    let fate = if anonymous_volumes::are_kept(service) {
-        let order = remark_on_order(service);
-        format!("kept in updates, but lost in a failover or with the service{order}")
-    } else {
+    // The state has the volumes of an image only once a task is placed.
+    let spec = &service.spec.task;
+    let of_image = view.reported.volumes_of_image(&spec.container.image);
+    let mut anonymous = spec.container.anonymous_volumes(of_image);
+    let recorded = service.anonymous_volumes(spec);
+
+    let order = remark_on_order(service);
+    let explanation = if service.spec.mode.is_job() {
         "each task starts with an empty one".to_owned()
+    } else if service.spec.mode.is_per_node() {
+        anonymous = &anonymous - &recorded;
+        format!("gets a name; each node has its own data{order}")
+    } else if service.spec.has_single_replica() {
+        anonymous = &anonymous - &recorded;
+        format!("gets a name, and stays on the node of its first task{order}")
+    } else {
+        anonymous.extend(recorded);
+        format!("each replica has its own, which is kept in updates, but not in a failover{order}")
     };
-    for target in anonymous_volumes::all(view.reported, &service.spec.task) {
+
+    for target in anonymous {
         locations.push(VolumeLocation {
             volume: format!("anonymous volume {target}"),
             home: String::new(),
-            explanation: format!("{fate}; if it holds data, mount a named volume there"),
+            explanation: explanation.clone(),
         });
     }
-
     locations
 }
 
@@ -128,6 +141,10 @@ fn location(
         // A task cannot lose data in files that it only reads.
         Tie::PreferContent => return None,
         Tie::EachNode | Tie::Shared if !volume.source.is_writable => return None,
+        // It is listed with those of the other replicas.
+        Tie::EachNode if volume.source.is_anonymous() && has_several_replicas => {
+            return None;
+        }
         Tie::EachNode | Tie::AvoidHome => "each node has its own data".to_owned(),
         Tie::Shared if service.spec.task.at_most_one => {
             "shared storage; a task starts only after the previous one has stopped".to_owned()
@@ -155,7 +172,7 @@ fn asks_for_automatic_failover(state: &State, service: &Service, volume: &TaskVo
         .spec
         .task
         .standby_policies
-        .get(volume.source.text)
+        .get(volume.key())
         .copied();
     let of_volume = state.volume(&volume.name).and_then(|it| it.standby);
 
@@ -182,12 +199,10 @@ fn remark_on_replicas(state: &State, service: &Service, volume: &TaskVolume<'_>)
     }
 
     let of_second = homes::volumes(state, service, &service.spec.task, homes::SECOND_SLOT);
-    if of_second
-        .iter()
-        .any(|it| it.name == volume.name && it.tie == Tie::AvoidHome)
-    {
-        format!("; only {}.1 has this data", service.spec.name)
-    } else {
+    let is_shared = |it: &TaskVolume<'_>| it.name == volume.name && it.tie != Tie::AvoidHome;
+    if of_second.iter().any(is_shared) {
         "; all replicas run there".to_owned()
+    } else {
+        format!("; only {}.1 has this data", service.spec.name)
     }
 }

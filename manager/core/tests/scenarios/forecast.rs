@@ -158,8 +158,8 @@ fn other_programs_on_the_next_node_can_be_in_the_way() {
 }
 
 #[test]
-fn a_task_needs_the_files_that_it_reads_but_not_its_anonymous_volumes() {
-    let web = "files a /srv/site\n service web replicas=1 volume=/srv/site:ro,anonymous\n settle";
+fn a_task_needs_the_files_that_it_reads_but_not_its_scratch_space() {
+    let web = "files a /srv/site\n service web replicas=1 volume=/srv/site:ro,anonymous scratch=web-anonymous-data2\n settle";
     with_three_managers(
         &format!("{web}\n forecast a"),
         expect![[r#"

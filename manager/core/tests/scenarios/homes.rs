@@ -1,6 +1,6 @@
 //! Homes: which mounts tie a task to a node, and what a user must confirm.
 
-use crate::world::{check, play};
+use crate::world::{check, last_output, play};
 use expect_test::expect;
 
 #[test]
@@ -521,11 +521,11 @@ fn a_drain_asks_about_tasks_that_no_other_node_can_run() {
 }
 
 #[test]
-fn anonymous_volumes_survive_an_update_but_do_not_hold_back_a_failover() {
+fn anonymous_volumes_without_a_home_survive_an_update_but_do_not_hold_back_a_failover() {
     check(
         "node a
          node b
-         service cache replicas=1 volume=anonymous
+         service cache replicas=1 volume=anonymous scratch=cache-anonymous-data1
          settle
          locations cache
          service weight replicas=3 constraint=node.hostname==a
@@ -538,7 +538,7 @@ fn anonymous_volumes_survive_an_update_but_do_not_hold_back_a_failover() {
             cache.1 on a new
             --
             --
-            anonymous volume /data1: kept in updates, but lost in a failover or with the service; if it holds data, mount a named volume there
+            volume cache-anonymous-data1: each node has its own data
             --
             cache.1 on a prepared web:2
             next plan in 599999 ms
@@ -717,7 +717,7 @@ fn a_failed_pull_does_not_move_an_update_away_from_its_anonymous_volumes() {
     check(
         "node a
          node b
-         service db replicas=1 volume=anonymous
+         service db replicas=1 volume=anonymous scratch=db-anonymous-data1
          settle
          update db image=web:2
          plan
@@ -778,7 +778,7 @@ fn going_back_to_an_old_volume_or_losing_a_mount_asks() {
             --
             next plan in 5000 ms
             --
-            asks: db has its data in volume logs on a, but would start with nothing mounted at /data2
+            asks: db has its data in volume logs on a, but would no longer have it at /data2
         "#]],
     );
 }
@@ -794,7 +794,148 @@ fn a_name_for_an_anonymous_volume_asks() {
             db.1 on a new
             --
             --
-            asks: db has its data in an anonymous volume at /data1, but would start with another volume there
+            asks: db has its data in volume db-anonymous-data1 on a, but would start with volume data at /data1
+        "#]],
+    );
+}
+
+/// The database is placed on `a`, and only then does that node pull the image.
+const WITH_VOLUME_OF_IMAGE: &str = "node a
+     node b
+     service db replicas=1 image=db:1
+     settle
+     images a db:1=/rows
+     volumes a db-anonymous-rows
+     volumes b
+     settle";
+
+#[test]
+fn the_volume_of_an_image_gets_a_home_like_a_named_one() {
+    check(
+        &format!(
+            "{WITH_VOLUME_OF_IMAGE}
+             locations db
+             asks drain a
+             down a
+             plan"
+        ),
+        expect![[r#"
+            db.1 on a new db:1
+            --
+            --
+            db-anonymous-rows found on a
+            the image of db.1 declares {"/rows"}
+            --
+            volume db-anonymous-rows: on a, where its first task was placed
+            --
+            asks: db.1 would not run: volume db-anonymous-rows is on a, and a drained node runs no tasks (`--move-volumes` takes the data along)
+            --
+            db.1 new db:1
+            db.1 on a shutdown
+            db.1 waits: no suitable node: 1 down, 1 not the home of volume db-anonymous-rows (it is on a)
+            next plan in 86399999 ms
+        "#]],
+    );
+}
+
+#[test]
+fn a_service_returns_to_the_volume_of_its_image_before_any_node_has_the_new_image() {
+    for (change, expected) in [
+        ("scale db 0\n settle\n scale db 1", "db.1 on a new db:1"),
+        ("update db image=db:2", "db.1 on a prepared db:2"),
+        (
+            "remove db\n settle\n service db replicas=1 image=db:2",
+            "db.1 on a new db:2",
+        ),
+    ] {
+        let busy = "service weight replicas=3 constraint=node.hostname==a\n settle";
+        let output = last_output(&format!(
+            "{WITH_VOLUME_OF_IMAGE}\n {busy}\n {change}\n plan"
+        ));
+        assert!(output.contains(expected), "{change}: {output}");
+    }
+}
+
+#[test]
+fn no_image_takes_a_volume_from_its_service() {
+    for other_image in [
+        "images b db:1",
+        "update db image=db:2\n images a db:1=/rows db:2",
+    ] {
+        let output = last_output(&format!(
+            "{WITH_VOLUME_OF_IMAGE}\n {other_image}\n settle\n asks drain a"
+        ));
+        assert!(output.contains("db-anonymous-rows is on a"), "{output}");
+    }
+}
+
+#[test]
+fn the_policy_of_a_path_on_the_node_does_not_apply_to_that_path_in_the_container() {
+    let output = last_output(
+        "node a
+         service db replicas=1 image=db:1 volume=/rows:shared
+         settle
+         images a db:1=/rows
+         settle
+         locations db",
+    );
+    assert!(output.contains("db-anonymous-rows: on a"), "{output}");
+}
+
+#[test]
+fn a_new_service_finds_the_anonymous_volume_of_an_earlier_cluster() {
+    let output = last_output(
+        "node a
+         node b
+         volumes b db-anonymous-rows
+         service db replicas=1 image=db:1
+         plan",
+    );
+    assert!(output.contains("db.1 on b new"), "{output}");
+}
+
+#[test]
+fn another_volume_asks_also_if_each_node_has_its_own_data() {
+    for (mode, volume, name) in [
+        ("global", "anonymous", "db-anonymous-data1"),
+        ("replicas=2", "rows", "rows"),
+    ] {
+        let output = last_output(&format!(
+            "node a
+             node b
+             service db {mode} volume={volume}
+             settle
+             asks update db volume=other"
+        ));
+        let question = format!("db has its data in volume {name} on a and 1 more");
+        assert!(output.contains(&question), "{output}");
+    }
+}
+
+#[test]
+fn further_replicas_have_anonymous_volumes_of_their_own() {
+    check(
+        &format!(
+            "{WITH_VOLUME_OF_IMAGE}
+             images b db:1=/rows
+             asks scale db 2
+             settle
+             locations db"
+        ),
+        expect![[r#"
+            db.1 on a new db:1
+            --
+            --
+            db-anonymous-rows found on a
+            the image of db.1 declares {"/rows"}
+            --
+            asks: db keeps its data in volume db-anonymous-rows on a. Only db.1 has it: each further replica starts with an empty volume of its own
+            --
+            db.2 on b new db:1
+            --
+            --
+            volume db-anonymous-rows: on a, where its first task was placed; only db.1 has this data
+            anonymous volume /rows: each replica has its own, which is kept in updates, but not in a failover
         "#]],
     );
 }

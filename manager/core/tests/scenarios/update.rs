@@ -87,7 +87,7 @@ fn start_first_does_not_run_two_tasks_on_the_same_data() {
             --
             volume data: on a, where its first task was placed; despite start-first, the old task stops first, so that only one writes
             --
-            anonymous volume /data1: kept in updates, but lost in a failover or with the service; despite start-first, the old task stops first, so that only one writes; if it holds data, mount a named volume there
+            volume cache-anonymous-data1: on a, where its first task was placed; despite start-first, the old task stops first, so that only one writes
             --
             cache.1 on a prepared web:2
             db.1 on a prepared web:2

@@ -40,7 +40,7 @@ fn assignment(container: ContainerSpec) -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
-        keeps_anonymous_volumes: false,
+        image_volumes: [].into(),
         volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,

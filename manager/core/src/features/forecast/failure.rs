@@ -158,7 +158,7 @@ fn interrupted_services<'a>(
     if quorum != QuorumOutcome::Kept {
         let tasks = state
             .services()
-            .filter(|it| it.spec.task.at_most_one || homes::has_sources(&it.spec.task))
+            .filter(|it| it.spec.task.at_most_one || homes::has_sources(it, &it.spec.task))
             .flat_map(|it| state.tasks_of(it.id));
         at_risk.extend(tasks.filter(|it| it.placement.node() != Some(node)));
     }

@@ -28,7 +28,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
-        keeps_anonymous_volumes: false,
+        image_volumes: [].into(),
         volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,

@@ -7,7 +7,6 @@
 use super::plan::StackPlan;
 use super::restore_points::{has_other_image, left_out};
 use super::{deployment, services, stop_services};
-use crate::planner::anonymous_volumes;
 use crate::planner::draft::Draft;
 use crate::requests::backups::{self, VolumeRestore};
 use crate::requests::replications::Proposal;
@@ -64,14 +63,6 @@ pub fn roll_back_with_data(
             "{} is not in the point, and stays as it is",
             volume.describe()
         ));
-    }
-    for service in services(state, stack) {
-        for target in anonymous_volumes::kept(draft.reported, service, &service.spec.task) {
-            risks.push(format!(
-                "the anonymous volume {target} of {} is not in the point, and stays as it is",
-                service.spec.name
-            ));
-        }
     }
     if number.is_none() && state.usable_points(stack).len() > 1 {
         risks.push(format!(

@@ -91,7 +91,7 @@ pub fn deploy(
     check_not_busy(state, &spec.name)?;
     let mut plan = StackPlan::preview(state, &spec, ids)?;
 
-    let mut first_step = migrations::first_step(&spec, &plan)?;
+    let mut first_step = migrations::first_step(state, &spec, &plan)?;
     let mut point = None;
     if restore_points::is_due(state, &spec, &plan) {
         // The first step would remove the old service, whose data is to be saved.

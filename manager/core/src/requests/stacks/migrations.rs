@@ -3,6 +3,7 @@
 
 use super::plan::StackPlan;
 use crate::requests::{Answer, RequestError};
+use crate::state::State;
 use common::Name;
 use common::name::BadName;
 use common::service::{DependencyCondition, Mode, ServiceSpec, UPDATE_HOOK_LABEL};
@@ -14,7 +15,11 @@ use std::sync::Arc;
 /// services that they may need, such as a database. Returns `None` if no migration is due.
 ///
 /// `plan` is that of the whole stack.
-pub(super) fn first_step(spec: &StackSpec, plan: &StackPlan) -> Answer<Option<StackSpec>> {
+pub(super) fn first_step(
+    state: &State,
+    spec: &StackSpec,
+    plan: &StackPlan,
+) -> Answer<Option<StackSpec>> {
     let mut services = Vec::new();
     let mut new_services = Vec::new();
     // The new services that have a migration, and the names of their jobs.
@@ -28,7 +33,7 @@ pub(super) fn first_step(spec: &StackSpec, plan: &StackPlan) -> Answer<Option<St
 
         match spec.migrations.get(&service.name) {
             Some(command) if starts_new_tasks(&planned.action) => {
-                let job = job(service, command)?;
+                let job = job(state, service, command)?;
                 if is_new {
                     postponed.insert(service.name.clone(), job.name.clone());
                 }
@@ -95,12 +100,17 @@ fn starts_new_tasks(action: &PlannedAction) -> bool {
     }
 }
 
-fn job(service: &ServiceSpec, command: &[String]) -> Answer<ServiceSpec> {
+fn job(state: &State, service: &ServiceSpec, command: &[String]) -> Answer<ServiceSpec> {
     let name = format!("{}-before-update", service.name)
         .parse()
         .map_err(|error: BadName| RequestError::Invalid(error.to_string()))?;
 
-    let mut task = service.task.for_one_off();
+    let running = state.service_named(service.name.as_str());
+    let image_volumes = running.map(|it| it.image_volumes.clone());
+
+    let mut task = service
+        .task_for_job(&image_volumes.unwrap_or_default())
+        .for_one_off();
     task.container.args = Some(command.to_vec());
     // The running task of the service still holds its generic resources, such as a GPU.
     task.generic.clear();

@@ -5,7 +5,7 @@ use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::node::{Engine, NodeDescription};
 use common::service::{Mode, ServiceSpec};
 use common::task::TaskState;
-use common::volume::NamedVolume;
+use common::volume::{NamedVolume, VolumePolicy};
 use common::{NodeId, TaskId};
 use manager_core::leader::Input;
 use std::sync::Arc;
@@ -134,7 +134,11 @@ fn a_task_waits_for_the_overloaded_home_of_its_volume() {
 #[test]
 fn a_task_that_waits_for_its_networks_stays_with_its_anonymous_volume() {
     let mut cluster = World::with_leader(1, 1);
-    cluster.deploy(with_volume(web(1), None));
+    let mut without_home = with_volume(web(1), None);
+    let policies = &mut Arc::make_mut(&mut without_home.task).volume_policies;
+    policies.insert("web-anonymous-data".to_owned(), VolumePolicy::None);
+
+    cluster.deploy(without_home);
     assert_eq!(cluster.spread("web"), [1, 0]);
     cluster.agents.creating_networks = Some(1);
 

@@ -40,6 +40,9 @@ impl World {
                 let name = self.name_in(before, *task);
                 format!("{name}{} {}", on(old), desired.as_str().to_lowercase())
             }
+            Change::AddImageVolumes { task, paths } => {
+                format!("the image of {} declares {paths:?}", self.name_of(*task))
+            }
             Change::OrphanTask { task } => format!("{} orphaned", self.name_in(before, *task)),
             Change::RemoveTask { task } => format!("{} removed", self.name_in(before, *task)),
             Change::SetUpdateState {

@@ -12,12 +12,14 @@
 //!             parallelism=1 order=start-first action=rollback monitor=5s ratio=0.3
 //!             deadline=10m update-delay=1s needs=db:healthy,migrate:complete,cache? at-most-one
 //!             port=80 volume=data:strict,/srv/db:ro device=/dev/ttyUSB0 share=only
+//!             no-backup=data scratch=web-anonymous-data1
 //! job sweep completions=3 at-a-time=2 | global
 //! update web image=web:2 reserve=1m constraint=…
 //! rollback web 1           without a number: to the previous version
 //! scale web 5 | remove web | down a | up a | drain a | active a | remove-node a
 //! volumes a data           the node reports its volumes
 //! images a web:1           the node reports its images; `images a` reports none
+//! images a db:1=/data      the image declares a `VOLUME`
 //! login ghcr.io            a user logs in to a registry
 //! remove-volume data       from all nodes
 //! forget-volume data       the same with --force
@@ -574,14 +576,18 @@ impl World {
         let id = node.id;
         let platform = node.description.platform.clone();
         let image = |it: &&str| {
-            let image: ImageRef = it.parse().expect("an image");
+            let mut parts = it.split('=');
+            let name = parts.next().unwrap_or_default();
+            let image: ImageRef = name.parse().expect("an image");
             NodeImage {
                 platform: platform.clone(),
+                volumes: parts.map(str::to_owned).collect(),
                 ..NodeImage::named(image.full())
             }
         };
         self.reported
             .set_images(id, images.iter().map(image).collect());
+        self.planner.on_images_reported(id);
     }
 
     /// The node reports the volumes that the task has created.

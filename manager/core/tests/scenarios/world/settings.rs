@@ -120,6 +120,11 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     task.restart.attempts_max = number("attempts").or(task.restart.attempts_max);
     task.restart.window = duration("window").unwrap_or(task.restart.window);
     task.at_most_one |= given.contains_key("at-most-one");
+    let scratch = given.get("scratch").map(|it| (*it).to_owned());
+    task.volume_policies
+        .extend(scratch.map(|it| (it, VolumePolicy::None)));
+    let excluded = given.get("no-backup").map(|it| (*it).to_owned());
+    task.backup.excluded.extend(excluded);
     task.force = number("force").map_or(task.force, u64::from);
 }
 

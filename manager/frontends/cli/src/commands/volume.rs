@@ -168,7 +168,7 @@ pub(super) async fn run(
         VolumeCommand::Create(given) => create(client, given).await,
         VolumeCommand::Prune { all: false, .. } => {
             out::note(
-                "Add --all to remove unused named volumes. For anonymous ones, use \
+                "Add --all to remove the unused volumes of `skep volume ls`. For others, use \
                  `docker volume rm` on their nodes.",
             );
             Ok(())

@@ -100,7 +100,8 @@ fn sources(services: &Map, name: &str, report: &Report) -> Vec<Source> {
     sources
 }
 
-/// An anonymous volume belongs to one task, so it needs a name to be shared. Returns the new names.
+/// An anonymous volume needs a name to be shared. It gets the one that it has had on its node, so
+/// it keeps its data. Returns the new names.
 fn name_anonymous_volumes(services: &mut Map, service: &str) -> Vec<YamlNode> {
     let mut names = Vec::new();
 
@@ -110,8 +111,7 @@ fn name_anonymous_volumes(services: &mut Map, service: &str) -> Vec<YamlNode> {
         }
 
         let target = mount.text_at("target").unwrap_or_default();
-        let suffix = target.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-        let name = YamlNode::quoted(mount.at, format!("{service}-anonymous{suffix}"));
+        let name = YamlNode::quoted(mount.at, common::volume::anonymous::name(service, target));
         set(mount, "source", name.clone());
         names.push(name);
     }

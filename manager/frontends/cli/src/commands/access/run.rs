@@ -58,12 +58,13 @@ async fn create(client: &Client, given: &Run) -> Result<ServiceId, CliError> {
     let like = match &given.flags.like {
         Some(name) => {
             let name = crate::commands::short_names::expand(client, name).await?;
-            Some(client.service(&name).await?.value.service.spec.task)
+            let service = client.service(&name).await?.value.service;
+            Some(service.spec.task_for_job(&service.image_volumes))
         }
         None => None,
     };
 
-    let mut spec = given.flags.spec(like.as_deref(), runtime::clock::seed())?;
+    let mut spec = given.flags.spec(like.as_ref(), runtime::clock::seed())?;
     let container = &mut Arc::make_mut(&mut spec.task).container;
     container.stdin_open = given.terminal.interactive;
     container.tty = given.terminal.tty;

@@ -1,0 +1,203 @@
+//! Anonymous volumes: mounts without a source, and each `VOLUME` of an image that nothing replaces.
+//!
+//! A database without `volumes:` has all of its data in one. So those of a first replica or of a
+//! global service get a name, such as `shop_db-anonymous-var-lib-mysql`, and are named volumes from
+//! then on. The name follows from the service and the path: a node can give it without asking the
+//! managers, who learn of an image's `VOLUME` only once a node has the image.
+//!
+//! A service keeps each such path as if its file had a mount there, also if a later image does not
+//! declare it. So nothing that a node reports can take data away from a service.
+
+use crate::config::{ConfigKind, ConfigRef};
+use crate::container::{Access, ContainerSpec, Mount, MountSource, VolumeMount};
+use crate::service::{Mode, Service, ServiceSpec, TaskSpec};
+use crate::task::Slot;
+use crate::task::assignment::Assignment;
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+/// Whether the anonymous volumes of the slot get a name. Further replicas must not have the same
+/// name, because they can run on the same node.
+fn has_names(slot: Slot) -> bool {
+    match slot {
+        Slot::Replica(number) => number == 1,
+        Slot::Node(_) => true,
+    }
+}
+
+/// Returns the name of the volume at this path of the service's containers.
+///
+/// Each path has its own name: `/a/b` becomes `-a-b`, and `/a-b` becomes `-a.2db`.
+pub fn name(service: &str, target: &str) -> String {
+    let mut name = format!("{service}-anonymous");
+    for byte in target.trim_end_matches('/').bytes() {
+        match byte {
+            b'/' => name.push('-'),
+            b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' | b'_' => name.push(char::from(byte)),
+            _ => write!(name, ".{byte:02x}").expect("strings can be written"),
+        }
+    }
+    name
+}
+
+/// Returns what all names of the service's anonymous volumes begin with.
+pub fn name_prefix(service: &str) -> String {
+    name(service, "") + "-"
+}
+
+/// Whether Docker has chosen the name: it uses 64 hexadecimal digits.
+pub fn is_anonymous(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+impl ContainerSpec {
+    /// Returns the paths in the container that get an anonymous volume.
+    pub fn anonymous_volumes<'a>(
+        &'a self,
+        of_image: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeSet<&'a str> {
+        let of_image = of_image.into_iter().map(|it| it.trim_end_matches('/'));
+        let mut targets: BTreeSet<&str> = of_image.filter(|it| !self.has_mount_at(it)).collect();
+
+        for mount in &self.mounts {
+            let target = mount.target.trim_end_matches('/');
+            if matches!(&mount.source, MountSource::Volume(it) if it.name.is_none()) {
+                targets.insert(target);
+            } else {
+                targets.remove(target);
+            }
+        }
+        targets
+    }
+
+    /// Whether something takes the place of an image's `VOLUME` at this path. That includes the
+    /// files which a deployment has sent along, and which only the node turns into a mount.
+    pub fn has_mount_at(&self, path: &str) -> bool {
+        let is_path = |target: &str| target.trim_end_matches('/') == path;
+        let is_mounted = |it: &ConfigRef| match it.kind {
+            ConfigKind::Config | ConfigKind::Secret | ConfigKind::Files => is_path(&it.path()),
+            ConfigKind::InitialData | ConfigKind::Variables => false,
+        };
+
+        self.mounts.iter().any(|it| is_path(&it.target)) || self.config_refs.iter().any(is_mounted)
+    }
+
+    /// Turns these into named volumes of the service.
+    fn name_anonymous_volumes(&mut self, service: &str, of_image: &BTreeSet<String>) {
+        let targets = self.anonymous_volumes(of_image);
+
+        for target in Vec::from_iter(targets.into_iter().map(str::to_owned)) {
+            self.anonymous_volume_mut(&target).name = Some(name(service, &target));
+        }
+    }
+
+    /// Returns the volume at one of those paths. Adds a mount if only the image declares it.
+    pub fn anonymous_volume_mut(&mut self, target: &str) -> &mut VolumeMount {
+        let is_at_target = |it: &Mount| it.target.trim_end_matches('/') == target;
+        if !self.mounts.iter().any(is_at_target) {
+            self.mounts.push(Mount {
+                target: target.to_owned(),
+                access: Access::ReadWrite,
+                source: MountSource::Volume(VolumeMount::default()),
+            });
+        }
+
+        let mount = self.mounts.iter_mut().rfind(|it| is_at_target(it));
+        match mount.map(|it| &mut it.source) {
+            Some(MountSource::Volume(volume)) => volume,
+            Some(MountSource::Bind(_) | MountSource::Tmpfs(_)) | None => {
+                unreachable!("{target} is the path of an anonymous volume")
+            }
+        }
+    }
+}
+
+impl ServiceSpec {
+    /// Whether the service has at most one replica, also if it scales by itself.
+    pub fn has_single_replica(&self) -> bool {
+        matches!(self.mode, Mode::Replicated { replicas: 0 | 1 }) && !self.scales_out()
+    }
+
+    /// Returns the task spec for a job that works on the service's data, such as a migration. If
+    /// each of several replicas has its own anonymous volumes, the job has its own too.
+    pub fn task_for_job(&self, image_volumes: &BTreeSet<String>) -> TaskSpec {
+        let mut task = TaskSpec::clone(&self.task);
+        if self.has_single_replica() {
+            task.container
+                .name_anonymous_volumes(self.name.as_str(), image_volumes);
+        }
+        task
+    }
+}
+
+impl Service {
+    /// Returns the paths of the anonymous volumes that outlive a task with this spec. A job has
+    /// none: each of its tasks starts with empty ones.
+    pub fn anonymous_volumes<'a>(&'a self, spec: &'a TaskSpec) -> BTreeSet<&'a str> {
+        if self.spec.mode.is_job() {
+            return BTreeSet::new();
+        }
+        spec.container.anonymous_volumes(&self.image_volumes)
+    }
+
+    /// Whether the anonymous volumes of the slot get a name.
+    pub fn names_anonymous_volumes(&self, slot: Slot) -> bool {
+        !self.spec.mode.is_job() && has_names(slot)
+    }
+}
+
+impl Assignment {
+    /// Whether the anonymous volumes of the task get a name.
+    pub fn names_anonymous_volumes(&self) -> bool {
+        !self.is_job && has_names(self.slot)
+    }
+
+    /// Returns the spec with these names.
+    pub fn spec_with_named_volumes(&self) -> TaskSpec {
+        let mut spec = TaskSpec::clone(&self.spec);
+        if self.names_anonymous_volumes() {
+            spec.container
+                .name_anonymous_volumes(&self.service_name, &self.image_volumes);
+        }
+        spec
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::container::is_volume_name;
+
+    #[test]
+    fn files_that_are_sent_along_replace_the_volume_of_an_image() {
+        let mut container = ContainerSpec::of_image("web".parse().expect("it is an image"));
+        container.config_refs.push(ConfigRef {
+            file: crate::ConfigId::default(),
+            kind: ConfigKind::Files,
+            name: "settings".parse().expect("it is a name"),
+            target: "/config".to_owned(),
+            uid: 0,
+            gid: 0,
+            mode: 0,
+            is_template: false,
+        });
+
+        let of_image = ["/config/".to_owned(), "/data".to_owned()];
+        assert_eq!(container.anonymous_volumes(&of_image), ["/data"].into());
+    }
+
+    #[test]
+    fn each_path_has_its_own_valid_name() {
+        for (target, expected) in [
+            ("/var/lib/mysql/", "db-anonymous-var-lib-mysql"),
+            ("/app/node_modules", "db-anonymous-app-node_modules"),
+            ("/a/b", "db-anonymous-a-b"),
+            ("/a-b", "db-anonymous-a.2db"),
+            ("/a.2db", "db-anonymous-a.2e2db"),
+            ("/ä", "db-anonymous-.c3.a4"),
+        ] {
+            assert_eq!(name("db", target), expected);
+            assert!(is_volume_name(expected));
+        }
+    }
+}
