@@ -297,7 +297,12 @@ fn a_commit_gives_up_no_anonymous_volume() {
         host,
         "sed -i 's|sleep|&, volumes: [/srv/rows:/rows]|' stacks/shop/compose.yml",
     );
-    assert_refused(&lab, "would start with another volume there");
+    assert_refused(&lab, "would start with bind mount /srv/rows at /rows");
+
+    lab.load_image(&testbox("box:2").volume("/rows/2").archive());
+    let moved = "services: {db: {image: box:2, command: sleep}}";
+    push(host, &format!("echo '{moved}' >stacks/shop/compose.yml"));
+    assert_refused(&lab, "declares a volume at /rows/2 instead");
 
     push(host, "sed -i s/db/postgres/ stacks/shop/compose.yml");
     assert_refused(&lab, "anonymous volume at /rows is left behind");

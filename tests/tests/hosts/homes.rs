@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form, ready, rows, running, skep, status, tasks, text, token,
-    wait_running,
+    WAIT_LIMIT, boot, form, ready, rows, running, skep, status, tasks, text, token, wait_running,
 };
 use tests::counters::{self, FILE, SHARED, STACK, WITH_HOME};
 use tests::hosts::{Host, Lab};
@@ -188,7 +187,7 @@ fn no_command_separates_a_task_from_its_data() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn existing_files_attract_a_task_and_anonymous_volumes_survive_updates() {
+fn existing_files_attract_a_task_and_the_volume_of_an_image_gets_a_home() {
     let lab = Lab::with_image(
         "home-first",
         2,
@@ -222,28 +221,51 @@ fn existing_files_attract_a_task_and_anonymous_volumes_survive_updates() {
     skep(&lab, "node update --availability active rasp1").ok();
     let why = skep(&lab, "why cache").ok();
     assert!(
-        why.contains("anonymous volume /cache: kept in updates"),
+        why.contains("volume cache-anonymous-cache: on rasp2"),
         "{why}"
     );
 
+    let has_entry = || skep(&lab, "exec cache /testbox exists /cache/entry").ok();
     skep(&lab, "exec cache /testbox touch /cache/entry").ok();
     skep(&lab, "service update -q --force cache").ok();
     assert_eq!(tasks(manager, "cache").len(), 2);
-    skep(&lab, "exec cache /testbox exists /cache/entry").ok();
+    has_entry();
 
-    skep(&lab, "node update --availability drain --yes rasp2").ok();
-    assert_eq!(containers(manager, "cache").len(), 1);
-    let events = skep(&lab, "events").ok();
-    assert!(
-        events.contains("without its anonymous volumes, which stay on rasp2"),
-        "{events}"
-    );
+    // It is a volume like any other: it moves, outlives its service, and can be mounted by name.
+    skep(&lab, "volume mv --yes cache-anonymous-cache rasp1").ok();
+    assert_eq!(node_of("cache"), "rasp1");
+    has_entry();
+    skep(&lab, "run --like cache exists /cache/entry").ok();
 
-    skep(&lab, "service rm one two three cache").ok();
+    skep(&lab, "service rm cache").ok();
+    skep(&lab, "service create -q --name cache box:1").ok();
+    has_entry();
+
+    let mount_at_cache = |name| {
+        let line = format!("service update -q --mount-add src={name},dst=/cache cache");
+        skep(&lab, &line)
+    };
+    let question = mount_at_cache("other").refused();
+    assert!(question.contains("with volume other"), "{question}");
+    mount_at_cache("cache-anonymous-cache").ok();
+    has_entry();
+
+    // Those of further replicas have no name, and go with their service if they are empty.
+    let on_second = "--replicas 3 --constraint node.hostname==rasp2";
+    skep(
+        &lab,
+        &format!("service create -q --name each {on_second} box:1"),
+    )
+    .ok();
+    lab.host(2)
+        .shell("docker exec $(docker ps -qf name=each.2) /testbox touch /cache/entry")
+        .ok();
+
+    skep(&lab, "service rm each").ok();
     lab.wait_for("only the volume with a file is left", WAIT_LIMIT, || {
         let left = |host| {
             lab.host(host)
-                .shell("docker volume ls -q; docker ps -aq")
+                .shell("docker volume ls -qf label=skep.anonymous-volume; docker ps -aqf name=each")
                 .lines()
                 .len()
         };

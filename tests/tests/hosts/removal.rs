@@ -9,7 +9,7 @@ use tests::cluster::{
 };
 use tests::hosts::{Daemon, Host, Lab, Output, Signal};
 
-const VOLUME_NOTE: &str = "these volumes with their data: data.";
+const VOLUME_NOTE: &str = "these volumes with their data: data, web-anonymous-cache.";
 const ANONYMOUS_NOTE: &str = "Anonymous volumes stay too (1 on this machine).";
 
 /// Everything on a host that skep could change, line by line. Each line starts with its kind.
@@ -86,6 +86,7 @@ fn run_workload(lab: &Lab) {
     wait_running(lab, first, "web", lab.hosts().count());
     for host in lab.hosts() {
         wait_running(lab, first, &format!("on-{}", host.name()), 1);
+        host.shell("docker volume create").ok();
         host.shell("for it in /var/lib/docker/volumes/*/_data; do echo precious >$it/file; done")
             .ok();
     }
@@ -121,11 +122,11 @@ fn assert_restored(host: &Host, before: &[String], output: &Output) {
     assert_data_is_kept(host);
 }
 
-/// The workload has one named and one anonymous volume on each host.
+/// The workload has two named volumes and an anonymous one on each host.
 #[track_caller]
 fn assert_data_is_kept(host: &Host) {
     let kept = host.shell("cat /var/lib/docker/volumes/*/_data/file");
-    assert_eq!(kept.lines(), ["precious"; 2]);
+    assert_eq!(kept.lines(), ["precious"; 3]);
 }
 
 #[test]
@@ -257,14 +258,14 @@ fn check_a_new_cluster_keeps_the_data(lab: &Lab) {
         .ok();
     skep(
         lab,
-        "service create -d --name new --mount target=/cache box:1 sleep",
+        "service create -d --name new --replicas 2 --mount target=/cache box:1 sleep",
     )
     .ok();
-    wait_running(lab, host, "new", 1);
+    wait_running(lab, host, "new", 2);
 
     skep(lab, "service rm new").ok();
-    lab.wait_for("only the new volume is removed", WAIT_LIMIT, || {
-        host.shell("docker volume ls -q").lines().len() == 2
+    lab.wait_for("only the volume of new.2 is removed", WAIT_LIMIT, || {
+        host.shell("docker volume ls -q").lines().len() == 4
     });
     assert_data_is_kept(host);
 }

@@ -20,6 +20,8 @@ pub(crate) const STEADY_NODE: NodeId = NodeId(1);
 /// The machines run this version of skep or one of five imagined later ones, up to this level.
 pub(crate) const NEWEST_LEVEL: u32 = FEATURE_LEVEL + 5;
 const IMAGES: [&str; 3] = ["web:1", "db:1", "job:1"];
+/// It declares `VOLUME /data`. No machine has it at first, so a task is placed before that shows.
+pub(crate) const IMAGE_WITH_VOLUME: &str = "postgres:1";
 /// Its containers exit right after the start.
 const BAD_IMAGE: &str = "bad:1";
 
@@ -92,7 +94,20 @@ pub(crate) fn bad_image() -> ImageRef {
     BAD_IMAGE.parse().expect("a valid image")
 }
 
-/// The full references of all images.
+pub(crate) fn image_with_volume() -> ImageRef {
+    IMAGE_WITH_VOLUME.parse().expect("a valid image")
+}
+
+/// The paths that the image with this full reference declares with `VOLUME`.
+pub(crate) fn volumes_of_image(full: &str) -> Vec<String> {
+    if full.ends_with(IMAGE_WITH_VOLUME) {
+        vec!["/data".to_owned()]
+    } else {
+        Vec::new()
+    }
+}
+
+/// The full references of all images that the machines can have at first.
 pub(crate) fn all_images() -> BTreeSet<String> {
     let full = |it: &&str| {
         it.parse::<ImageRef>()

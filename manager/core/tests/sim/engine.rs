@@ -13,6 +13,7 @@ use agent_core::container::{
 };
 use agent_core::health::Health;
 use common::container::ImageShare;
+use common::service::TaskSpec;
 use common::task::assignment::Assignment;
 use common::volume::replication::ReplicatedVolume;
 use common::volume::writers::{RunningWriter, WritableMount};
@@ -273,7 +274,8 @@ impl Engine {
 
         self.ids += 1;
         let id = ContainerId(format!("{}-{}", assignment.task, self.ids));
-        let sources = bootstrap::sources(&assignment.spec, assignment.slot);
+        let spec = named_spec(assignment);
+        let sources = bootstrap::sources(&spec, assignment.slot);
         let (paths, volumes): (BTreeSet<_>, BTreeSet<_>) =
             sources.partition(|it| it.starts_with('/'));
         for volume in &volumes {
@@ -287,7 +289,7 @@ impl Engine {
                 task: Some(assignment.task),
                 compose_service: None,
                 image: assignment.spec.container.image.full().to_owned(),
-                mounts: WritableMount::all_of(&assignment.spec),
+                mounts: WritableMount::all_of(&spec),
             },
             volumes,
             paths,
@@ -295,6 +297,15 @@ impl Engine {
         self.containers.insert(assignment.task, container);
         Ok(id)
     }
+}
+
+/// The spec with the anonymous volumes that the node finds in the image.
+fn named_spec(assignment: &Assignment) -> TaskSpec {
+    let of_image = bootstrap::volumes_of_image(assignment.spec.container.image.full());
+
+    let mut assignment = assignment.clone();
+    assignment.image_volumes.extend(of_image);
+    assignment.spec_with_named_volumes()
 }
 
 /// An operation that an agent requests.
@@ -467,7 +478,7 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
                 world.at_most_one.insert(task, slot);
             }
             let created = world.machine_mut(node).engine.create(assignment);
-            if created.is_ok() && bootstrap::has_data(&assignment.spec) {
+            if created.is_ok() && bootstrap::has_data(&named_spec(assignment)) {
                 databases::created(world, assignment);
                 agent::images_changed(world, node);
             }

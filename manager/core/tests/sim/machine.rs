@@ -29,7 +29,11 @@ impl InOrder {
 
 /// The images as an agent reports them.
 pub(crate) fn node_images(names: &BTreeSet<String>) -> Vec<NodeImage> {
-    names.iter().map(|it| NodeImage::named(it)).collect()
+    let image = |name: &String| NodeImage {
+        volumes: crate::bootstrap::volumes_of_image(name),
+        ..NodeImage::named(name)
+    };
+    names.iter().map(image).collect()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -181,6 +181,8 @@ impl World {
         world.now = FAULTS_MS;
         bootstrap::create_cluster(&mut world, managers, workers);
         world.registry.images = bootstrap::all_images();
+        let with_volume = bootstrap::image_with_volume().full().to_owned();
+        world.registry.images.insert(with_volume);
         world.after(100, SimEvent::Election);
         world
     }

@@ -43,6 +43,11 @@ pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
 
 impl Life {
     pub(super) fn compose_up(&mut self, node: NodeId) {
+        // Compose would give it another name. `compose_takeovers.rs` plays that.
+        if self.file.is_anonymous() {
+            return;
+        }
+
         let state = self.world.log.state();
         let is_in_use =
             state.services().next().is_some() || state.stacks_taking_over().next().is_some();

@@ -1,6 +1,7 @@
 //! The Compose file that the owner edits.
 
 use super::steps::Edit;
+use crate::bootstrap::IMAGE_WITH_VOLUME;
 use common::container::{Access, BindMount, ContainerSpec, Mount, MountSource, VolumeMount};
 use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
@@ -10,6 +11,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) const UPGRADED_IMAGE: &str = "job:1";
+const ANONYMOUS_OF_DB: &str = "shop_db-anonymous-data";
+const ANONYMOUS_OF_POSTGRES: &str = "shop_postgres-anonymous-data";
 const UPLOADS: &str = "uploads";
 const PAGES: &str = "pages";
 
@@ -17,8 +20,10 @@ const PAGES: &str = "pages";
 #[derive(Debug, Clone)]
 pub(super) struct File {
     pub(super) database: &'static str,
-    /// A named volume or a path.
+    /// A named volume, a path, or the name that the `VOLUME` of the database's image gets.
     pub(super) rows: &'static str,
+    /// The database's image declares a `VOLUME`.
+    has_image_volume: bool,
     has_uploads: bool,
     has_migration: bool,
     pub(super) standbys: u32,
@@ -41,13 +46,14 @@ enum Web {
 impl File {
     pub(super) fn of_seed(seed: u64) -> File {
         let mut random = IdGen::from_seed(!seed);
-        File {
+        let mut file = File {
             database: "db",
             rows: if random.below(3) == 0 {
                 "/srv/rows"
             } else {
                 "rows"
             },
+            has_image_volume: matches!(seed % 16, 0 | 7 | 8),
             has_uploads: random.below(4) == 0,
             has_migration: random.below(4) == 0,
             standbys: [0, 1, 1, 2][random.below(4) as usize],
@@ -63,7 +69,12 @@ impl File {
                 1 => Web::HasOwnVolume,
                 _ => Web::Independent,
             },
+        };
+
+        if file.has_image_volume {
+            file.rows = ANONYMOUS_OF_DB;
         }
+        file
     }
 
     pub(super) fn edit(&mut self, edit: Edit) {
@@ -75,10 +86,15 @@ impl File {
                     "postgres"
                 } else {
                     "db"
+                };
+                if self.is_anonymous() {
+                    self.rows = self.anonymous_volume();
                 }
             }
             Edit::RenameVolume => {
-                self.rows = if self.rows == "rows" {
+                self.rows = if self.rows == "rows" && self.has_image_volume {
+                    self.anonymous_volume()
+                } else if self.rows == "rows" {
                     "/srv/rows"
                 } else {
                     "rows"
@@ -87,6 +103,18 @@ impl File {
             Edit::ToggleMigration => self.has_migration = !self.has_migration,
             Edit::ToggleUploads => self.has_uploads = !self.has_uploads,
             Edit::Standbys(count) => self.standbys = count,
+        }
+    }
+
+    pub(super) fn is_anonymous(&self) -> bool {
+        [ANONYMOUS_OF_DB, ANONYMOUS_OF_POSTGRES].contains(&self.rows)
+    }
+
+    fn anonymous_volume(&self) -> &'static str {
+        if self.database == "db" {
+            ANONYMOUS_OF_DB
+        } else {
+            ANONYMOUS_OF_POSTGRES
         }
     }
 
@@ -114,12 +142,18 @@ impl File {
             max_loss: Some(Duration::from_secs(30)),
             ..StandbyPolicy::default()
         };
-        let mut database = task("db:1");
+        let mut database = task(if self.has_image_volume {
+            IMAGE_WITH_VOLUME
+        } else {
+            "db:1"
+        });
 
         database
             .standby_policies
             .insert(self.rows.to_owned(), policy);
-        database.container.mounts.push(mount(self.rows, "/data"));
+        if !self.is_anonymous() {
+            database.container.mounts.push(mount(self.rows, "/data"));
+        }
         if self.has_uploads {
             database.container.mounts.push(mount(UPLOADS, "/uploads"));
         }
