@@ -38,7 +38,7 @@ pub struct Backups {
     pub started_at: Option<WallTime>,
     /// When the last part has ended, or when the run has started if none of its parts has.
     pub ended_at: WallTime,
-    /// These had `x-backup: false` at the start of a run. They keep it after `stack rm`.
+    /// These had `x-backup: false` at the start of a run, or when their service was removed.
     pub excluded: BTreeSet<VolumeName>,
     pub former: Vec<FormerRepository>,
     pub stolen: StolenBackups,
@@ -498,6 +498,14 @@ impl State {
         backups.settings = Some(settings.clone());
     }
 
+    /// Only the spec of a service has `x-backup: false`, so call this before that is dropped.
+    pub(super) fn remember_excluded_volumes(&mut self) {
+        let excluded = self.excluded_from_backups();
+        if excluded != self.backups().excluded {
+            self.backups_mut().excluded = excluded;
+        }
+    }
+
     pub(super) fn hold_backups(&mut self) {
         let backups = self.backups_mut();
         backups.pending.clear();
@@ -542,7 +550,7 @@ impl State {
             return Err(Conflict::Outdated);
         }
 
-        self.backups_mut().excluded = self.excluded_from_backups();
+        self.remember_excluded_volumes();
         self.start_run(BTreeSet::new());
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Backups continue after failures, and no restore destroys the only newer copy.
 
-use crate::world::play;
+use crate::world::{after, play};
 
 /// Plays the commands after a backup of the volume `data` on `a`. Returns the last output.
 fn after_backup(commands: &str) -> String {
@@ -69,6 +69,44 @@ fn no_snapshot_expires_in_a_damaged_repository() {
 
     assert!(deletes(""));
     assert!(!deletes("repository lacks-file\n"));
+}
+
+#[test]
+fn an_excluded_volume_stays_excluded_without_its_service() {
+    let saved = after_backup(
+        "service films replicas=1 volume=films no-backup=films constraint=node.hostname==a
+         volumes b
+         settle
+         remove films
+         settle
+         backup start
+         backup",
+    );
+    assert_eq!(
+        saved,
+        "saving data\nsaving the cluster state\nchecking the repository"
+    );
+}
+
+#[test]
+fn a_snapshot_that_has_expired_since_the_state_was_saved_is_not_lost() {
+    let runs = "advance 1m\nbackup start\nbackup\n".repeat(4);
+
+    // No snapshot is deleted in these runs, as in a state that was saved before the cleanup.
+    let world = after(&format!(
+        "node a
+         service db replicas=1 volume=data
+         settle
+         node b
+         backup setup
+         repository lacks-file
+         {runs}"
+    ));
+
+    let missing = world.state.backups().lost_snapshots(&[]);
+    let lost = world.state.unexpectedly_lost_snapshots(&[]);
+    assert!(lost.len() < missing.len(), "{lost:?}");
+    assert_eq!(lost.last(), missing.last());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{REPLICAS_MAX, State};
-use crate::state::{autoscaling, image_updates, schedule};
+use crate::state::{autoscaling, homes, image_updates, schedule};
 use common::service::update::{Update, UpdateFailure, UpdateState};
 use common::service::{PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::{ServiceId, Stamp, Version};
@@ -275,6 +275,9 @@ impl State {
         }
 
         let service = Arc::clone(service);
+        if homes::has_sources(&service, &service.spec.task) {
+            self.remember_excluded_volumes();
+        }
         self.unindex_addresses(id);
         self.tables.services.remove(&id);
         self.record_dropped_service(&service.spec);
