@@ -236,6 +236,11 @@ fn existing_files_attract_a_task_and_the_volume_of_an_image_gets_a_home() {
     assert_eq!(node_of("cache"), "rasp1");
     has_entry();
     skep(&lab, "run --like cache exists /cache/entry").ok();
+    let second_instance = skep(&lab, "run --like cache").refused();
+    assert!(
+        second_instance.contains("name a command"),
+        "{second_instance}"
+    );
 
     skep(&lab, "service rm cache").ok();
     skep(&lab, "service create -q --name cache box:1").ok();

@@ -18,6 +18,12 @@ pub(crate) enum Invalid {
     #[error("{0}")]
     Unsupported(&'static str),
 
+    #[error(
+        "name a command: without one, --like would start the service's own program a second time \
+         on the same files, which corrupts most databases"
+    )]
+    SecondInstance,
+
     // Single values.
     /// Contains the form that the value must have.
     #[error("expected {0}")]

@@ -10,6 +10,7 @@ use common::image::ImageRef;
 use common::name::random_name;
 use common::service::constraint::Constraint;
 use common::service::{Mode, ONE_OFF_LABEL, ServiceSpec, TaskSpec};
+use common::volume::writers::WritableMount;
 
 #[derive(Debug, Args)]
 pub(crate) struct OneOffFlags {
@@ -52,6 +53,9 @@ impl OneOffFlags {
         random: u64,
     ) -> Result<ServiceSpec, Invalid> {
         let (mut task, command) = match (like, &self.words[..]) {
+            (Some(like), []) if self.entrypoint.is_none() && writes_data(like) => {
+                return Err(Invalid::SecondInstance);
+            }
             (Some(like), command) => (like.for_one_off(), command),
             (None, [image, command @ ..]) => {
                 let image: ImageRef = image.parse()?;
@@ -109,4 +113,8 @@ impl OneOffFlags {
         container.config_refs.extend(self.config_refs.requested());
         Ok(())
     }
+}
+
+fn writes_data(task: &TaskSpec) -> bool {
+    !WritableMount::all_of(task).is_empty()
 }
