@@ -151,7 +151,7 @@ pub(crate) async fn plan(
     let (preview, _) = resolved.preview(&state)?;
     let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
 
-    let risks = all_risks(cluster, &state, &preview, &resolved.spec, &writers).await?;
+    let risks = all_risks(&state, &preview, &resolved.spec, &writers);
 
     let mut plan = describe(cluster, &state, &preview).await?;
     plan.warnings.splice(..0, resolved.warnings);
@@ -182,7 +182,7 @@ pub(crate) async fn deploy(
         let (preview, records) = resolved.preview(&state)?;
         let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
         if !is_confirmed {
-            let risks = all_risks(cluster, &state, &preview, spec, &writers).await?;
+            let risks = all_risks(&state, &preview, spec, &writers);
             if !risks.is_empty() {
                 return Err(OperationError::NeedsConfirmation { risks });
             }
@@ -392,23 +392,15 @@ pub(crate) async fn remove(
 }
 
 /// Returns what the user must confirm before a deployment.
-async fn all_risks(
-    cluster: &ClusterHandle,
+fn all_risks(
     state: &State,
     preview: &StackPlan,
     spec: &StackSpec,
     writers: &SecondWriters,
-) -> Result<Vec<String>, ClusterError> {
+) -> Vec<String> {
     let mut found = risks::describe(state, &preview.changes, &spec.services);
     found.extend(writers.describe());
-
-    let specs = spec.services.clone();
-    let of_images = cluster.read(move |view| {
-        requests::risks::of_moved_image_volumes(view.state, view.reported, &specs)
-    });
-
-    found.extend(of_images.await?.iter().map(ToString::to_string));
-    Ok(found)
+    found
 }
 
 async fn second_writers(

@@ -9,6 +9,7 @@ use common::service::ServiceSpec;
 use common::volume::writers::{Relation, RunningWriter};
 use common::{Name, NodeId};
 use futures_util::future::join_all;
+use manager_core::requests::risks::of_moved_image_volumes;
 use manager_core::requests::stacks::TakeoverPlan;
 use manager_core::requests::writers::{Request, SecondWriter};
 use manager_core::state::State;
@@ -28,6 +29,8 @@ pub(super) struct SecondWriters {
     writers: Vec<SecondWriter>,
     /// What happens to the containers that a takeover stops. They are no second writers.
     of_takeover: Vec<String>,
+    /// The risks that only the reports of the nodes about their images show.
+    of_images: Vec<String>,
 }
 
 impl SecondWriters {
@@ -39,9 +42,10 @@ impl SecondWriters {
         declared: BTreeSet<Name>,
         takeover: Option<&TakeoverPlan>,
     ) -> SecondWriters {
+        let after = dry_run::apply_changes(state, changes);
         let request = Request {
             before: state,
-            after: &dry_run::apply_changes(state, changes),
+            after: &after,
             declared: &declared,
         };
 
@@ -62,11 +66,13 @@ impl SecondWriters {
             of_takeover: takeover
                 .map(|it| it.description.clone())
                 .unwrap_or_default(),
+            of_images: moved_image_volumes(cluster, &after, &declared).await,
         }
     }
 
     pub(super) fn describe(&self) -> Vec<String> {
         let mut risks = self.of_takeover.clone();
+        risks.extend_from_slice(&self.of_images);
         risks.extend(self.writers.iter().map(ToString::to_string));
         risks
     }
@@ -85,6 +91,7 @@ impl SecondWriters {
 
         let mut risks = risks::describe(state, changes, resolved);
         risks.extend_from_slice(&self.of_takeover);
+        risks.extend_from_slice(&self.of_images);
 
         let mut warnings = Vec::new();
         for writer in &self.writers {
@@ -122,6 +129,22 @@ pub(super) async fn check_service(
 
     changes.extend(writers.acceptances());
     Ok(warnings)
+}
+
+async fn moved_image_volumes(
+    cluster: &ClusterHandle,
+    after: &State,
+    names: &BTreeSet<Name>,
+) -> Vec<String> {
+    let services = names
+        .iter()
+        .filter_map(|it| after.service_named(it.as_str()));
+    let specs: Vec<ServiceSpec> = services.map(|it| it.spec.clone()).collect();
+    let found = cluster.read(move |view| of_moved_image_volumes(view.state, view.reported, &specs));
+
+    // If this manager no longer leads, the commit fails too.
+    let risks = found.await.unwrap_or_default();
+    risks.iter().map(ToString::to_string).collect()
 }
 
 async fn containers_on(cluster: &ClusterHandle, node: NodeId) -> (NodeId, Vec<RunningWriter>) {

@@ -303,6 +303,8 @@ fn a_commit_gives_up_no_anonymous_volume() {
     let moved = "services: {db: {image: box:2, command: sleep}}";
     push(host, &format!("echo '{moved}' >stacks/shop/compose.yml"));
     assert_refused(&lab, "declares a volume at /rows/2 instead");
+    let update = skep(&lab, "service update --image box:2 shop_db").refused();
+    assert!(update.contains("at /rows/2 instead"), "{update}");
 
     push(host, "sed -i s/db/postgres/ stacks/shop/compose.yml");
     assert_refused(&lab, "anonymous volume at /rows is left behind");

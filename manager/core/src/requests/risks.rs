@@ -75,8 +75,8 @@ pub enum Risk {
         home: String,
     },
     #[error(
-        "{service} has its data at {old}, but its new image declares a volume at {new} instead, \
-         which starts empty"
+        "{service} has its data at {old}, but the other image declares a volume at {new} instead, \
+         and starts without that data"
     )]
     VolumeOfImageMoved {
         service: Name,
@@ -299,7 +299,7 @@ pub fn of_moved_image_volumes(
         let old = of_old.iter().find(|it| !of_new.contains(it))?;
 
         let anonymous = container.anonymous_volumes(of_new);
-        let known = container.anonymous_volumes(of_old.iter().chain(&service.image_volumes));
+        let known = container.anonymous_volumes(of_old);
         let new = anonymous.difference(&known).next()?;
 
         Some(Risk::VolumeOfImageMoved {
