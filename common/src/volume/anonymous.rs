@@ -16,6 +16,10 @@ use crate::task::assignment::Assignment;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+/// The key in [`TaskSpec::standby_policies`] for the volumes that no file can name. It is neither a
+/// valid name nor a path.
+pub const POLICY_KEY: &str = "anonymous volumes";
+
 /// Whether the anonymous volumes of the slot get a name. Further replicas must not have the same
 /// name, because they can run on the same node.
 fn has_names(slot: Slot) -> bool {

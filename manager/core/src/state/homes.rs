@@ -11,6 +11,7 @@ use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::service::placeholder::{depends_on_slot, expand_for_slot};
 use common::service::{Mode, Service, TaskSpec};
 use common::task::{Slot, Task};
+use common::volume::standby::StandbyPolicy;
 use common::volume::{
     Volume, VolumeKind, VolumeName, VolumePolicy, anonymous, is_system_path, parent_paths,
 };
@@ -72,9 +73,23 @@ pub struct Source<'a> {
 }
 
 impl TaskVolume<'_> {
-    /// Returns the key of its settings in the spec, such as its standby policy.
+    /// Returns the key of its settings in the spec, such as `x-backup: false`.
     pub(crate) fn key(&self) -> &str {
         self.source.key(&self.name)
+    }
+
+    /// Returns the standbys that the spec asks for.
+    pub(crate) fn standby_policy(&self, spec: &TaskSpec) -> Option<StandbyPolicy> {
+        let policies = &spec.standby_policies;
+        if let Some(own) = policies.get(self.key()) {
+            return Some(*own);
+        }
+
+        if self.source.is_anonymous() && self.tie.sets_home() {
+            policies.get(anonymous::POLICY_KEY).copied()
+        } else {
+            None
+        }
     }
 
     /// Whether a second writer would matter. It does not for scratch space and devices.

@@ -310,7 +310,7 @@ impl Graph {
                     service: service.id,
                     is_writable: mount.source.is_writable,
                     is_per_slot: mount.source.is_per_slot(),
-                    policy: spec.standby_policies.get(mount.key()).copied(),
+                    policy: mount.standby_policy(spec),
                 });
             }
         }

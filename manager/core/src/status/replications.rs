@@ -249,7 +249,7 @@ pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
     let mut reasons = BTreeMap::new();
     for service in state.active_services().filter(|it| !it.spec.is_one_off()) {
         for mount in homes::volumes_of_service(state, service) {
-            let of_spec = service.spec.task.standby_policies.get(mount.key());
+            let of_spec = mount.standby_policy(&service.spec.task);
 
             if of_spec.is_some_and(|it| it.copies > 0)
                 && mount.tie == Tie::EachNode
@@ -262,10 +262,7 @@ pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
             let Some(volume) = state.volume(&mount.name) else {
                 continue;
             };
-            let policy = of_spec
-                .copied()
-                .or(volume.standby)
-                .or(state.standby_default());
+            let policy = of_spec.or(volume.standby).or(state.standby_default());
 
             if policy.is_some_and(|it| it.copies > 0)
                 && mount.tie.sets_home()

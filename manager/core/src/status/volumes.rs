@@ -168,12 +168,7 @@ fn location(
 
 /// This does not ask the volume's group, because a plan also shows volumes that have none yet.
 fn asks_for_automatic_failover(state: &State, service: &Service, volume: &TaskVolume<'_>) -> bool {
-    let of_spec = service
-        .spec
-        .task
-        .standby_policies
-        .get(volume.key())
-        .copied();
+    let of_spec = volume.standby_policy(&service.spec.task);
     let of_volume = state.volume(&volume.name).and_then(|it| it.standby);
 
     of_spec

@@ -5,6 +5,7 @@ use crate::bootstrap::IMAGE_WITH_VOLUME;
 use common::container::{Access, BindMount, ContainerSpec, Mount, MountSource, VolumeMount};
 use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
+use common::volume::anonymous;
 use common::volume::standby::{FailoverMode, StandbyPolicy};
 use common::{IdGen, Name};
 use std::collections::BTreeMap;
@@ -148,10 +149,11 @@ impl File {
             "db:1"
         });
 
-        database
-            .standby_policies
-            .insert(self.rows.to_owned(), policy);
-        if !self.is_anonymous() {
+        let policies = &mut database.standby_policies;
+        if self.is_anonymous() {
+            policies.insert(anonymous::POLICY_KEY.to_owned(), policy);
+        } else {
+            policies.insert(self.rows.to_owned(), policy);
             database.container.mounts.push(mount(self.rows, "/data"));
         }
         if self.has_uploads {

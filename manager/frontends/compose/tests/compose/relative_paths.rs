@@ -296,6 +296,7 @@ services:
   a: {image: a, volumes: ['./missing:/a', 'rows:/b', '/srv/media:/c:ro', '/etc/localtime:/d']}
   b: {image: a, volumes: ['own:/a', '/srv/beside:/b']}
   c: {image: a, volumes: ['cache:/a']}
+  d: {image: a}
 volumes: {rows: {}, own: {x-standby: true}, cache: {x-standby: false}}
 ";
     let specs = convert(&loaded(text, |_| {}), ON_LAPTOP, &[]).expect("it is valid");
@@ -312,6 +313,7 @@ volumes: {rows: {}, own: {x-standby: true}, cache: {x-standby: false}}
         ("demo_rows", 2),
         ("demo_own", 1),
         ("demo_cache", 0),
+        ("anonymous volumes", 2),
     ];
     assert_eq!(copies, expected);
 }

@@ -8,7 +8,7 @@ use common::backup::BackupPolicy;
 use common::container::{Access, Mount, MountSource, VolumeMount, is_volume_name};
 use common::service::placeholder::has_placeholders;
 use common::volume::standby::StandbyPolicy;
-use common::volume::{VolumePolicy, is_system_path};
+use common::volume::{VolumePolicy, anonymous, is_system_path};
 use std::collections::BTreeMap;
 
 impl ServiceConverter<'_> {
@@ -76,6 +76,11 @@ impl ServiceConverter<'_> {
                 .filter_map(|it| self.written_source(it))
             {
                 policies.entry(source.to_owned()).or_insert(of_file);
+            }
+
+            // The image may declare a `VOLUME`. Beside other volumes, that is copied with them.
+            if policies.is_empty() && !self.service.mode.is_job() {
+                policies.insert(anonymous::POLICY_KEY.to_owned(), of_file);
             }
         }
         policies
