@@ -4,9 +4,9 @@ use super::dry_run;
 use super::error::OperationResult;
 use super::images::versions::Resolver;
 use super::keys::new_ids;
+use super::reported_risks;
 use super::risks::{self, Confirmation};
 use super::time_zones;
-use super::writers;
 use crate::cluster::ClusterHandle;
 use common::image::ResolveImage;
 use common::service::{Service, ServiceSpec};
@@ -82,7 +82,8 @@ pub(crate) async fn create(
     let name = spec.name.clone();
     let mut created = requests::create_service(&state, spec, &mut new_ids())?;
     warnings.extend(
-        writers::check_service(cluster, &state, name, &mut created.changes, confirmation).await?,
+        reported_risks::check_service(cluster, &state, name, &mut created.changes, confirmation)
+            .await?,
     );
     warnings.extend(requests::bypasses::after(
         &state,
@@ -116,7 +117,8 @@ pub(crate) async fn update(
     let state = cluster.state();
     let (mut changes, more_warnings) = requests::edit_service(&state, id, base, &old, &new)?;
     warnings.extend(
-        writers::check_service(cluster, &state, new.name, &mut changes, confirmation).await?,
+        reported_risks::check_service(cluster, &state, new.name, &mut changes, confirmation)
+            .await?,
     );
 
     let reached = dry_run::reached(&state, &changes, id);
@@ -140,7 +142,7 @@ pub(crate) async fn roll_back(
     } = requests::roll_back(&state, service, to)?;
     let name = lookup::service(&state, service)?.spec.name.clone();
     let mut changes = vec![change];
-    writers::check_service(cluster, &state, name, &mut changes, confirmation).await?;
+    reported_risks::check_service(cluster, &state, name, &mut changes, confirmation).await?;
 
     let reached = dry_run::reached(&state, &changes, id);
     cluster.commit(changes).await?;

@@ -2,7 +2,7 @@
 //! here, before the leader keeps them.
 
 use crate::cluster::ClusterHandle;
-use crate::features::writers;
+use crate::features::reported_risks;
 use crate::grpc::errors::{Reply, invalid};
 use common::cluster::MembershipVersion;
 use common::image::NodeImage;
@@ -110,7 +110,7 @@ pub(super) fn read(
         }
         Of::OtherWriters(list) => Input::OtherWriters {
             session,
-            writers: writers::read_list(list),
+            writers: reported_risks::read_list(list),
         },
         Of::Home(report) => Input::Home {
             session,

@@ -1,4 +1,4 @@
-//! Asks the nodes what else writes to the data of a request's services, and then asks the user.
+//! The risks of a request that the state does not show: asks the nodes, and then asks the user.
 
 use super::dry_run;
 use super::error::{OperationError, OperationResult};
@@ -23,17 +23,18 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// The names reach a terminal and the Raft log.
 const WRITERS_MAX: usize = 256;
 
-/// What else would write to the data of the services in a request.
+/// The risks that follow from the containers and images on the nodes.
 #[derive(Debug)]
-pub(super) struct SecondWriters {
+pub(super) struct ReportedRisks {
+    /// What else would write to the data of the request's services.
     writers: Vec<SecondWriter>,
     /// What happens to the containers that a takeover stops. They are no second writers.
     of_takeover: Vec<String>,
-    /// The risks that only the reports of the nodes about their images show.
+    /// The new images that keep their data at another path.
     of_images: Vec<String>,
 }
 
-impl SecondWriters {
+impl ReportedRisks {
     /// `declared` are the services that the user has written down together.
     pub(super) async fn find(
         cluster: &ClusterHandle,
@@ -41,7 +42,7 @@ impl SecondWriters {
         changes: &[Change],
         declared: BTreeSet<Name>,
         takeover: Option<&TakeoverPlan>,
-    ) -> SecondWriters {
+    ) -> OperationResult<ReportedRisks> {
         let after = dry_run::apply_changes(state, changes);
         let request = Request {
             before: state,
@@ -61,13 +62,13 @@ impl SecondWriters {
             on_node.retain(|it| !takeover.stops(&it.container));
         }
 
-        SecondWriters {
+        Ok(ReportedRisks {
             writers: request.second_writers(&containers),
             of_takeover: takeover
                 .map(|it| it.description.clone())
                 .unwrap_or_default(),
-            of_images: moved_image_volumes(cluster, &after, &declared).await,
-        }
+            of_images: moved_image_volumes(cluster, &after, &declared).await?,
+        })
     }
 
     pub(super) fn describe(&self) -> Vec<String> {
@@ -109,7 +110,7 @@ impl SecondWriters {
         }
     }
 
-    /// Returns the changes that store the answer, after [`SecondWriters::check`] has passed.
+    /// Returns the changes that store the answer, after [`ReportedRisks::check`] has passed.
     pub(super) fn acceptances(&self) -> impl Iterator<Item = Change> {
         self.writers.iter().filter_map(SecondWriter::acceptance)
     }
@@ -124,10 +125,10 @@ pub(super) async fn check_service(
     changes: &mut Vec<Change>,
     confirmation: Confirmation,
 ) -> OperationResult<Vec<String>> {
-    let writers = SecondWriters::find(cluster, state, changes, [name].into(), None).await;
-    let warnings = writers.check(state, changes, &[], confirmation)?;
+    let risks = ReportedRisks::find(cluster, state, changes, [name].into(), None).await?;
+    let warnings = risks.check(state, changes, &[], confirmation)?;
 
-    changes.extend(writers.acceptances());
+    changes.extend(risks.acceptances());
     Ok(warnings)
 }
 
@@ -135,16 +136,14 @@ async fn moved_image_volumes(
     cluster: &ClusterHandle,
     after: &State,
     names: &BTreeSet<Name>,
-) -> Vec<String> {
+) -> OperationResult<Vec<String>> {
     let services = names
         .iter()
         .filter_map(|it| after.service_named(it.as_str()));
     let specs: Vec<ServiceSpec> = services.map(|it| it.spec.clone()).collect();
     let found = cluster.read(move |view| of_moved_image_volumes(view.state, view.reported, &specs));
 
-    // If this manager no longer leads, the commit fails too.
-    let risks = found.await.unwrap_or_default();
-    risks.iter().map(ToString::to_string).collect()
+    Ok(found.await?.iter().map(ToString::to_string).collect())
 }
 
 async fn containers_on(cluster: &ClusterHandle, node: NodeId) -> (NodeId, Vec<RunningWriter>) {
