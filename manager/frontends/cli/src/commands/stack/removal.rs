@@ -7,6 +7,7 @@ use crate::terminal::progress::Verbosity;
 use client::{Client, POLL_INTERVAL};
 use common::config::ConfigKind;
 use common::status::TaskView;
+use common::status::volume::{HolderRole, VolumeView};
 use common::{Name, ServiceId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,22 +23,43 @@ pub(super) async fn remove(
 ) -> Result<(), CliError> {
     // These are IDs, since new services may be created with the same names.
     let mut services = BTreeSet::new();
+    let mut names = BTreeSet::new();
     let mut descriptions = Vec::new();
     for stack in stacks {
         for view in client.stack_services(stack).await? {
             services.insert(view.service.id);
+            names.insert(view.service.spec.name.to_string());
             descriptions.push(format!("service {}", view.service.spec.name));
         }
         descriptions.extend(describe_configs(client, stack).await?);
     }
 
+    let mut volumes = client.volumes(&[]).await?;
+    volumes.retain(|it| it.services.iter().any(|service| names.contains(service)));
+
     client.remove_stacks(stacks).await?;
     out::lines(descriptions.iter().map(|it| format!("Removing {it}")))?;
+    out::warnings(volumes.iter().filter_map(warning_for_moved_data));
 
     if waiting.detach {
         return Ok(());
     }
     wait(&client.silent(), &services, waiting).await
+}
+
+/// Once the stack is gone, nothing keeps Docker Compose or a backup script from the old copy.
+fn warning_for_moved_data(volume: &VolumeView) -> Option<String> {
+    let home = &volume.home()?.node_name;
+    let mut holders = volume.holders.iter();
+    let former = &holders
+        .find(|it| it.role == HolderRole::KeptCopy)?
+        .node_name;
+
+    let name = &volume.name;
+    Some(format!(
+        "the current data of {name} is on {home}, and {former} has an old copy. Before you use it \
+         there without skep, run `skep volume mv {name} {former}`"
+    ))
 }
 
 /// Lists the configs and secrets of a stack, such as `secret db-password`. All versions of one have
