@@ -28,9 +28,10 @@ use crate::service::update::{Update, UpdateOrder, UpdatePolicy};
 use crate::time::Stamp;
 use crate::time::cron::TimeZone;
 use crate::volume::VolumePolicy;
+use crate::volume::anonymous::ImageVolumes;
 use crate::volume::standby::StandbyPolicy;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -463,10 +464,10 @@ pub struct Service {
     pub rebalancing: RebalancingState,
     #[serde(default, skip_serializing_if = "StopState::is_unused")]
     pub stop: StopState,
-    /// The paths at which one of its images has declared a `VOLUME` that no mount has replaced.
-    /// None is ever removed: see [`crate::volume::anonymous`].
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub image_volumes: BTreeSet<String>,
+    /// The volumes that one of its images has declared, or that it has taken over from Docker
+    /// Compose. None is ever removed: see [`crate::volume::anonymous`].
+    #[serde(default, skip_serializing_if = "ImageVolumes::is_empty")]
+    pub image_volumes: ImageVolumes,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -512,7 +513,7 @@ impl Service {
             image_updates: ImageUpdateState::default(),
             rebalancing: RebalancingState::default(),
             stop: StopState::default(),
-            image_volumes: BTreeSet::new(),
+            image_volumes: ImageVolumes::new(),
         }
     }
 

@@ -5,6 +5,7 @@ use crate::id::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
 use crate::service::{ONE_OFF_LABEL, TaskSpec};
 use crate::task::lease::LEASE;
 use crate::task::{DesiredState, Slot};
+use crate::volume::anonymous::ImageVolumes;
 use crate::volume::{VolumeInstance, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +35,7 @@ pub struct Assignment {
     /// with it.
     pub is_job: bool,
     /// Where the service has had the `VOLUME` of an image. The node adds the paths of this image.
-    pub image_volumes: BTreeSet<String>,
+    pub image_volumes: ImageVolumes,
     /// The named volumes in which the task must find its data. Docker would create them empty.
     pub volume_instances: BTreeMap<VolumeName, VolumeInstance>,
     /// The name of the container whose network a sidecar uses.

@@ -5,6 +5,8 @@
 //! then on. The name follows from the service and the path: a node can give it without asking the
 //! managers, who learn of an image's `VOLUME` only once a node has the image.
 //!
+//! A volume that a service has taken over from Docker Compose keeps the name that Docker gave it.
+//!
 //! A service keeps each such path as if its file had a mount there, also if a later image does not
 //! declare it. So nothing that a node reports can take data away from a service.
 
@@ -13,12 +15,16 @@ use crate::container::{Access, ContainerSpec, Mount, MountSource, VolumeMount};
 use crate::service::{Mode, Service, ServiceSpec, TaskSpec};
 use crate::task::Slot;
 use crate::task::assignment::Assignment;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 /// The key in [`TaskSpec::standby_policies`] for the volumes that no file can name. It is neither a
 /// valid name nor a path.
 pub const POLICY_KEY: &str = "anonymous volumes";
+
+/// The paths at which a service has an anonymous volume even if its spec has no mount there, each
+/// with the name of that volume in the first replica.
+pub type ImageVolumes = BTreeMap<String, String>;
 
 /// Whether the anonymous volumes of the slot get a name. Further replicas must not have the same
 /// name, because they can run on the same node.
@@ -87,11 +93,13 @@ impl ContainerSpec {
     }
 
     /// Turns these into named volumes of the service.
-    fn name_anonymous_volumes(&mut self, service: &str, of_image: &BTreeSet<String>) {
-        let targets = self.anonymous_volumes(of_image);
+    fn name_anonymous_volumes(&mut self, service: &str, known: &ImageVolumes) {
+        let targets = self.anonymous_volumes(known.keys());
 
         for target in Vec::from_iter(targets.into_iter().map(str::to_owned)) {
-            self.anonymous_volume_mut(&target).name = Some(name(service, &target));
+            let known = known.get(&target).cloned();
+            let name = known.unwrap_or_else(|| name(service, &target));
+            self.anonymous_volume_mut(&target).name = Some(name);
         }
     }
 
@@ -124,7 +132,7 @@ impl ServiceSpec {
 
     /// Returns the task spec for a job that works on the service's data, such as a migration. If
     /// each of several replicas has its own anonymous volumes, the job has its own too.
-    pub fn task_for_job(&self, image_volumes: &BTreeSet<String>) -> TaskSpec {
+    pub fn task_for_job(&self, image_volumes: &ImageVolumes) -> TaskSpec {
         let mut task = TaskSpec::clone(&self.task);
         if self.has_single_replica() {
             task.container
@@ -141,7 +149,7 @@ impl Service {
         if self.spec.mode.is_job() {
             return BTreeSet::new();
         }
-        spec.container.anonymous_volumes(&self.image_volumes)
+        spec.container.anonymous_volumes(self.image_volumes.keys())
     }
 
     /// Whether the anonymous volumes of the slot get a name.
@@ -154,6 +162,16 @@ impl Assignment {
     /// Whether the anonymous volumes of the task get a name.
     pub fn names_anonymous_volumes(&self) -> bool {
         !self.is_job && has_names(self.slot)
+    }
+
+    /// Adds the paths that the task's image declares, which the managers may not know yet.
+    pub fn add_image_volumes(&mut self, paths: impl IntoIterator<Item = String>) {
+        for path in paths {
+            let target = path.trim_end_matches('/');
+            self.image_volumes
+                .entry(target.to_owned())
+                .or_insert_with(|| name(&self.service_name, target));
+        }
     }
 
     /// Returns the spec with these names.

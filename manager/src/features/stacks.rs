@@ -9,18 +9,18 @@ use super::error::{OperationError, OperationResult};
 use super::forecast::Baseline;
 use super::images::versions::Resolver;
 use super::keys::new_ids;
+use super::reported_risks::ReportedRisks;
 use super::retry::retry_on_conflict;
 use super::risks::{self, Confirmation};
 use super::services;
-use super::writers::SecondWriters;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::image::{ImageRef, ResolveImage};
 use common::stack::git::GitDeployment;
 use common::stack::{NetworkPlan, ServicePlan, ServiceRevision, StackSpec};
 use common::{Name, ServiceId};
 use manager_core::features::deployments;
-use manager_core::requests;
 use manager_core::requests::stacks::{self, StackPlan, TakeoverPlan};
+use manager_core::requests::{self, RequestError};
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use manager_core::state::deployments::DeploymentStep;
@@ -149,9 +149,9 @@ pub(crate) async fn plan(
 
     let state = cluster.state();
     let (preview, _) = resolved.preview(&state)?;
-    let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
+    let reported = reported_risks(cluster, &state, &preview, resolved.takeover.as_ref()).await?;
 
-    let risks = all_risks(&state, &preview, &resolved.spec, &writers);
+    let risks = all_risks(&state, &preview, &resolved.spec, &reported);
 
     let mut plan = describe(cluster, &state, &preview).await?;
     plan.warnings.splice(..0, resolved.warnings);
@@ -176,13 +176,16 @@ pub(crate) async fn deploy(
     let attempt = || async {
         let state = cluster.state();
         let is_confirmed = confirmation == Confirmation::Given;
-        let mut first_step = stacks::deploy(&state, spec.clone(), is_confirmed, &mut new_ids())?;
+        let mut first_step = resolved.plan(&state, |state| {
+            stacks::deploy(state, spec.clone(), is_confirmed, &mut new_ids())
+        })?;
 
         // The user confirms the whole deployment, before a migration changes anything.
         let (preview, records) = resolved.preview(&state)?;
-        let writers = second_writers(cluster, &state, &preview, resolved.takeover.as_ref()).await;
+        let reported =
+            reported_risks(cluster, &state, &preview, resolved.takeover.as_ref()).await?;
         if !is_confirmed {
-            let risks = all_risks(&state, &preview, spec, &writers);
+            let risks = all_risks(&state, &preview, spec, &reported);
             if !risks.is_empty() {
                 return Err(OperationError::NeedsConfirmation { risks });
             }
@@ -194,7 +197,7 @@ pub(crate) async fn deploy(
                 .splice(..0, requests::git::guard(&spec.name, git));
         }
         first_step.changes.extend(records);
-        first_step.changes.extend(writers.acceptances());
+        first_step.changes.extend(reported.acceptances());
 
         let mut plan = describe(cluster, &state, &preview).await?;
         plan.warnings.splice(..0, resolved.warnings.clone());
@@ -231,6 +234,18 @@ async fn resolve(
 }
 
 impl Resolved {
+    /// Makes a plan. In a takeover, its services have the anonymous volumes of the old containers.
+    fn plan(
+        &self,
+        state: &State,
+        plan: impl FnOnce(&State) -> Result<StackPlan, RequestError>,
+    ) -> Result<StackPlan, RequestError> {
+        match &self.takeover {
+            Some(takeover) => takeover.with_anonymous_volumes(state, plan),
+            None => plan(state),
+        }
+    }
+
     /// Returns the whole deployment, and those of its changes that record a takeover or a commit.
     /// These belong to the first step, also if that is a migration.
     fn preview(&self, state: &State) -> OperationResult<(StackPlan, Vec<Change>)> {
@@ -239,7 +254,9 @@ impl Resolved {
             records.push(requests::git::record_commit(state, &self.spec.name, git)?);
         }
 
-        let mut preview = StackPlan::preview(state, &self.spec, &mut new_ids())?;
+        let mut preview = self.plan(state, |it| {
+            StackPlan::preview(it, &self.spec, &mut new_ids())
+        })?;
         if let Some(takeover) = &self.takeover {
             records.extend(takeover.changes(&dry_run::apply_changes(state, &preview.changes))?);
         }
@@ -257,9 +274,9 @@ pub(crate) async fn roll_back(
 ) -> OperationResult<Deployed> {
     let state = cluster.state();
     let mut rollback = stacks::roll_back(&state, stack, to, &mut new_ids())?;
-    let writers = second_writers(cluster, &state, &rollback, None).await;
-    writers.check(&state, &rollback.changes, &[], confirmation)?;
-    rollback.changes.extend(writers.acceptances());
+    let reported = reported_risks(cluster, &state, &rollback, None).await?;
+    reported.check(&state, &rollback.changes, &[], confirmation)?;
+    rollback.changes.extend(reported.acceptances());
 
     commit_rollback(cluster, &state, stack, rollback).await
 }
@@ -396,20 +413,20 @@ fn all_risks(
     state: &State,
     preview: &StackPlan,
     spec: &StackSpec,
-    writers: &SecondWriters,
+    reported: &ReportedRisks,
 ) -> Vec<String> {
     let mut found = risks::describe(state, &preview.changes, &spec.services);
-    found.extend(writers.describe());
+    found.extend(reported.describe());
     found
 }
 
-async fn second_writers(
+async fn reported_risks(
     cluster: &ClusterHandle,
     state: &State,
     plan: &StackPlan,
     takeover: Option<&TakeoverPlan>,
-) -> SecondWriters {
-    SecondWriters::find(cluster, state, &plan.changes, plan.deployed(), takeover).await
+) -> OperationResult<ReportedRisks> {
+    ReportedRisks::find(cluster, state, &plan.changes, plan.deployed(), takeover).await
 }
 
 /// Commits a plan that was made for `state`, and returns the deployment that it starts.

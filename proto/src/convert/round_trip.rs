@@ -271,7 +271,7 @@ fn services() {
             author: "alice".to_owned(),
             autoscaling: AutoscalingState::default(),
             image_updates: ImageUpdateState::default(),
-            image_volumes: ["/data".to_owned()].into(),
+            image_volumes: [("/data".to_owned(), "db-anonymous-data".to_owned())].into(),
             rebalancing: RebalancingState::default(),
             schedule: ScheduleState {
                 next_run: Some(STAMP.wall),
@@ -505,7 +505,7 @@ fn assignments() {
         target_ports: vec![80],
         was_running: true,
         is_job: true,
-        image_volumes: ["/data".to_owned()].into(),
+        image_volumes: [("/data".to_owned(), "db-anonymous-data".to_owned())].into(),
         volume_instances: [(VolumeName::new("data"), VolumeInstance(7))].into(),
         accepted_writers: ["backup".to_owned()].into(),
         data_lease: Some(Duration::from_secs(118)),

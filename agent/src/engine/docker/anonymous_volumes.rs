@@ -43,12 +43,12 @@ pub(super) async fn name_volumes(
         .config
         .and_then(|it| it.volumes)
         .unwrap_or_default();
-    named.image_volumes.extend(of_image);
+    named.add_image_volumes(of_image);
 
     let mut spec = named.spec_with_named_volumes();
     if !assignment.names_anonymous_volumes() {
         let container = &assignment.spec.container;
-        for target in container.anonymous_volumes(&named.image_volumes) {
+        for target in container.anonymous_volumes(named.image_volumes.keys()) {
             let volume = spec.container.anonymous_volume_mut(target);
             volume.name = Some(name(assignment, target));
 

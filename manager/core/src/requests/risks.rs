@@ -19,9 +19,10 @@ use common::service::{Mode, Service, ServicePhase, ServiceSpec};
 use common::task::{Slot, Task};
 use common::volume::kept::Kept;
 use common::volume::replication::ReplicationStep;
-use common::volume::{HomeReason, VolumeHolderPhase, VolumeKind, VolumeName, is_anonymous};
+use common::volume::{HomeReason, Volume, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Risk {
@@ -63,6 +64,18 @@ pub enum Risk {
         old: VolumeName,
         home: String,
         new: VolumeName,
+    },
+    #[error(
+        "{service} would start with {new} on {node}. If that folder was {old} before, it has old \
+         data: the current data is on {home}. To keep that, give the folder its old name again, \
+         and first run `skep volume mv {old} {node}`"
+    )]
+    MayBeKeptCopy {
+        service: Name,
+        new: VolumeName,
+        node: String,
+        old: VolumeName,
+        home: String,
     },
     #[error(
         "{service} has its data in {} on {home}, but would no longer have it at {target}",
@@ -235,6 +248,7 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_scaling_with_anonymous_volumes(service));
         risks.extend(comparison.of_new_mounts(service));
+        risks.extend(comparison.of_renamed_folders(service));
         risks.extend(comparison.of_removed_mounts(service));
         risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
@@ -268,9 +282,6 @@ pub fn of_pruning(before: &State, changes: &[Change]) -> Vec<Risk> {
             for volume in homes::volumes_of_service(before, service) {
                 if is_still_mounted(&volume.name) {
                     targets.remove(volume.source.target);
-                } else if is_anonymous(volume.name.as_str()) {
-                    // It is from a takeover.
-                    targets.insert(volume.source.target);
                 }
             }
 
@@ -630,6 +641,33 @@ impl Comparison<'_> {
         volumes.into_iter().filter_map(risk).collect()
     }
 
+    /// A kept copy of `./data` stays in the project's folder. If the user renames that folder, the
+    /// copy has a new path and the stack a new name, so only the rest of the mount can reveal it.
+    fn of_renamed_folders(&self, service: &Service) -> Vec<Risk> {
+        let risk = |new: TaskVolume<'_>| {
+            let node = self.after.home(&new.name)?;
+            let is_same_mount = |old: &&Arc<Volume>| {
+                old.name.kind() == VolumeKind::Bind
+                    && file_name(&old.name) == file_name(&new.name)
+                    && old.owners.values().any(|it| it == new.source.target)
+            };
+            let mut similar = self.before.volumes().filter(is_same_mount);
+            let old = similar.find(|it| self.before.kept_in_place(it, node).is_some())?;
+
+            Some(Risk::MayBeKeptCopy {
+                service: service.spec.name.clone(),
+                new: new.name.clone(),
+                node: lookup::node_name(self.before, node),
+                home: self.home_before(&old.name)?,
+                old: old.name.clone(),
+            })
+        };
+
+        let mut volumes = homes::volumes_of_service(self.after, service);
+        volumes.retain(|it| it.source.is_relative && self.before.volume(&it.name).is_none());
+        volumes.into_iter().filter_map(risk).collect()
+    }
+
     /// A service has data, but nothing is mounted where it expects that data, such as after a typo.
     fn of_removed_mounts(&self, service: &Service) -> Vec<Risk> {
         let Some(old) = self.before.service(service.id) else {
@@ -787,6 +825,10 @@ impl Comparison<'_> {
 /// Whether a task would miss what is in the volume. A user can declare it as scratch space.
 fn is_data(volume: &TaskVolume<'_>) -> bool {
     volume.tie == Tie::Home || (volume.tie == Tie::EachNode && volume.is_written_data())
+}
+
+fn file_name(path: &VolumeName) -> Option<&str> {
+    path.source().rsplit('/').next()
 }
 
 /// Whether the service's containers have files at this path that a deployment has sent along.

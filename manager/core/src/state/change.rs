@@ -317,6 +317,12 @@ pub enum VolumeChange {
         volume: VolumeName,
         nodes: BTreeSet<NodeId>,
     },
+    /// A takeover gives a service, which is yet to be created, an anonymous volume of a container.
+    Adopt {
+        volume: VolumeName,
+        service: Name,
+        target: String,
+    },
     /// A user has confirmed that this container writes to the data of the service.
     AcceptWriter { service: Name, container: String },
     /// The node of the service's task has files at a path that the task only reads.

@@ -373,6 +373,11 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             entry(ObjectKind::Task, "move", task).with(detail)
         }
         VolumeChange::InputFound { .. } => return None,
+        VolumeChange::Adopt {
+            volume,
+            service,
+            target,
+        } => entry(ObjectKind::Volume, "update", volume).with(format!("is {target} of {service}")),
         VolumeChange::AcceptWriter { service, container } => {
             entry(ObjectKind::Service, "update", service)
                 .with(format!("shares its data with the container {container}"))

@@ -265,7 +265,7 @@ fn sources<'a>(service: &'a Service, spec: &'a TaskSpec) -> impl Iterator<Item =
     let mounts = spec.container.mounts.iter().filter_map(source_of_mount);
     let of_image = service
         .image_volumes
-        .iter()
+        .keys()
         .filter_map(|it| source_of_image(spec, it));
     let devices = spec.container.kernel.devices.iter().map(|device| Source {
         text: &device.source,
@@ -322,6 +322,10 @@ fn name(state: &State, service: &Service, source: Source<'_>, slot: Slot) -> Opt
         if !service.names_anonymous_volumes(slot) {
             return None;
         }
+        if let Some(known) = service.image_volumes.get(source.target) {
+            return Some(VolumeName::new(known));
+        }
+
         let target = expand_for_slot(source.target, service, slot)?;
         let name = anonymous::name(service.spec.name.as_str(), &target);
         return Some(VolumeName::new(name));

@@ -2,10 +2,11 @@
 
 use crate::state::State;
 use crate::state::outcome::{Conflict, Event, Outcome};
-use common::TaskId;
-use common::service::Service;
-use common::volume::anonymous;
+use common::volume::anonymous::{self, ImageVolumes};
+use common::volume::{Volume, VolumeName};
+use common::{Name, TaskId};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl State {
     /// The task may write to these volumes already, so its node becomes their home. An older task
@@ -15,7 +16,10 @@ impl State {
         let id = task.service;
 
         let mut service = self.active_service(id, None)?;
-        service.image_volumes.extend(paths.iter().cloned());
+        for path in paths {
+            let name = anonymous::name(service.spec.name.as_str(), path);
+            service.image_volumes.entry(path.clone()).or_insert(name);
+        }
         self.replace_service(service);
 
         self.record_writer(&task);
@@ -23,16 +27,39 @@ impl State {
         Ok(Event::ServiceChanged(id))
     }
 
-    /// Gives a new service the anonymous volumes that a removed one of the same name has left.
-    pub(super) fn add_former_image_volumes(&self, service: &mut Service) {
-        let name = &service.spec.name;
+    /// Returns those of the service with this name. If there is none, they are the anonymous
+    /// volumes that it gets when it is created: from a removed service, or from a takeover.
+    pub(crate) fn image_volumes_of(&self, name: &Name) -> ImageVolumes {
+        if let Some(service) = self.service_named(name.as_str()) {
+            return service.image_volumes.clone();
+        }
 
-        for volume in self.volumes() {
-            if let Some(target) = volume.owners.get(name)
-                && volume.name.as_str() == anonymous::name(name.as_str(), target)
-            {
-                service.image_volumes.insert(target.clone());
+        let of_service = |volume: &Arc<Volume>| {
+            let target = anonymous_target(volume, name)?;
+            Some((target.to_owned(), volume.name.to_string()))
+        };
+        self.volumes().filter_map(of_service).collect()
+    }
+
+    /// Makes it the anonymous volume that a new service of this name has at `target`.
+    pub(super) fn adopt_volume(&mut self, adopted: &VolumeName, service: &Name, target: &str) {
+        for volume in self.tables.volumes.values_mut() {
+            if volume.name == *adopted {
+                let owners = &mut Arc::make_mut(volume).owners;
+                owners.insert(service.clone(), target.to_owned());
+            } else if anonymous_target(volume, service) == Some(target) {
+                Arc::make_mut(volume).owners.remove(service);
             }
         }
     }
+}
+
+/// Returns the path at which the service has had this volume, if it was an anonymous one.
+fn anonymous_target<'a>(volume: &'a Volume, service: &Name) -> Option<&'a str> {
+    let target = volume.owners.get(service)?;
+    let name = volume.name.as_str();
+
+    let is_anonymous =
+        anonymous::is_anonymous(name) || name == anonymous::name(service.as_str(), target);
+    is_anonymous.then_some(target)
 }

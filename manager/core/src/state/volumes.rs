@@ -250,6 +250,11 @@ impl State {
                     .or_default()
                     .insert(path.clone(), *node);
             }
+            VolumeChange::Adopt {
+                volume,
+                service,
+                target,
+            } => self.adopt_volume(volume, service, target),
             VolumeChange::AcceptWriter { service, container } => {
                 let accepted = Arc::make_mut(&mut self.tables.accepted_writers);
                 accepted

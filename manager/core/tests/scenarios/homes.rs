@@ -204,6 +204,27 @@ fn a_deployment_on_another_manager_moves_nothing() {
 }
 
 #[test]
+fn a_renamed_folder_asks_if_it_may_have_an_old_copy() {
+    let asked = |command: &str| {
+        last_output(&format!(
+            "node a
+             node b
+             files a /shop/db
+             deploy a db replicas=1 volume=./shop/db
+             settle
+             remove db
+             settle
+             set-home /shop/db b
+             asks {command}"
+        ))
+    };
+
+    expect!["asks: db2 would start with /store/db on a. If that folder was /shop/db before, it has old data: the current data is on b. To keep that, give the folder its old name again, and first run `skep volume mv /shop/db a`"].assert_eq(&asked("deploy a db2 replicas=1 volume=./store/db"));
+    expect!["asks nothing"].assert_eq(&asked("deploy a db2 replicas=1 volume=./store/cache"));
+    expect!["asks nothing"].assert_eq(&asked("deploy b db2 replicas=1 volume=./store/db"));
+}
+
+#[test]
 fn a_stack_that_is_deployed_again_with_another_path_asks() {
     check(
         "node a

@@ -8,15 +8,17 @@ use common::image::ImageRef;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
 use common::stack::compose_project::{ComposeContainer, ComposeData, ComposeProject};
-use common::task::TaskState;
-use common::volume::VolumeName;
+use common::task::{Slot, TaskState};
+use common::volume::standby::StandbyPolicy;
+use common::volume::{VolumeName, anonymous};
 use common::{IdGen, Name, NodeId};
 use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
 use manager_core::requests::stacks::{self, TakeoverPlan};
-use manager_core::state::State;
 use manager_core::state::change::Change;
+use manager_core::state::{State, homes};
 use manager_core::status::ClusterView;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 const SEEDS: u64 = 60;
 const TICK_MS: u64 = 200;
@@ -47,7 +49,7 @@ fn the_application_never_runs_twice_and_runs_once_in_the_end() {
 fn later_deployments_keep_the_anonymous_volume() {
     let mut case = Case::requested(0);
     case.recover();
-    let taken_over = stacks::services(case.state(), &shop())[0].spec.clone();
+    assert_eq!(case.volumes_of(Slot::Replica(1)), [ANONYMOUS]);
     assert_eq!(
         case.state().home(&VolumeName::new(ANONYMOUS)),
         Some(case.node)
@@ -61,7 +63,44 @@ fn later_deployments_keep_the_anonymous_volume() {
 
     let again = case.deployment(case.stack());
     case.world.commit_unconditionally(again);
-    assert_eq!(stacks::services(case.state(), &shop())[0].spec, taken_over);
+    assert_eq!(case.volumes_of(Slot::Replica(1)), [ANONYMOUS]);
+}
+
+#[test]
+fn only_the_first_replica_has_the_anonymous_volume() {
+    let mut case = Case::requested(0);
+    case.recover();
+
+    let mut scaled = case.stack();
+    scaled.services[0].mode = Mode::Replicated { replicas: 3 };
+    let changes = case.deployment(scaled);
+    case.world.commit_unconditionally(changes);
+
+    assert_eq!(case.volumes_of(Slot::Replica(1)), [ANONYMOUS]);
+    assert_eq!(case.volumes_of(Slot::Replica(2)), [""; 0]);
+}
+
+#[test]
+fn the_standby_of_the_file_covers_the_anonymous_volume() {
+    let mut case = Case::requested(0);
+    case.recover();
+
+    let mut with_standby = case.stack();
+    let task = Arc::make_mut(&mut with_standby.services[0].task);
+    let policy = StandbyPolicy {
+        copies: 1,
+        ..StandbyPolicy::default()
+    };
+    task.standby_policies
+        .insert(anonymous::POLICY_KEY.to_owned(), policy);
+
+    let changes = case.deployment(with_standby);
+    case.world.commit_unconditionally(changes);
+    case.recover();
+
+    let volume = VolumeName::new(ANONYMOUS);
+    let mut standbys = case.state().replications();
+    assert!(standbys.any(|it| it.volumes.contains(&volume)));
 }
 
 struct Case {
@@ -95,7 +134,11 @@ impl Case {
         let takeover = TakeoverPlan::new(case.state(), &mut spec, found).expect("it is valid");
         let takeover = takeover.expect("the project runs");
 
-        let mut changes = case.deployment(spec);
+        let mut ids = IdGen::from_seed(case.world.rng.next_u64());
+        let deploy = |state: &State| stacks::deploy(state, spec, true, &mut ids);
+        let plan = takeover.with_anonymous_volumes(case.state(), deploy);
+
+        let mut changes = plan.expect("the stack is valid").changes;
         let after = case.state().dry_run(changes.clone()).expect("it is valid");
         changes.extend(takeover.changes(&after).expect("the data has no home"));
         case.world.commit_unconditionally(changes);
@@ -230,6 +273,12 @@ impl Case {
             takeover,
             answer,
         ))
+    }
+
+    fn volumes_of(&self, slot: Slot) -> Vec<String> {
+        let service = stacks::services(self.state(), &shop())[0];
+        let volumes = homes::volumes(self.state(), service, &service.spec.task, slot);
+        volumes.iter().map(|it| it.name.to_string()).collect()
     }
 
     /// Also counts the tasks of services that are being removed.

@@ -304,7 +304,7 @@ fn named_spec(assignment: &Assignment) -> TaskSpec {
     let of_image = bootstrap::volumes_of_image(assignment.spec.container.image.full());
 
     let mut assignment = assignment.clone();
-    assignment.image_volumes.extend(of_image);
+    assignment.add_image_volumes(of_image);
     assignment.spec_with_named_volumes()
 }
 

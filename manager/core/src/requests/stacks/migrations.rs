@@ -105,12 +105,8 @@ fn job(state: &State, service: &ServiceSpec, command: &[String]) -> Answer<Servi
         .parse()
         .map_err(|error: BadName| RequestError::Invalid(error.to_string()))?;
 
-    let running = state.service_named(service.name.as_str());
-    let image_volumes = running.map(|it| it.image_volumes.clone());
-
-    let mut task = service
-        .task_for_job(&image_volumes.unwrap_or_default())
-        .for_one_off();
+    let image_volumes = state.image_volumes_of(&service.name);
+    let mut task = service.task_for_job(&image_volumes).for_one_off();
     task.container.args = Some(command.to_vec());
     // The running task of the service still holds its generic resources, such as a GPU.
     task.generic.clear();

@@ -2,7 +2,7 @@
 //!
 //! A plan is validated completely before anything changes, and is committed as one batch.
 
-use super::{removal, services, takeover};
+use super::{removal, services};
 use crate::planner::orchestrator::slot::over_max_per_node;
 use crate::requests::{
     self, Answer, RequestError, bypasses, configs, conflict, invalid, networks, volumes, writers,
@@ -74,7 +74,6 @@ impl StackPlan {
             }
 
             resolve_configs(&after, &mut service)?;
-            takeover::keep_anonymous_volumes(state, &mut service);
             requests::image_updates::keep_patch(state, &mut service);
             plan.add_service(&after, stack, service, ids)?;
         }

@@ -3,7 +3,7 @@
 //! The tasks get the images and the data of the old containers. Whatever would start the
 //! application on other data is refused here, while it still runs.
 
-use super::{removal, services};
+use super::{StackPlan, removal, services};
 use crate::planner::scheduler::filter;
 use crate::requests::{Answer, conflict};
 use crate::state::change::{Change, VolumeChange};
@@ -11,7 +11,7 @@ use crate::state::compose_takeovers::{
     ComposeTakeover, ReplacedProject, TakeoverChange, TakeoverStep,
 };
 use crate::state::{State, homes, lookup};
-use common::container::{Access, Mount, MountSource, VolumeMount};
+use common::container::MountSource;
 use common::formats::text::{joined, quoted};
 use common::formats::units::display_bytes;
 use common::service::{RestartCondition, ServiceSpec};
@@ -32,8 +32,17 @@ pub struct TakeoverPlan {
     project: ComposeProject,
     /// The containers that have a service in the stack.
     replaced: Vec<ReplacedContainer>,
+    /// The anonymous volumes that the services continue with.
+    adopted: Vec<AdoptedVolume>,
     /// What happens to the containers and their data. The user must confirm it.
     pub description: Vec<String>,
+}
+
+#[derive(Debug)]
+struct AdoptedVolume {
+    volume: VolumeName,
+    service: Name,
+    target: String,
 }
 
 impl TakeoverPlan {
@@ -42,8 +51,8 @@ impl TakeoverPlan {
         services(state, stack).is_empty() && state.takeover_under_way(stack).is_none()
     }
 
-    /// Gives the spec the images and the anonymous volumes of the old containers. `found` has the
-    /// projects with the name of the stack. Returns `None` if there is nothing to take over.
+    /// Gives the spec the images of the old containers. `found` has the projects with the name of
+    /// the stack. Returns `None` if there is nothing to take over.
     pub fn new(
         state: &State,
         spec: &mut StackSpec,
@@ -65,6 +74,7 @@ impl TakeoverPlan {
             stack: spec.name.clone(),
             project,
             replaced: Vec::new(),
+            adopted: Vec::new(),
             description: vec![heading],
         };
 
@@ -97,6 +107,38 @@ impl TakeoverPlan {
         self.replaced.iter().any(|it| it.name == container)
     }
 
+    /// Calls `plan` with a state in which the services own the anonymous volumes of the old
+    /// containers, so that the tasks and the migrations get them. Its changes begin with that.
+    pub fn with_anonymous_volumes(
+        &self,
+        state: &State,
+        plan: impl FnOnce(&State) -> Answer<StackPlan>,
+    ) -> Answer<StackPlan> {
+        let mut changes = Vec::new();
+        for adopted in &self.adopted {
+            if state.home(&adopted.volume).is_none() {
+                changes.push(self.set_home(adopted.volume.clone()));
+            }
+            changes.push(Change::Volume(VolumeChange::Adopt {
+                volume: adopted.volume.clone(),
+                service: adopted.service.clone(),
+                target: adopted.target.clone(),
+            }));
+        }
+
+        let mut plan = plan(&state.dry_run(changes.clone())?)?;
+        plan.changes.splice(..0, changes);
+        Ok(plan)
+    }
+
+    fn set_home(&self, volume: VolumeName) -> Change {
+        let home = Home {
+            node: self.node,
+            reason: HomeReason::ExistingData,
+        };
+        Change::Volume(VolumeChange::SetHome { volume, home })
+    }
+
     /// Returns the changes that follow those of the deployment. `after` has all of its services.
     pub fn changes(&self, after: &State) -> Answer<Vec<Change>> {
         let volumes = self.volumes_to_keep(after)?;
@@ -104,13 +146,7 @@ impl TakeoverPlan {
         let mut changes = Vec::new();
         for volume in volumes.iter().cloned() {
             match after.home(&volume) {
-                None => {
-                    let home = Home {
-                        node: self.node,
-                        reason: HomeReason::ExistingData,
-                    };
-                    changes.push(Change::Volume(VolumeChange::SetHome { volume, home }));
-                }
+                None => changes.push(self.set_home(volume)),
                 Some(home) if home == self.node => {}
                 Some(home) => {
                     return conflict(format!(
@@ -201,10 +237,10 @@ impl TakeoverPlan {
 
     /// Returns what the service will find where the container has this data.
     fn keep_data(
-        &self,
+        &mut self,
         container: &ComposeContainer,
         data: &ComposeData,
-        service: &mut ServiceSpec,
+        service: &ServiceSpec,
     ) -> Answer<String> {
         let source = &data.source;
         let content = match data.bytes {
@@ -213,6 +249,7 @@ impl TakeoverPlan {
             None => "existing data".to_owned(),
         };
         let is_single = service.mode.slot_count() == 1 && !service.mode.is_per_node();
+        let can_adopt = service.has_single_replica() && self.has_one_container(service);
 
         match source_at(service, &data.target) {
             Some(new) if is_same_path(new, source) && is_single => {
@@ -230,8 +267,12 @@ impl TakeoverPlan {
                 service.name,
                 quoted(&self.project.directory),
             )),
-            None if is_anonymous(source) && self.has_one_container(service) && is_single => {
-                mount_by_name(service, source, &data.target);
+            None if is_anonymous(source) && can_adopt => {
+                self.adopted.push(AdoptedVolume {
+                    volume: VolumeName::new(source),
+                    service: service.name.clone(),
+                    target: data.target.trim_end_matches('/').to_owned(),
+                });
                 Ok(format!("{content} (anonymous volume {source:.12})"))
             }
             None => Ok(format!("starts empty; its present files stay in {source}")),
@@ -241,32 +282,6 @@ impl TakeoverPlan {
     fn has_one_container(&self, service: &ServiceSpec) -> bool {
         let containers = self.project.containers.iter();
         containers.filter(|it| replaces(service, it)).count() == 1
-    }
-}
-
-/// Mounts the anonymous volumes that the service has got in a takeover. No file names them.
-pub(super) fn keep_anonymous_volumes(state: &State, spec: &mut ServiceSpec) {
-    let mut kept = Vec::new();
-
-    if let Some(known) = state.service_named(spec.name.as_str()) {
-        for volume in homes::volumes_of_service(state, known) {
-            kept.push((volume.name, volume.source.target));
-        }
-    } else {
-        // Like all data with a home, they outlive `stack rm`. The last takeover counts.
-        let mut volumes = Vec::from_iter(state.volumes().filter(|it| it.home.is_some()));
-        volumes.retain(|it| it.owners.contains_key(&spec.name));
-        volumes.sort_by_key(|it| it.created.at);
-
-        for volume in volumes.into_iter().rev() {
-            kept.push((volume.name.clone(), volume.owners[&spec.name].as_str()));
-        }
-    }
-
-    for (volume, target) in kept {
-        if is_anonymous(volume.as_str()) && source_at(spec, target).is_none() {
-            mount_by_name(spec, volume.as_str(), target);
-        }
     }
 }
 
@@ -431,21 +446,6 @@ fn source_at<'a>(service: &'a ServiceSpec, target: &str) -> Option<&'a str> {
         MountSource::Volume(volume) => volume.name.as_deref(),
         MountSource::Tmpfs(_) => Some("a tmpfs"),
     }
-}
-
-/// Makes an anonymous volume a named one, which has a home, and can have standbys and backups.
-fn mount_by_name(service: &mut ServiceSpec, volume: &str, target: &str) {
-    let mounts = &mut Arc::make_mut(&mut service.task).container.mounts;
-    mounts.retain(|it| !is_same_path(&it.target, target));
-
-    mounts.push(Mount {
-        target: target.to_owned(),
-        access: Access::ReadWrite,
-        source: MountSource::Volume(VolumeMount {
-            name: Some(volume.to_owned()),
-            ..VolumeMount::default()
-        }),
-    });
 }
 
 /// Computes [`ReplacedContainer::level`] for each service.

@@ -26,7 +26,7 @@ impl State {
 
         let spec = self.prepare_spec(spec)?;
         let mut service = Service::new(id, spec, self.version(), self.clock());
-        self.add_former_image_volumes(&mut service);
+        service.image_volumes = self.image_volumes_of(&service.spec.name);
         self.allocate_endpoint(&mut service)?;
         self.put_service(Arc::new(service));
         self.record_volumes_of_service(id);
