@@ -16,9 +16,11 @@ use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::restart::Restart;
 use crate::planner::update_policy::{order, policy};
 use crate::planner::{at_most_one, previous_writer};
+use crate::state::homes;
+use crate::state::restore_points::has_other_image;
 use common::service::Service;
 use common::service::update::UpdateOrder;
-use common::task::{DesiredState, Slot, TaskState};
+use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use common::{TaskId, Timestamp, Version};
 use outcome::RolloutDecision;
 use std::collections::BTreeMap;
@@ -256,13 +258,20 @@ impl SlotReconciler<'_, '_> {
     }
 
     /// Applies the restart policy. The new task gets the template of the last one, unless that has
-    /// failed in an update that is paused now.
+    /// failed in an update that is paused now, and the previous version can still use the data.
     fn restart(&mut self, slot: Slot, view: &SlotView) {
         let update = self.service.update.as_ref();
         let is_paused = update.is_some_and(|it| it.state.is_paused());
         let template = if is_paused && view.last_is_current && view.failed.is_some() {
-            view.previous_template
-                .unwrap_or_else(|| new_slot_template(self.draft, self.service))
+            let previous = view
+                .previous_template
+                .unwrap_or_else(|| new_slot_template(self.draft, self.service));
+
+            if self.may_have_migrated_data(slot, previous) {
+                view.last_template
+            } else {
+                previous
+            }
         } else {
             view.last_template
         };
@@ -272,6 +281,37 @@ impl SlotReconciler<'_, '_> {
             Restart::At(at) => self.outcome = self.outcome.requeue_at(Some(at)),
             Restart::Now => self.create(slot, template, DesiredState::Running),
         }
+    }
+
+    /// Whether a new image may have changed the slot's data, so that the `previous` one would
+    /// misread it. Only a user can tell, and a rollback of the data loses each write meanwhile.
+    fn may_have_migrated_data(&self, slot: Slot, previous: Version) -> bool {
+        let state = self.draft.state;
+        let service = self.service;
+        if !has_other_image(service.task_spec(previous), &service.spec.task) {
+            return false;
+        }
+
+        let has_started = |task: &Task| {
+            let failure = &task.status.failure;
+            task.ran.is_some()
+                || matches!(
+                    failure,
+                    Some(Failure::Exited { .. } | Failure::Unhealthy { .. })
+                )
+        };
+        let mut tasks = self.draft.tasks_of(service.id);
+        if !tasks.any(|it| it.template == service.template && has_started(it)) {
+            return false;
+        }
+
+        let volumes = homes::volumes(state, service, &service.spec.task, slot);
+        let has_own_data = volumes
+            .iter()
+            .any(|it| it.tie.sets_home() && it.is_written_data());
+
+        // An application also migrates the database of another service.
+        has_own_data || state.point_before_upgrade_of(service).is_some()
     }
 
     fn create(&mut self, slot: Slot, template: Version, desired: DesiredState) {

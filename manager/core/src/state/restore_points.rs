@@ -15,7 +15,7 @@ use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::backup::{Snapshot, SnapshotId};
 use common::image::ImageRef;
-use common::service::{Service, ServiceSpec};
+use common::service::{Service, ServiceSpec, TaskSpec};
 use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::volume::replication::Replication;
 use common::volume::{VolumeHolderPhase, VolumeName};
@@ -129,6 +129,17 @@ impl PointPart {
     }
 }
 
+/// Whether the specs run different code, which may keep its data in different forms.
+pub(crate) fn has_other_image(old: &TaskSpec, new: &TaskSpec) -> bool {
+    let old = &old.container.image;
+    let new = &new.container.image;
+
+    match old.digest().zip(new.digest()) {
+        Some((old, new)) => old != new,
+        None => old != new,
+    }
+}
+
 impl State {
     /// The oldest comes first.
     pub fn restore_points(&self, stack: &Name) -> &[RestorePoint] {
@@ -146,6 +157,21 @@ impl State {
             .filter(|it| !it.is_last_outdated)?;
         let last = points.saved.last()?;
         (!last.has_expired(self.clock().at)).then_some(last)
+    }
+
+    /// Returns the point of the last upgrade, if that has given this service its image.
+    pub(crate) fn point_before_upgrade_of(&self, service: &Service) -> Option<&RestorePoint> {
+        let stack = service.spec.stack.as_ref()?;
+        let point = self.point_of_last_upgrade(stack)?;
+
+        let mut versions = self.stack_history(stack).iter();
+        let version = versions.find(|it| it.number == point.stack_version)?;
+        let before = version
+            .services
+            .iter()
+            .find(|it| it.name == service.spec.name)?;
+
+        has_other_image(&before.task, &service.spec.task).then_some(point)
     }
 
     /// Returns the points whose snapshots and copies all exist. A rollback uses up a kept copy.

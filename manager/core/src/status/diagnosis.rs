@@ -188,7 +188,8 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
         && is_paused
     {
         // The remedies take the place of the advice in the status.
-        let cause = paused_update(service).map_or_else(|| reason.clone(), |it| it.cause);
+        let cause =
+            paused_update(view.state, service).map_or_else(|| reason.clone(), |it| it.cause);
         return Some(Finding {
             cause,
             remedies: remedies.of_paused_update(),

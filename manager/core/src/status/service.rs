@@ -7,6 +7,7 @@ use crate::planner::draft::Draft;
 use crate::planner::orchestrator::slot::{self, SlotView};
 use crate::planner::restart::Restart;
 use crate::planner::task_counts::{completed_slots, desired_tasks};
+use crate::state::State;
 use common::IdGen;
 use common::service::update::UpdateState;
 use common::service::{RestartCondition, Service};
@@ -264,7 +265,7 @@ fn progress(
     if service.stop.is_stopped {
         return progress_of_stop(view, service, goal);
     }
-    if let Some(reason) = failed_update(service, goal) {
+    if let Some(reason) = failed_update(view.state, service, goal) {
         return Progress::Failed {
             reason,
             exit_code: None,
@@ -358,7 +359,16 @@ pub(super) struct PausedUpdate {
     advice: String,
 }
 
-pub(super) fn paused_update(service: &Service) -> Option<PausedUpdate> {
+/// Returns the command that also undoes what the new image of the service has done to the data.
+pub(super) fn rollback_with_data(state: &State, service: &Service) -> Option<String> {
+    let stack = service.spec.stack.as_ref()?;
+    let point = state.point_before_upgrade_of(service)?;
+
+    let is_usable = state.usable_points(stack).contains(&point);
+    is_usable.then(|| format!("skep stack rollback --with-data {stack}"))
+}
+
+pub(super) fn paused_update(state: &State, service: &Service) -> Option<PausedUpdate> {
     let update = service.update.as_ref().filter(|it| it.state.is_paused())?;
     let reason = update.trouble.as_ref()?;
     let name = &service.spec.name;
@@ -369,20 +379,23 @@ pub(super) fn paused_update(service: &Service) -> Option<PausedUpdate> {
             advice: format!("`skep service history {name}` lists versions"),
         })
     } else {
+        let command = rollback_with_data(state, service)
+            .unwrap_or_else(|| format!("skep service rollback {name}"));
+
         Some(PausedUpdate {
             cause: format!("update paused: {reason}"),
-            advice: format!("`skep service rollback {name}` undoes it"),
+            advice: format!("`{command}` undoes it"),
         })
     }
 }
 
 /// Returns why an update will not reach the goal, or `None` if it still can.
-fn failed_update(service: &Service, goal: Goal) -> Option<String> {
+fn failed_update(state: &State, service: &Service, goal: Goal) -> Option<String> {
     let failure = service
         .update
         .as_ref()
         .and_then(|it| Some((it.state, it.trouble.as_ref()?)));
-    let paused = paused_update(service).map(|it| format!("{}; {}", it.cause, it.advice));
+    let paused = paused_update(state, service).map(|it| format!("{}; {}", it.cause, it.advice));
 
     let (number, is_under_way) = match goal {
         Goal::Spec => return paused,

@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 
-use crate::world::{check, play};
+use crate::world::{check, last_output, play};
 
 #[test]
 fn a_failed_update_is_rolled_back() {
@@ -425,4 +425,30 @@ fn a_paused_rollback_does_not_return_to_the_version_that_it_replaces() {
         after_pause.contains("web.1 on a new") && !after_pause.contains("bad:1"),
         "{output}"
     );
+}
+
+#[test]
+fn the_old_image_does_not_return_to_data_that_the_new_one_has_had() {
+    let after_failure = |settings: &str| {
+        last_output(&format!(
+            "node a
+             service db replicas=1 {settings}
+             settle
+             update db image=bad:1
+             plan
+             db.1 ready
+             plan
+             db.1 shutdown
+             plan
+             db.1 running
+             plan
+             db.1 failed
+             plan
+             advance 5s
+             plan"
+        ))
+    };
+
+    expect![].assert_eq(&after_failure(""));
+    expect![].assert_eq(&after_failure("volume=rows"));
 }

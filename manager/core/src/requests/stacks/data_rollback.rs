@@ -5,7 +5,7 @@
 //! no version may ever run on the data of another one.
 
 use super::plan::StackPlan;
-use super::restore_points::{has_other_image, left_out};
+use super::restore_points::left_out;
 use super::{deployment, services, stop_services};
 use crate::planner::draft::Draft;
 use crate::requests::backups::{self, VolumeRestore};
@@ -15,7 +15,7 @@ use crate::state::change::Change;
 use crate::state::deployments::{
     DataRollback, Deployment, DeploymentChange, DeploymentStep, StopReason,
 };
-use crate::state::restore_points::{PointCopy, RestorePoint};
+use crate::state::restore_points::{PointCopy, RestorePoint, has_other_image};
 use crate::state::stack_history::StackVersion;
 use crate::state::{State, volume_groups};
 use common::formats::text::joined;
@@ -91,8 +91,12 @@ pub fn roll_back_with_data(
 
 /// Returns the warning for a rollback of only the specs.
 pub(super) fn warning(state: &State, stack: &Name, plan: &StackPlan) -> Option<String> {
-    let changes_image = plan.services.iter().any(|it| {
-        matches!(&it.action, PlannedAction::Update { old, new, .. } if has_other_image(old, new))
+    let changes_image = plan.services.iter().any(|it| match &it.action {
+        PlannedAction::Update { old, new, .. } => has_other_image(&old.task, &new.task),
+        PlannedAction::Create { .. }
+        | PlannedAction::Keep
+        | PlannedAction::Remove { .. }
+        | PlannedAction::Orphan => false,
     });
     if !changes_image || state.data_of_stack(stack).is_empty() {
         return None;

@@ -4,7 +4,7 @@ use super::plan::StackPlan;
 use crate::requests::{Answer, conflict};
 use crate::state::State;
 use crate::state::change::Change;
-use crate::state::restore_points::{PointChange, PointPart};
+use crate::state::restore_points::{PointChange, PointPart, has_other_image};
 use common::Name;
 use common::formats::text::joined;
 use common::service::ServiceSpec;
@@ -80,7 +80,10 @@ pub(crate) fn warning_for_service(
     old: &ServiceSpec,
     new: &ServiceSpec,
 ) -> Option<String> {
-    let stack = old.stack.as_ref().filter(|_| has_other_image(old, new))?;
+    let stack = old
+        .stack
+        .as_ref()
+        .filter(|_| has_other_image(&old.task, &new.task))?;
 
     let text = "this saves no restore point of the stack's data: only `skep stack deploy` does";
     (!state.parts_of_new_point(stack).is_empty()).then(|| text.to_owned())
@@ -102,18 +105,10 @@ fn is_upgrade(state: &State, stack: &Name, plan: &StackPlan) -> bool {
     let current = state.stack_specs(stack);
 
     plan.services.iter().any(|it| match &it.action {
-        PlannedAction::Update { old, new, .. } => has_other_image(old, new),
-        PlannedAction::Create { spec } => current.iter().all(|it| has_other_image(it, spec)),
+        PlannedAction::Update { old, new, .. } => has_other_image(&old.task, &new.task),
+        PlannedAction::Create { spec } => current
+            .iter()
+            .all(|it| has_other_image(&it.task, &spec.task)),
         PlannedAction::Keep | PlannedAction::Remove { .. } | PlannedAction::Orphan => false,
     })
-}
-
-pub(super) fn has_other_image(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let old = &old.task.container.image;
-    let new = &new.task.container.image;
-
-    match old.digest().zip(new.digest()) {
-        Some((old, new)) => old != new,
-        None => old != new,
-    }
 }

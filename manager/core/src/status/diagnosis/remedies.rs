@@ -7,6 +7,7 @@ use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::deployments::{DeploymentStep, StopReason};
 use crate::state::volume_groups;
+use crate::status::service::rollback_with_data;
 use crate::status::{ClusterView, data, kept_copies};
 use common::container::MountSource;
 use common::formats::text::quoted;
@@ -284,8 +285,12 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
-        self.rollback()
+        let with_data = rollback_with_data(self.view.state, self.service)
+            .map(|command| remedy("bring back the version and its data", command));
+
+        with_data
             .into_iter()
+            .chain(self.rollback())
             .chain([self.restart("try again")])
             .collect()
     }

@@ -79,6 +79,7 @@ fn only_the_command_s_own_update_counts() {
     for (number, update, goal, expected) in cases {
         let case = format!("{number} {update:?} {goal:?}");
         let failure = failed_update(
+            &State::default(),
             &Service {
                 number,
                 update,
