@@ -9,7 +9,7 @@ use common::service::ServiceSpec;
 use common::volume::writers::{Relation, RunningWriter};
 use common::{Name, NodeId};
 use futures_util::future::join_all;
-use manager_core::requests::risks::of_moved_image_volumes;
+use manager_core::requests::risks::{of_moved_image_volumes, of_renamed_folders};
 use manager_core::requests::stacks::TakeoverPlan;
 use manager_core::requests::writers::{Request, SecondWriter};
 use manager_core::state::State;
@@ -23,15 +23,15 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// The names reach a terminal and the Raft log.
 const WRITERS_MAX: usize = 256;
 
-/// The risks that follow from the containers and images on the nodes.
+/// The risks that follow from the containers, images and folders on the nodes.
 #[derive(Debug)]
 pub(super) struct ReportedRisks {
     /// What else would write to the data of the request's services.
     writers: Vec<SecondWriter>,
     /// What happens to the containers that a takeover stops. They are no second writers.
     of_takeover: Vec<String>,
-    /// The new images that keep their data at another path.
-    of_images: Vec<String>,
+    /// The data is not where a service expects it, because its image or its folder has changed.
+    of_paths: Vec<String>,
 }
 
 impl ReportedRisks {
@@ -62,18 +62,21 @@ impl ReportedRisks {
             on_node.retain(|it| !takeover.stops(&it.container));
         }
 
+        let mut of_paths = moved_image_volumes(cluster, &after, &declared).await?;
+        of_paths.extend(renamed_folders(cluster, &request).await);
+
         Ok(ReportedRisks {
             writers: request.second_writers(&containers),
             of_takeover: takeover
                 .map(|it| it.description.clone())
                 .unwrap_or_default(),
-            of_images: moved_image_volumes(cluster, &after, &declared).await?,
+            of_paths,
         })
     }
 
     pub(super) fn describe(&self) -> Vec<String> {
         let mut risks = self.of_takeover.clone();
-        risks.extend_from_slice(&self.of_images);
+        risks.extend_from_slice(&self.of_paths);
         risks.extend(self.writers.iter().map(ToString::to_string));
         risks
     }
@@ -92,7 +95,7 @@ impl ReportedRisks {
 
         let mut risks = risks::describe(state, changes, resolved);
         risks.extend_from_slice(&self.of_takeover);
-        risks.extend_from_slice(&self.of_images);
+        risks.extend_from_slice(&self.of_paths);
 
         let mut warnings = Vec::new();
         for writer in &self.writers {
@@ -144,6 +147,33 @@ async fn moved_image_volumes(
     let found = cluster.read(move |view| of_moved_image_volumes(view.state, view.reported, &specs));
 
     Ok(found.await?.iter().map(ToString::to_string).collect())
+}
+
+async fn renamed_folders(cluster: &ClusterHandle, request: &Request<'_>) -> Vec<String> {
+    let mut suspects = Vec::new();
+    for name in request.declared {
+        if let Some(service) = request.after.service_named(name.as_str()) {
+            suspects.extend(of_renamed_folders(request.before, request.after, service));
+        }
+    }
+
+    let mut risks = Vec::new();
+    for suspect in suspects {
+        let check = open_stream::Request::CheckPlace(v1::PlaceOfCopy {
+            path: suspect.old_path,
+            must_exist: true,
+        });
+        let is_in_place = cluster
+            .streams()
+            .ask_in_session(suspect.node, check, ANSWER_LIMIT)
+            .await
+            .is_ok();
+
+        if !is_in_place {
+            risks.push(suspect.risk.to_string());
+        }
+    }
+    risks
 }
 
 async fn containers_on(cluster: &ClusterHandle, node: NodeId) -> (NodeId, Vec<RunningWriter>) {

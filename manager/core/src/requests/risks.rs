@@ -22,7 +22,6 @@ use common::volume::replication::ReplicationStep;
 use common::volume::{HomeReason, Volume, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Risk {
@@ -248,7 +247,6 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_scaling_with_anonymous_volumes(service));
         risks.extend(comparison.of_new_mounts(service));
-        risks.extend(comparison.of_renamed_folders(service));
         risks.extend(comparison.of_removed_mounts(service));
         risks.extend(comparison.of_sent_files(service));
         risks.extend(comparison.of_moved_tasks(service));
@@ -320,6 +318,54 @@ pub fn of_moved_image_volumes(
         })
     };
     specs.iter().filter_map(risk).collect()
+}
+
+/// A new relative path that may be a kept copy, because the user has renamed the project's folder.
+#[derive(Debug)]
+pub struct RenamedFolder {
+    pub node: NodeId,
+    /// If the node still has something at this path, the copy has not moved, and there is no risk.
+    pub old_path: String,
+    pub risk: Risk,
+}
+
+/// A kept copy of `./data` stays in the project's folder. After a rename, the copy has a new path
+/// and the stack a new name, so only the rest of the mount can reveal it.
+pub fn of_renamed_folders(before: &State, after: &State, service: &Service) -> Vec<RenamedFolder> {
+    let mut volumes = homes::volumes_of_service(after, service);
+    volumes.retain(|it| it.source.is_relative && before.volume(&it.name).is_none());
+
+    let mut found = Vec::new();
+    for new in volumes {
+        let Some(node) = after.home(&new.name) else {
+            continue;
+        };
+        let is_same_mount = |old: &Volume| {
+            old.name.kind() == VolumeKind::Bind
+                && file_name(&old.name) == file_name(&new.name)
+                && old.owners.values().any(|it| it == new.source.target)
+        };
+
+        for old in before.volumes().filter(|it| is_same_mount(it)) {
+            if let Some(home) = old.home_node()
+                && before.kept_in_place(old, node).is_some()
+            {
+                let risk = Risk::MayBeKeptCopy {
+                    service: service.spec.name.clone(),
+                    new: new.name.clone(),
+                    node: lookup::node_name(before, node),
+                    old: old.name.clone(),
+                    home: before.describe_holder(&old.name, home),
+                };
+                found.push(RenamedFolder {
+                    node,
+                    old_path: old.name.source().to_owned(),
+                    risk,
+                });
+            }
+        }
+    }
+    found
 }
 
 fn of_stop(state: &State, id: ServiceId) -> Vec<Risk> {
@@ -638,33 +684,6 @@ impl Comparison<'_> {
                 home,
             })
         };
-        volumes.into_iter().filter_map(risk).collect()
-    }
-
-    /// A kept copy of `./data` stays in the project's folder. If the user renames that folder, the
-    /// copy has a new path and the stack a new name, so only the rest of the mount can reveal it.
-    fn of_renamed_folders(&self, service: &Service) -> Vec<Risk> {
-        let risk = |new: TaskVolume<'_>| {
-            let node = self.after.home(&new.name)?;
-            let is_same_mount = |old: &&Arc<Volume>| {
-                old.name.kind() == VolumeKind::Bind
-                    && file_name(&old.name) == file_name(&new.name)
-                    && old.owners.values().any(|it| it == new.source.target)
-            };
-            let mut similar = self.before.volumes().filter(is_same_mount);
-            let old = similar.find(|it| self.before.kept_in_place(it, node).is_some())?;
-
-            Some(Risk::MayBeKeptCopy {
-                service: service.spec.name.clone(),
-                new: new.name.clone(),
-                node: lookup::node_name(self.before, node),
-                home: self.home_before(&old.name)?,
-                old: old.name.clone(),
-            })
-        };
-
-        let mut volumes = homes::volumes_of_service(self.after, service);
-        volumes.retain(|it| it.source.is_relative && self.before.volume(&it.name).is_none());
         volumes.into_iter().filter_map(risk).collect()
     }
 

@@ -64,7 +64,14 @@ impl World {
     }
 
     pub(super) fn show_risks(&mut self, changes: &[Change]) {
-        let risks = risks::of_changes(&self.state, changes);
+        let mut risks = risks::of_changes(&self.state, changes);
+        if let Ok(after) = self.state.dry_run(changes.to_vec()) {
+            let services = after.active_services();
+            let renamed =
+                services.flat_map(|it| risks::of_renamed_folders(&self.state, &after, it));
+            risks.extend(renamed.map(|it| it.risk));
+        }
+
         let mut lines: Vec<String> = risks.iter().map(|it| format!("asks: {it}")).collect();
         if lines.is_empty() {
             lines.push("asks nothing".to_owned());
