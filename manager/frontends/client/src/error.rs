@@ -152,8 +152,8 @@ pub enum Error {
     #[error("{} leads out of the repository", .0.display())]
     OutsideOfRepository(PathBuf),
     #[error(
-        "the folder of another stack is gone. If this is that one, keep its data with `name:` in \
-         its file"
+        "the folder of another stack is gone. If you have renamed it to this one, keep its data \
+         with `name:` in the file. Otherwise this one starts empty once that stack is removed"
     )]
     MayBeRenamed,
 }

@@ -97,8 +97,11 @@ impl Client {
             if let Some(origin) = repository.stacks.get(name)
                 && !folders.contains(&origin.source)
             {
-                let reason =
-                    format!("its folder is gone, but {name} runs until `skep stack rm {name}`");
+                let reason = format!(
+                    "its folder is gone, but {name} still runs. If you have renamed the folder, \
+                     add `name: {name}` to its file, which keeps the data. If you want to end the \
+                     application, run `skep stack rm {name}`"
+                );
                 refused.insert(origin.source.clone(), reason);
             }
         }

@@ -30,21 +30,27 @@ pub(crate) async fn suggest_takeovers(client: &Client) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Fails if Compose runs this directory with `-p` or `-f`, or did until a takeover. The defaults
-/// would then start a second instance on empty volumes, or one with other settings.
+/// Fails if Compose has started this directory with `-p` or `-f`, even if that project is stopped
+/// now. The defaults would start a second instance on empty volumes, or one with other settings.
 pub(super) async fn check_defaults(client: &Client, loaded: &Loaded) -> Result<(), CliError> {
     let stacks = client.stacks().await?;
-    let is_stack = |name: &str| stacks.iter().any(|it| it.name.as_str() == name);
 
     let name = &loaded.project.name;
-    if is_stack(name) {
+    if stacks.iter().any(|it| it.name.as_str() == name) {
         return Ok(());
     }
 
     // The deployment itself warns about a node that does not answer.
     let mut projects = client.compose_projects().await.unwrap_or_default();
     projects.retain(|it| real_path(&it.directory) == real_path(&loaded.directory));
-    projects.retain(|it| it.is_running() || is_stack(&it.name));
+
+    // A leftover with the default name must not hide the project that is in use.
+    let is_in_use = |project: &ComposeProject| {
+        project.is_running() || stacks.iter().any(|it| it.name.as_str() == project.name)
+    };
+    if projects.iter().any(is_in_use) {
+        projects.retain(is_in_use);
+    }
 
     let is_same = |project: &ComposeProject| {
         let files = project.files.iter().map(real_path);

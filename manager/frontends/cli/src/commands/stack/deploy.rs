@@ -310,7 +310,7 @@ async fn confirm_existing_stack(
 
     let mut risks = plan.risks;
     risks.push(match project.options.git {
-        Some(_) => format!("the commit changes the existing stack {name}"),
+        Some(_) => format!("the existing stack {name} gets this commit"),
         None => format!(
             "the downloaded file changes the existing stack {name}; `-c URL NAME` chooses another \
              name"
