@@ -19,6 +19,9 @@ use std::time::Duration;
 
 /// How often an agent sends a heartbeat to the leader. Large clusters use a multiple.
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
+/// The period of a [distant](NodeDescription::is_distant) node. It is shorter than that of the
+/// keepalive pings, so an idle connection needs none.
+pub const DISTANT_HEARTBEAT_PERIOD: Duration = Duration::from_secs(4);
 /// How often a refused clone of a node contacts the leader, so that `skep status` can report it.
 pub const CLONE_HELLO_PERIOD: Duration = Duration::from_secs(5);
 
@@ -98,6 +101,19 @@ pub fn check_advertised(address: IpAddr) -> Result<(), AdvertisesIpv6> {
         IpAddr::V4(_) => Ok(()),
         IpAddr::V6(address) => Err(AdvertisesIpv6(address)),
     }
+}
+
+/// Whether the internet has a route to this address of a node.
+pub fn is_public(address: IpAddr) -> bool {
+    let IpAddr::V4(address) = address else {
+        return false;
+    };
+
+    // Tailscale uses this range, 100.64.0.0/10.
+    let is_shared = matches!(address.octets(), [100, 64..128, ..]);
+    let is_local = address.is_private() || address.is_loopback() || address.is_link_local();
+
+    !(is_local || is_shared || address.is_documentation() || address.is_unspecified())
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,6 +200,10 @@ pub struct NodeDescription {
     pub public_key: Option<PublicKey>,
     /// See [`crate::cluster::FEATURE_LEVEL`].
     pub feature_level: u32,
+    /// Whether the node is in another place than the leader, such as a board at home whose manager
+    /// is a rented server. It then sends fewer heartbeats, which a new leader must know too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_distant: bool,
 }
 
 impl NodeDescription {

@@ -43,6 +43,7 @@ pub(crate) fn description() -> NodeDescription {
         program_version: env!("CARGO_PKG_VERSION").to_owned(),
         public_key: None,
         feature_level: common::cluster::FEATURE_LEVEL,
+        is_distant: false,
     }
 }
 

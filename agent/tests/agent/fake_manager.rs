@@ -417,6 +417,7 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
         agent_message::Of::Hello(hello) => (Received::Hello(hello), None),
         agent_message::Of::Heartbeat(heartbeat) => {
             let answer = v1::HeartbeatResponse {
+                is_distant: false,
                 membership_version: None,
                 milestone: None,
                 number: heartbeat.number,

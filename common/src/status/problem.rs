@@ -152,6 +152,8 @@ string_enum! {
         TooHot = "too-hot",
         UnderVoltage = "under-voltage",
         Certificate = "certificate",
+        /// The traffic of containers crosses the internet without encryption.
+        PlainTunnel = "unencrypted-tunnel",
         NodeWarning = "node-warning",
         /// A node's clock differs from the leader's.
         WrongClock = "wrong-clock",
@@ -284,6 +286,7 @@ impl ProblemKind {
             | Kind::Unbalanced
             | Kind::NoRoom
             | Kind::Overloaded
+            | Kind::PlainTunnel
             | Kind::NodeWarning
             | Kind::WrongClock
             | Kind::Versions => Severity::Warning,

@@ -14,7 +14,7 @@ enums! {
     "problem.kind": v1::ProblemKind = ProblemKind {
         Quorum OldState FailoverDelayed FailoverPossible DataMissing DataLost WritesLost OldData
         SecondWriter StaleMount Receiver SplitBrain PortClosed PathBlocked WrongClock Stolen
-        NotDeployed
+        NotDeployed PlainTunnel
         NodeCloned NodeDown Firewall CrashLoop UpdateFailed JobFailed ReplicasMissing
         Stalled Address Proxy Domain Standby Backup Overdue Progressing Unbalanced NoRoom Overloaded
         DiskFull TooHot UnderVoltage Certificate NodeWarning Versions

@@ -327,6 +327,7 @@ fn nodes() {
     round_trips::<v1::NodeDescription, NodeDescription>(&NodeDescription::default());
     round_trips::<v1::NodeDescription, NodeDescription>(&NodeDescription {
         feature_level: 1,
+        is_distant: true,
         hostname: "rasp11".to_owned(),
         addresses: vec![[10, 0, 0, 1].into(), "fe80::1".parse().expect("an address")],
         subnets: vec!["10.0.0.0/24".parse().expect("a subnet")],

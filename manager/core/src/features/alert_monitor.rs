@@ -149,7 +149,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         | ProblemKind::StaleMount
         | ProblemKind::Stolen
         | ProblemKind::NodeCloned => (0, 60),
-        ProblemKind::Standby | ProblemKind::Domain => (300, 60),
+        ProblemKind::Standby | ProblemKind::Domain | ProblemKind::PlainTunnel => (300, 60),
         // A restarted agent needs a minute to find these again.
         ProblemKind::PathBlocked | ProblemKind::PortClosed => (60, 120),
         // A new leader must see a minute of failures first.

@@ -134,6 +134,10 @@ fn status(node: &NodeView, now: Stamp) -> String {
         .spec
         .down_after
         .map(|it| display_duration(it).to_string());
+    let distance = node
+        .description
+        .is_distant
+        .then_some("distant from the leader, so it sends fewer heartbeats");
     let clock = node
         .clock_offset_millis
         .map(|it| format!("{it:+} ms against the leader's"));
@@ -144,6 +148,7 @@ fn status(node: &NodeView, now: Stamp) -> String {
         (" Overloaded", &node.overload),
         (" Availability", &format!("{:?}", node.spec.availability)),
         (" Address", &node.address),
+        (" Distance", &distance),
         (" Down After", &down_after),
         (" Clock", &clock),
     ])

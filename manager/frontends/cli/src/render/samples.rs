@@ -352,6 +352,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
         },
         description: NodeDescription {
             feature_level: 1,
+            is_distant: false,
             hostname: name.to_owned(),
             addresses: Vec::new(),
             subnets: Vec::new(),
