@@ -5,6 +5,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 pub mod container;
+pub mod distance;
 pub mod dns;
 pub mod doctor;
 pub mod engine_health;

@@ -69,6 +69,10 @@ impl ManagerSelector {
         self.needs_lease |= put.iter().any(|it| it.lease_length().is_some());
     }
 
+    pub fn needs_lease(&self) -> bool {
+        self.needs_lease
+    }
+
     /// A handshake that is given up and repeated only adds to the load of a busy manager. But
     /// a node with a lease must not spend it on a manager without power.
     pub fn connect_limit(&self) -> Duration {

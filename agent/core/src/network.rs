@@ -39,6 +39,8 @@ pub struct LocalView {
     pub map: NetworkMap,
     /// Nodes that do not respond to this one: no new connections are routed to their tasks.
     pub unresponsive: BTreeSet<NodeId>,
+    /// Nodes in another place: their tasks get connections only if no nearer one serves.
+    pub distant: BTreeSet<NodeId>,
     /// Tasks that have ended, although the map may still list them as serving.
     pub ended: BTreeSet<TaskId>,
     /// Published ports that another program on this host already uses.

@@ -8,6 +8,8 @@ mod failure_reports;
 mod heartbeat_schedule;
 mod peer_state;
 mod probes;
+mod receivers;
+mod timing;
 
 pub use datagram::{Datagram, FailureReport, Nonce};
 
@@ -35,6 +37,8 @@ pub struct PeerObservations {
     pub unresponsive: BTreeSet<NodeId>,
     /// The unresponsive nodes that this node detected itself, without those reported by others.
     pub witnessed: BTreeSet<NodeId>,
+    /// Nodes that are in another place than this one. Only heartbeats show that.
+    pub distant: BTreeSet<NodeId>,
     /// Tasks that have ended, on this node or on others.
     pub ended: BTreeSet<TaskId>,
     /// Tasks that their nodes have restarted without a leader, and that serve again.
@@ -49,7 +53,7 @@ pub struct Peers {
     own_number: u16,
     /// The nonce of the last datagram that this node has sent.
     nonce: Nonce,
-    has_networks: bool,
+    map: NetworkMap,
     peers: BTreeMap<NodeId, PeerState>,
     ended_tasks: EndedTasks,
     /// The restarted tasks of this node. Each heartbeat repeats them, so no node misses one.
@@ -70,7 +74,7 @@ impl Peers {
                 incarnation,
                 at: BootTime(0),
             },
-            has_networks: false,
+            map: NetworkMap::default(),
             peers: BTreeMap::new(),
             ended_tasks: EndedTasks::default(),
             restarted: Vec::new(),
@@ -88,7 +92,7 @@ impl Peers {
     pub fn update_map(&mut self, map: &NetworkMap, now: BootTime) {
         self.check_delay(now);
         self.ended_tasks.update_map(map, now);
-        self.has_networks = map.needs_overlay();
+        self.map = map.clone();
 
         self.update_peers(map);
 
@@ -115,7 +119,7 @@ impl Peers {
 
         // In a cluster of two nodes, heartbeats only help if tasks of one depend on tasks of the
         // other: otherwise the managers detect a failure as early.
-        let is_useful = ring.len() > 2 || (ring.len() == 2 && self.has_networks);
+        let is_useful = ring.len() > 2 || (ring.len() == 2 && map.needs_overlay());
 
         for (position, (number, id)) in ring.iter().enumerate() {
             if position == own_position {
@@ -147,6 +151,7 @@ impl Peers {
         if freshness == Freshness::Old {
             return;
         }
+        let report_lifetime = peer.timing().report_lifetime;
 
         let reports = &datagram.failure_reports;
         if reports.iter().any(|it| it.node == self.own_number) {
@@ -179,7 +184,7 @@ impl Peers {
 
         match freshness {
             Freshness::Verified => {
-                self.add_failure_reports(&datagram.failure_reports, now);
+                self.add_failure_reports(&datagram.failure_reports, report_lifetime, now);
                 if self.heartbeat_leader(now) == Some(datagram.from) {
                     self.heartbeats.synchronize(now);
                 }
@@ -191,11 +196,11 @@ impl Peers {
         }
     }
 
-    /// Announces that tasks of this node have ended. [`Peers::is_withdrawn`] returns true once all
-    /// nodes have acknowledged it or the wait timed out.
+    /// Announces that tasks of this node have ended. [`Peers::is_withdrawn`] returns true once the
+    /// nodes that could route to them have acknowledged it, or the wait timed out.
     pub fn withdraw(&mut self, tasks: &[TaskId], now: BootTime) {
         self.check_delay(now);
-        if !self.has_networks {
+        if !self.map.needs_overlay() {
             return;
         }
 
@@ -203,9 +208,14 @@ impl Peers {
         self.note_ended(tasks, None, now);
         for task in tasks {
             self.ended_tasks.waiting.insert(*task, now);
-        }
-        for peer in self.peers.values_mut() {
-            peer.queue_ended(tasks);
+
+            // Its watchers always learn of it, which in a small cluster are all nodes.
+            let receivers = receivers::of_task(&self.map, *task);
+            for (id, peer) in &mut self.peers {
+                if peer.is_watched || receivers.as_ref().is_none_or(|it| it.contains(id)) {
+                    peer.queue_ended(&[*task]);
+                }
+            }
         }
     }
 
@@ -311,7 +321,8 @@ impl Peers {
     fn gets_heartbeats(&self, id: NodeId, peer: &PeerState, now: BootTime) -> bool {
         // A node must get the reports about it, so that it can refute them.
         let is_reported = self.observations.unresponsive.contains(&id);
-        peer.is_watched || is_reported || now < self.heartbeats_to_all_until
+        let is_receiver = peer.is_watched || is_reported || now < self.heartbeats_to_all_until;
+        is_receiver && !peer.skips_round(now)
     }
 
     /// Whether an announcement or an acknowledgement is due. They do not wait for a heartbeat.
@@ -351,14 +362,19 @@ impl Peers {
         Some(*leader)
     }
 
-    fn add_failure_reports(&mut self, reports: &[FailureReport], now: BootTime) {
+    fn add_failure_reports(
+        &mut self,
+        reports: &[FailureReport],
+        lifetime: Duration,
+        now: BootTime,
+    ) {
         let is_peer = |number| self.peers.values().any(|it| it.number == number);
         for report in reports {
             if !is_peer(report.node) || !is_peer(report.reporter) {
                 continue;
             }
 
-            let is_new = self.failure_reports.add(report, now);
+            let is_new = self.failure_reports.add(report, lifetime, now);
             if is_new {
                 self.heartbeats.hurry(now);
             }
@@ -408,6 +424,9 @@ impl Peers {
                 let responds = !peer.is_unresponsive() && !peer.is_unknown();
                 observations.watched.insert(*id, responds);
             }
+            if peer.is_distant() {
+                observations.distant.insert(*id);
+            }
         }
         observations
     }
@@ -455,7 +474,7 @@ impl Peers {
             ..Datagram::default()
         };
         if let Some(peer) = self.peers.get_mut(&to) {
-            datagram.echoed = peer.nonces_to_echo();
+            peer.add_heartbeat(&mut datagram, now);
             datagram.ended = peer.ended_to_send(now);
             datagram.restarted = peer.restarted_to_send(&self.restarted, datagram.ended.len());
             datagram.acknowledged =

@@ -58,6 +58,8 @@ pub struct Target {
     /// The address from which the proxy connects. With `None`, the kernel chooses it.
     pub source: Option<Ipv4Addr>,
     pub state: TargetState,
+    /// Its node is in another place, so a nearer task is the better choice.
+    pub is_distant: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -158,6 +160,7 @@ fn site_route(
             address: mapped.target(task)?,
             source: source_address(view, mapped),
             state: target_state(view, task),
+            is_distant: view.distant.contains(&task.node),
         })
     };
 
@@ -167,6 +170,7 @@ fn site_route(
             address,
             source: None,
             state: TargetState::Serving,
+            is_distant: false,
         }],
         None => service.tasks.iter().filter_map(target).collect(),
     };

@@ -25,7 +25,7 @@ use runtime::net::observed::Observed;
 use runtime::supervisor::{OnFailure, Scope};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -60,6 +60,7 @@ pub(crate) struct BackendKey {
 pub(crate) struct Backend {
     pub(crate) key: BackendKey,
     state: watch::Sender<TargetState>,
+    is_distant: AtomicBool,
     open_requests: AtomicUsize,
     last_turn: AtomicU64,
     pool: Mutex<Pool>,
@@ -116,6 +117,7 @@ impl Backend {
         Backend {
             key,
             state: watch::Sender::new(TargetState::Draining),
+            is_distant: AtomicBool::new(false),
             open_requests: AtomicUsize::new(0),
             last_turn: AtomicU64::new(0),
             pool: Mutex::default(),
@@ -135,6 +137,10 @@ impl Backend {
         }
     }
 
+    pub(crate) fn set_distant(&self, is_distant: bool) {
+        self.is_distant.store(is_distant, Relaxed);
+    }
+
     /// The table no longer has the backend. If only its route has changed, its requests go on.
     pub(crate) fn withdraw(&self) {
         self.set_state(match self.state() {
@@ -148,9 +154,11 @@ impl Backend {
         drop(self.state.subscribe().wait_for(|it| condition(*it)).await);
     }
 
-    /// The lowest rank gets the next request: the fewest open requests, and then the longest wait.
-    pub(crate) fn rank(&self) -> (usize, u64) {
+    /// The lowest rank gets the next request: a near task, among those the one with the fewest open
+    /// requests, and then the longest wait.
+    pub(crate) fn rank(&self) -> (bool, usize, u64) {
         (
+            self.is_distant.load(Relaxed),
             self.open_requests.load(Relaxed),
             self.last_turn.load(Relaxed),
         )

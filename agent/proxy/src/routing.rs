@@ -52,6 +52,7 @@ impl Routing {
                 let backend = known.unwrap_or_else(|| Arc::new(Backend::new(key.clone())));
 
                 backend.set_state(target.state);
+                backend.set_distant(target.is_distant);
                 backends.insert(key, backend);
             }
         }

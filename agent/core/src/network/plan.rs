@@ -38,6 +38,8 @@ pub struct DesiredNetworkState {
 pub struct HostNetwork {
     /// MTU inside the plain tunnel.
     pub tunnel_mtu: u32,
+    /// Whether the node's address is that of a router in front of it (1:1 NAT).
+    pub is_behind_nat: bool,
     /// The existing bridges of skep by name: one for each network with tasks on this node.
     pub bridges: BTreeMap<String, Bridge>,
     /// Whether bridged packets pass the IP firewall (`br_netfilter`).
@@ -235,8 +237,13 @@ impl Plan<'_> {
             Tunnel::Plain => self.host.tunnel_mtu,
             Tunnel::Encrypted => self.host.tunnel_mtu.saturating_sub(WIREGUARD_OVERHEAD),
         };
+        let local = match tunnel {
+            // The kernel chooses the address that the router translates.
+            Tunnel::Plain if self.host.is_behind_nat => Ipv4Addr::UNSPECIFIED,
+            Tunnel::Plain | Tunnel::Encrypted => own.address,
+        };
         let device = TunnelDevice {
-            local: own.address,
+            local,
             inner: own.inner,
             mac: own.mac(),
             mtu,
@@ -534,11 +541,22 @@ impl Plan<'_> {
     ) -> Vec<Target> {
         // This node reaches its own tasks only through the bridge.
         let has_bridge = self.host.has_bridge(network);
-        let mut targets: Vec<Target> = self
+        let mut tasks: Vec<&MappedTask> = self
             .view
             .serving(service)
             .filter(|task| task.node != self.view.own || has_bridge)
-            .filter_map(|task| task.addresses.get(&network).copied())
+            .filter(|task| task.addresses.contains_key(&network))
+            .collect();
+
+        // A sticky service must have the same table on all nodes.
+        let is_near = |task: &&MappedTask| !self.view.distant.contains(&task.node);
+        if !service.sticky && tasks.iter().any(is_near) {
+            tasks.retain(is_near);
+        }
+
+        let mut targets: Vec<Target> = tasks
+            .iter()
+            .map(|task| task.addresses[&network])
             .filter_map(ipv4)
             .map(|address| Target { address, port })
             .collect();

@@ -6,6 +6,7 @@ use common::{NodeId, TaskId};
 
 const VERSION: u8 = 1;
 const FLAG_RESTARTING: u8 = 1;
+const FLAG_DISTANT: u8 = 2;
 /// A datagram with lists of maximum length fits into one Ethernet frame.
 pub(super) const TASKS_MAX: usize = 32;
 pub(super) const FAILURE_REPORTS_MAX: usize = 128;
@@ -47,15 +48,22 @@ pub struct Datagram {
     /// Tasks that the sender has restarted without a leader, and that serve again. They share
     /// their room in the datagram with `ended`.
     pub restarted: Vec<TaskId>,
+    /// For how long the sender has had the last of the `echoed` nonces. The rest of that nonce's
+    /// age is the round trip.
+    pub echo_delay_millis: u16,
+    /// The sender has measured that the receiver is distant, and waits longer for its heartbeats.
+    pub is_distant: bool,
 }
 
 impl Datagram {
     pub fn write(&self) -> Vec<u8> {
-        let flags = if self.is_restarting {
-            FLAG_RESTARTING
-        } else {
-            0
-        };
+        let mut flags = 0;
+        if self.is_restarting {
+            flags |= FLAG_RESTARTING;
+        }
+        if self.is_distant {
+            flags |= FLAG_DISTANT;
+        }
 
         let mut bytes = vec![VERSION, flags];
         bytes.extend(self.from.0.to_be_bytes());
@@ -71,6 +79,7 @@ impl Datagram {
             write_failure_report,
         );
         write_list(&mut bytes, &self.restarted, TASKS_MAX, write_task);
+        bytes.extend(self.echo_delay_millis.to_be_bytes());
         bytes
     }
 
@@ -93,6 +102,8 @@ impl Datagram {
             acknowledged: read_list(bytes, read_task)?,
             failure_reports: read_list(bytes, read_failure_report)?,
             restarted: read_list(bytes, read_task)?,
+            echo_delay_millis: read_u16(bytes)?,
+            is_distant: flags & FLAG_DISTANT != 0,
         })
     }
 }
@@ -181,6 +192,8 @@ mod tests {
             nonce: nonce(3),
             echoed: vec![nonce(4), nonce(5)],
             is_restarting: true,
+            is_distant: true,
+            echo_delay_millis: 250,
             ended: tasks(100),
             acknowledged: tasks(200),
             failure_reports: (0..FAILURE_REPORTS_MAX as u16).map(report).collect(),
@@ -240,14 +253,16 @@ mod tests {
             nonce,
             echoed,
             is_restarting: true,
+            is_distant: true,
+            echo_delay_millis: 250,
             ended,
             acknowledged,
             failure_reports,
             restarted: vec![TaskId(12)],
         };
         let long = |it: u8| [0, 0, 0, 0, 0, 0, 0, it];
-        let parts: [&[u8]; 12] = [
-            &[1, 1],
+        let parts: [&[u8]; 13] = [
+            &[1, 3],
             &[1, 2, 3, 4].map(long).concat(),
             &[1],
             &[10, 11].map(long).concat(),
@@ -259,6 +274,7 @@ mod tests {
             &[0, 7, 0, 8, 0, 9],
             &[1],
             &long(12),
+            &[0, 250],
         ];
         assert_eq!(datagram.write(), parts.concat());
     }

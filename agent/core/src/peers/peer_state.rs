@@ -2,15 +2,13 @@
 
 use super::datagram::{Datagram, Nonce, TASKS_MAX};
 use super::probes::Probes;
+use super::timing::{DISTANT, DISTANT_PERIOD, NEAR, Timing};
+use crate::distance::Distance;
 use crate::lease::BootTime;
 use common::TaskId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A node that answers probes is unresponsive after this time: three heartbeats may be lost.
-const TIMEOUT: Duration = Duration::from_millis(1_100);
-/// An echoed nonce must be newer than this.
-const NONCE_MAX_AGE: Duration = Duration::from_secs(1);
 /// A restarting agent has this much time, as with the managers.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 /// Unacknowledged announcements are sent again after this time.
@@ -47,6 +45,11 @@ pub(super) struct PeerState {
     pub(super) is_watched: bool,
     liveness: Liveness,
     probes: Probes,
+    distance: Distance,
+    /// The node has measured that this one is distant.
+    is_patient: bool,
+    /// When this node has sent it the last datagram.
+    sent: BootTime,
     /// When the last datagram arrived.
     received: Option<BootTime>,
     /// The nonce of the last datagram that has echoed a recent nonce of this node.
@@ -84,6 +87,25 @@ impl PeerState {
         self.liveness == Liveness::Unresponsive
     }
 
+    pub(super) fn is_distant(&self) -> bool {
+        self.distance.is_distant()
+    }
+
+    /// A node waits longer if either of the two has measured a distance, but sends less only if
+    /// both have. So neither misses a heartbeat while they disagree.
+    pub(super) fn timing(&self) -> &'static Timing {
+        if self.is_distant() || self.is_patient {
+            &DISTANT
+        } else {
+            &NEAR
+        }
+    }
+
+    /// Whether it needs no heartbeat in this round.
+    pub(super) fn skips_round(&self, now: BootTime) -> bool {
+        self.is_distant() && self.is_patient && now < self.sent + DISTANT_PERIOD
+    }
+
     pub(super) fn is_unknown(&self) -> bool {
         self.liveness == Liveness::Unknown
     }
@@ -95,11 +117,15 @@ impl PeerState {
 
     /// An unwatched node sends heartbeats to this one only to refute failure reports.
     pub(super) fn refutes_reports(&self, now: BootTime) -> bool {
-        !self.is_watched && self.received.is_some_and(|at| at + TIMEOUT > now)
+        !self.is_watched
+            && self
+                .received
+                .is_some_and(|at| at + self.timing().timeout > now)
     }
 
     pub(super) fn was_alive_recently(&self, now: BootTime) -> bool {
-        matches!(self.liveness, Liveness::Alive(at) if at + RECENT > now)
+        let is_recent = matches!(self.liveness, Liveness::Alive(at) if at + RECENT > now);
+        is_recent && !self.is_distant()
     }
 
     pub(super) fn receive(
@@ -116,15 +142,24 @@ impl PeerState {
         self.is_skipped = false;
         self.received = Some(now);
 
-        let is_recent =
-            |it: &Nonce| it.incarnation == own_incarnation && it.at + NONCE_MAX_AGE >= now;
+        let age_max = self.timing().nonce_age_max;
+        let is_recent = |it: &Nonce| it.incarnation == own_incarnation && it.at + age_max >= now;
         if !datagram.echoed.iter().any(is_recent) {
+            // It may have restarted, and then needs a heartbeat soon.
+            self.is_patient = false;
             self.unverified = nonce;
             return Freshness::Unverified;
         }
 
         self.verified = nonce;
         self.unverified = Nonce::default();
+        self.is_patient = datagram.is_distant;
+
+        if let Some(echoed) = datagram.echoed.last().filter(|it| is_recent(it)) {
+            let delay = Duration::from_millis(datagram.echo_delay_millis.into());
+            let round_trip = echoed.at.until(now).saturating_sub(delay);
+            self.distance.add_round_trip(round_trip);
+        }
 
         // Only a verified datagram counts as a heartbeat, so a replay keeps no node alive.
         if self.is_watched {
@@ -138,12 +173,16 @@ impl PeerState {
         Freshness::Verified
     }
 
-    /// Returns the nonces that prove to the other node that this one is alive.
-    pub(super) fn nonces_to_echo(&self) -> Vec<Nonce> {
-        [self.verified, self.unverified]
-            .into_iter()
-            .filter(|it| *it != Nonce::default())
-            .collect()
+    /// Makes the datagram a heartbeat. Its nonces prove to the other node that this one is alive.
+    pub(super) fn add_heartbeat(&mut self, datagram: &mut Datagram, now: BootTime) {
+        let nonces = [self.verified, self.unverified].into_iter();
+        datagram.echoed = nonces.filter(|it| *it != Nonce::default()).collect();
+
+        let delay = self.received.map_or(Duration::ZERO, |at| at.until(now));
+        datagram.echo_delay_millis = u16::try_from(delay.as_millis()).unwrap_or(u16::MAX);
+        datagram.is_distant = self.is_distant();
+
+        self.sent = now;
     }
 
     /// Restarts the timeout, because this node was delayed and may not have read the heartbeats of
@@ -158,14 +197,16 @@ impl PeerState {
     pub(super) fn update_liveness(&mut self, now: BootTime) {
         if self.timeout_at().is_some_and(|at| at <= now) {
             self.liveness = Liveness::Unresponsive;
+            // It may return in another place.
+            self.distance.measure_again();
         }
     }
 
     pub(super) fn timeout_at(&self) -> Option<BootTime> {
         match self.liveness {
             Liveness::Alive(heartbeat) => {
-                let latest = heartbeat + TIMEOUT;
-                match self.probes.timeout_at(heartbeat) {
+                let latest = heartbeat + self.timing().timeout;
+                match self.probes.timeout_at(heartbeat, self.timing()) {
                     Some(probe_timeout) => Some(probe_timeout.min(latest)),
                     None => Some(latest),
                 }
@@ -179,7 +220,7 @@ impl PeerState {
         let Liveness::Alive(at) = self.liveness else {
             return None;
         };
-        self.probes.next_at(at)
+        self.probes.next_at(at, self.timing())
     }
 
     /// Returns whether a probe is due, and records it as sent.

@@ -389,6 +389,34 @@ fn connections_to_a_lost_node_are_cut() {
     );
 }
 
+#[test]
+fn a_distant_task_gets_connections_only_if_no_near_one_serves() {
+    check(
+        &[
+            ("", |it| {
+                create_bridge(it);
+                publish_port(it);
+            }),
+            ("the other node is distant", |it| {
+                it.distant.insert(NodeId(2));
+            }),
+            ("the near task stops", |it| {
+                service(it).tasks[0].serves = false
+            }),
+        ],
+        expect![[r#"
+            the other node is distant
+                10.1.15.1 routes to {"10.1.1.2": 60}
+                Tcp 8080 routes to {"10.1.1.2:80": 60}
+                delete conntrack Withdrawn(10.1.2.2)
+            the near task stops
+                10.1.15.1 routes to {"10.1.2.2": 60}
+                Tcp 8080 routes to {"10.1.2.2:80": 60}
+                delete conntrack Withdrawn(10.1.1.2)
+        "#]],
+    );
+}
+
 /// A task of this node has a reserved address inside another node's subnet.
 #[test]
 fn reserved_address_in_the_subnet_of_another_node() {

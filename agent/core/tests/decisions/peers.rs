@@ -346,3 +346,73 @@ fn ends_reach_a_node_that_boots_later_and_go_with_their_agent() {
         "{restarted}"
     );
 }
+
+/// Node 1 is a rented server, and the other two are at home.
+fn two_places(seed: u64) -> World {
+    let mut world = World::new(3, seed);
+    world.play("off 1; run 2000; away 1; on 1; run 20000");
+    world
+}
+
+#[test]
+fn nodes_measure_their_distance_again_after_a_failure() {
+    check(
+        3,
+        "off 1; run 2000; away 1; on 1; run 20000",
+        expect![[r#"
+        1 is distant: 2 3 after 10123 to 10124 ms
+        1 is unresponsive: 2 3 after 526 to 526 ms
+        1 is unresponsive, cleared: 2 3 after 2373 to 2374 ms
+        2 is distant: 1 after 10234 to 10234 ms
+        3 is distant: 1 after 10235 to 10235 ms"#]],
+    );
+
+    expect![[r#"
+        1 is distant, cleared: 2 3 after 3085 to 3334 ms
+        2 is distant, cleared: 1 after 3196 to 3196 ms
+        3 is distant, cleared: 1 after 3198 to 3198 ms"#]]
+    .assert_eq(&two_places(7).play("away; run 20000"));
+}
+
+#[test]
+fn distant_nodes_send_few_heartbeats() {
+    let mut world = two_places(7);
+    world.sent = 0;
+    assert_eq!(world.play("run 100000"), "");
+
+    let within_home = 2 * 4 * 100;
+    expect!["79 in 100 s"].assert_eq(&format!("{} in 100 s", world.sent - within_home));
+}
+
+#[test]
+fn a_neighbor_notices_a_failure_as_soon_as_ever_and_a_distant_node_later() {
+    expect![[r#"
+        1 is distant: 3 after 38025 to 38025 ms
+        3 is unresponsive: 1 2 after 667 to 7487 ms
+        3 is unresponsive, cleared: 1 2 after 30028 to 30314 ms"#]]
+    .assert_eq(&two_places(7).play("off 3; run 30000; on 3; run 20000"));
+}
+
+#[test]
+fn a_distant_node_outlasts_losses_short_outages_and_restarts() {
+    let outage = "cut 1 2; cut 1 3; run 2500; repair; run 7300";
+    let restart = "kill 1; on 1; run 14100";
+
+    for seed in 0..10 {
+        for script in [outage, restart, "loss 1; run 60000"] {
+            let observed = two_places(seed).play(&[script; 10].join("; "));
+            assert!(!observed.contains("unresponsive"), "{script}: {observed}");
+        }
+    }
+}
+
+#[test]
+fn in_a_large_cluster_an_end_concerns_only_the_network_and_the_watchers() {
+    check(
+        40,
+        "network 1 20; end 1 100; run 1000",
+        expect![[r#"
+        100 has ended: 1 2 3 4 5 20 37 38 39 40 after 0 to 2 ms
+        100 is removed from load balancing: 1 after 9 to 9 ms"#]],
+    );
+}

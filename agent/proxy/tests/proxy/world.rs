@@ -51,6 +51,7 @@ impl World {
                 task: TaskId(number as u64),
                 address: task.address,
                 state: TargetState::Serving,
+                is_distant: false,
             });
             tasks.push(task);
         }

@@ -7,7 +7,7 @@
 use agent_core::lease::BootTime;
 use agent_core::peers::{Datagram, FailureReport, PeerObservations, Peers};
 use common::network::Subnet;
-use common::network::map::{MappedService, MappedTask, NetworkMap, Peer, Segment};
+use common::network::map::{MappedEndpoint, MappedService, MappedTask, NetworkMap, Peer, Segment};
 use common::task::Slot;
 use common::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 /// How long a node's kernel takes to apply an observation.
 const KERNEL_MS: u64 = 5;
+const DISTANCE_MS: u64 = 40;
 
 struct Node {
     peers: Peers,
@@ -40,6 +41,8 @@ pub(crate) struct World {
     in_flight: BTreeMap<(u64, u64), (u64, Vec<u8>)>,
     cut: BTreeSet<(u64, u64)>,
     loss_percent: u64,
+    /// The nodes in a second place, to which a datagram needs [`DISTANCE_MS`].
+    far_away: BTreeSet<u64>,
     /// A node, and the false reports in all its datagrams.
     liar: (u64, Vec<FailureReport>),
     recorded: Vec<(u64, u64, Vec<u8>)>,
@@ -78,7 +81,9 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
         attachable: false,
         encrypted: false,
         mtu: None,
-        blocks: BTreeMap::new(),
+        blocks: (1..=nodes)
+            .map(|it| (Subnet::single(address(3, it)), NodeId(it)))
+            .collect(),
     };
     let task = |id: &u64| MappedTask {
         id: TaskId(*id),
@@ -89,7 +94,7 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
     };
     let service = MappedService {
         name: "web".parse().expect("valid name"),
-        endpoints: BTreeMap::new(),
+        endpoints: [(NetworkId(1), MappedEndpoint::default())].into(),
         ports: Vec::new(),
         routes: Vec::new(),
         sticky: false,
@@ -120,6 +125,7 @@ impl World {
             in_flight: BTreeMap::new(),
             cut: BTreeSet::new(),
             loss_percent: 0,
+            far_away: BTreeSet::new(),
             liar: (0, Vec::new()),
             recorded: Vec::new(),
             observations: BTreeMap::new(),
@@ -162,6 +168,7 @@ impl World {
             ("cut", [one, other]) => self.cut.extend([(*one, *other), (*other, *one)]),
             ("repair", []) => self.cut.clear(),
             ("loss", [percent]) => self.loss_percent = *percent,
+            ("away", nodes) => self.far_away = nodes.iter().copied().collect(),
             ("lie", [liar, victim]) => {
                 let node = u16::try_from(*victim).expect("there are few nodes");
                 let report = |reporter| FailureReport {
@@ -193,13 +200,15 @@ impl World {
             }
             ("serving", tasks) => {
                 self.map = map(self.map.peers.len() as u64, tasks);
-                let map = self.map.clone();
-                let now = at(self.now);
-                self.nodes
-                    .values_mut()
-                    .for_each(|it| it.peers.update_map(&map, now));
-                let all: Vec<u64> = self.nodes.keys().copied().collect();
-                all.into_iter().for_each(|it| self.wake(it));
+                self.send_map();
+            }
+            // Only these nodes stay on the network of the tasks.
+            ("network", nodes) => {
+                for segment in self.map.segments.values_mut() {
+                    let blocks = &mut Arc::make_mut(segment).blocks;
+                    blocks.retain(|_, it| nodes.contains(&it.0));
+                }
+                self.send_map();
             }
             // Delivers all datagrams that the node has sent since the script began once more.
             ("replay", [node]) => {
@@ -210,6 +219,15 @@ impl World {
                 }
             }
             _ => panic!("unknown step {step} {numbers:?}"),
+        }
+    }
+
+    fn send_map(&mut self) {
+        for node in self.nodes.values_mut() {
+            node.peers.update_map(&self.map, at(self.now));
+        }
+        for node in Vec::from_iter(self.nodes.keys().copied()) {
+            self.wake(node);
         }
     }
 
@@ -314,6 +332,12 @@ impl World {
             &ids(&before.unresponsive),
             &ids(&observations.unresponsive),
         );
+        self.compare(
+            "is distant",
+            id,
+            &ids(&before.distant),
+            &ids(&observations.distant),
+        );
         let tasks = |it: &PeerObservations| it.ended.iter().map(|it| it.0).collect();
         self.compare("has ended", id, &tasks(&before), &tasks(&observations));
     }
@@ -381,7 +405,9 @@ impl World {
             self.sent += 1;
             self.recorded.push((from, to, bytes.clone()));
             if self.arrives(from, to) {
-                let arrives = self.now + 1 + self.random.below(2);
+                let is_far = self.far_away.contains(&from) != self.far_away.contains(&to);
+                let delay = if is_far { DISTANCE_MS } else { 1 };
+                let arrives = self.now + delay + self.random.below(2);
                 self.in_flight.insert((arrives, self.sent), (to, bytes));
             }
         }
