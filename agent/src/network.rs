@@ -338,6 +338,8 @@ impl NetworkController {
         let observed = Arc::clone(&self.observations.borrow_and_update());
         self.observed_version = observed.version;
         self.view.unresponsive.clone_from(&observed.unresponsive);
+        self.view.distant.clone_from(&observed.distant);
+        send_if_new(&self.networks.distant, observed.distant.clone());
         self.view.ended = &*self.ended.borrow() | &observed.ended;
         send_if_new(&self.unresponsive_peers, observed.witnessed.clone());
 

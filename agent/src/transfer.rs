@@ -48,6 +48,10 @@ impl Peers {
         &self.credentials
     }
 
+    pub(crate) fn is_distant(&self, node: NodeId) -> bool {
+        self.networks.distant.borrow().contains(&node)
+    }
+
     /// Fails unless the server at `address` has the certificate of `node`.
     pub(crate) async fn connect(
         &self,

@@ -147,7 +147,7 @@ impl Vxlan {
     fn read(attributes: &[u8]) -> Option<Vxlan> {
         Some(Vxlan {
             id: number(attributes, IFLA_VXLAN_ID)?,
-            local: ipv4(attributes, IFLA_VXLAN_LOCAL)?,
+            local: ipv4(attributes, IFLA_VXLAN_LOCAL).unwrap_or(Ipv4Addr::UNSPECIFIED),
             port: array(attributes, IFLA_VXLAN_PORT).map(u16::from_be_bytes)?,
         })
     }

@@ -200,6 +200,7 @@ impl KernelNetwork {
         };
         if let Some(own) = view.map.peers.get(&view.own) {
             host.tunnel_mtu = self.routes.tunnel_mtu(&devices, own.address).await?;
+            host.is_behind_nat = self.routes.is_behind_nat(&devices, own.address).await?;
             host.uplinks = self.routes.uplinks(&devices, own.address).await?;
         }
 

@@ -126,6 +126,15 @@ impl Routes {
         Ok(mtu.saturating_sub(TUNNEL_OVERHEAD))
     }
 
+    /// Whether the node has a public address that none of its devices has.
+    pub(crate) async fn is_behind_nat(
+        &self,
+        devices: &Devices,
+        local: IpAddr,
+    ) -> Result<bool, KernelError> {
+        Ok(common::node::is_public(local) && self.device_with(local, devices).await?.is_none())
+    }
+
     /// The devices whose subnets contain this address, without the bridges of containers.
     pub(crate) async fn uplinks(
         &self,

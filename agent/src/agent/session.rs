@@ -9,6 +9,7 @@ use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::membership::Membership;
 use crate::replication;
 use crate::{agent::streams::StreamRequest, network::address};
+use agent_core::distance::Distance;
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
 use common::Version;
@@ -116,6 +117,9 @@ pub(crate) struct Session {
     pub(crate) node_report: watch::Receiver<Option<NodeReport>>,
     /// The node report as the leader has it.
     pub(crate) reported: Option<NodeReport>,
+    /// The distance to the leader, and whether the last description has said that it is distant.
+    distance: Distance,
+    is_reported_as_distant: bool,
     pub(crate) health: watch::Receiver<String>,
     overload: watch::Receiver<Option<Overload>>,
     /// Nodes that have stopped sending heartbeats to this one.
@@ -209,6 +213,8 @@ pub(crate) fn start(
         reports: received_reports,
         node_report: engine.node_report.clone(),
         reported: None,
+        distance: Distance::default(),
+        is_reported_as_distant: false,
         health: engine.health.clone(),
         overload: engine.overload.clone(),
         unresponsive_peers: config.unresponsive_peers.subscribe(),
@@ -364,8 +370,9 @@ impl Session {
     async fn try_open(&mut self, manager: &str) -> Result<Stream, SessionEnd> {
         self.certificates.mark_unchanged();
         let limit = self.manager_selector.connect_limit();
+        let target = address::without_detour(manager, self.address);
         let connect =
-            runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), limit);
+            runtime::net::connect(&target, Expect::Manager, Some(&self.credentials), limit);
         let channel = connect
             .await
             .map_err(|it| self.not_connected(manager, &it))?;
@@ -398,6 +405,13 @@ impl Session {
         SessionEnd::Refused(Refusal { cause, reason })
     }
 
+    fn description(&self, report: &NodeReport) -> v1::NodeDescription {
+        v1::NodeDescription {
+            is_distant: self.distance.is_distant(),
+            ..(&report.description).into()
+        }
+    }
+
     fn hello(&mut self, address: SocketAddr) -> v1::Hello {
         self.reported
             .clone_from(&self.node_report.borrow_and_update());
@@ -407,9 +421,11 @@ impl Session {
             self.configs.clear();
         }
 
+        self.is_reported_as_distant = self.distance.is_distant();
+
         let node_report = self.reported.as_ref();
         v1::Hello {
-            description: node_report.map(|it| v1::NodeDescription::from(&it.description)),
+            description: node_report.map(|it| self.description(it)),
             images: node_report.map(stream::images),
             volumes: node_report.and_then(stream::volumes),
             kind: v1::NodeKind::from(self.kind).into(),

@@ -88,6 +88,8 @@ impl Images {
         mut peers: Vec<v1::ImagePeer>,
         reports: &mpsc::Sender<PullProgress>,
     ) -> Result<(), CopyError> {
+        let is_distant = |peer: &v1::ImagePeer| self.peers.is_distant(NodeId(peer.node));
+        peers.sort_by_cached_key(is_distant);
         peers.truncate(SOURCES_MAX);
         let described = join_all(peers.iter().map(|it| self.describe(it, image))).await;
 
@@ -101,7 +103,7 @@ impl Images {
         }
 
         // Nodes that start at the same time choose the same source, and later ones an idle one.
-        sources.sort_by_key(|it| it.image.exports);
+        sources.sort_by_cached_key(|it| (is_distant(&it.peer), it.image.exports));
 
         let stored = self.docker.stored_layers().await.unwrap_or_default();
         while let Some(first) = sources.first() {

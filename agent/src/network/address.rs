@@ -2,7 +2,7 @@
 
 use crate::engine::host;
 use common::network::ports;
-use common::node::{AdvertisesIpv6, check_advertised};
+use common::node::{AdvertisesIpv6, check_advertised, is_public};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -144,8 +144,29 @@ pub(crate) fn own_manager(port: u16) -> SocketAddr {
 }
 
 pub(crate) fn is_gone(address: SocketAddr) -> bool {
-    let ip = address.ip();
-    !ip.is_loopback() && host::addresses().is_ok_and(|it| !it.contains(&ip))
+    host::addresses().is_ok_and(|own| !is_usable(address.ip(), &own))
+}
+
+fn is_usable(address: IpAddr, own: &BTreeSet<IpAddr>) -> bool {
+    address.is_loopback() || own.contains(&address) || is_translated(address, own)
+}
+
+/// Whether the address may be that of a router with 1:1 NAT. Many cloud providers give a machine
+/// its public address in this way, and the machine itself has only a private one.
+fn is_translated(address: IpAddr, own: &BTreeSet<IpAddr>) -> bool {
+    is_public(address) && !own.is_empty() && !own.iter().any(|it| is_public(*it))
+}
+
+/// Returns where the agent reaches this manager. If it is on the same machine, a router with 1:1
+/// NAT need not send the connection back.
+pub(crate) fn without_detour(manager: &str, advertised: SocketAddr) -> String {
+    let is_behind_nat = || host::addresses().is_ok_and(|own| is_translated(advertised.ip(), &own));
+
+    if manager.parse() == Ok(advertised) && is_behind_nat() {
+        own_manager(advertised.port()).to_string()
+    } else {
+        manager.to_owned()
+    }
 }
 
 /// Looks up the manager's address. It prefers IPv4, because a name such as `rasp1.local` often has
@@ -162,7 +183,7 @@ pub(crate) async fn resolve(manager: &str) -> Result<SocketAddr, AddressError> {
 
 fn check_ours(address: SocketAddr, own: &BTreeSet<IpAddr>) -> Result<SocketAddr, AddressError> {
     check_advertised(address.ip())?;
-    if address.ip().is_loopback() || own.contains(&address.ip()) {
+    if is_usable(address.ip(), own) {
         return Ok(address);
     }
     Err(AddressError::NotOurs(address.ip(), list(own)))
@@ -187,6 +208,20 @@ mod tests {
         ];
         for (given, full) in cases {
             assert_eq!(with_port(given), full);
+        }
+    }
+
+    #[test]
+    fn only_a_machine_without_a_public_address_can_be_behind_nat() {
+        for (advertised, own, expected) in [
+            ("198.18.0.1", "10.0.0.4", true),
+            ("198.18.0.1", "198.18.0.2", false),
+            ("192.168.1.9", "192.168.1.2", false),
+            ("100.100.1.1", "192.168.1.2", false),
+        ] {
+            let own = [own.parse().unwrap()].into();
+            let is_usable = is_usable(advertised.parse().unwrap(), &own);
+            assert_eq!(is_usable, expected, "{advertised} on {own:?}");
         }
     }
 

@@ -67,6 +67,8 @@ pub(crate) struct Networks {
     pub(crate) ready: watch::Sender<BTreeSet<NetworkId>>,
     /// Whether the engine is creating a network. It finishes that even if the agent stops.
     pub(crate) is_creating: watch::Sender<bool>,
+    /// The nodes that are in another place than this one.
+    pub(crate) distant: watch::Sender<BTreeSet<NodeId>>,
     /// Published ports that other programs on this machine use.
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
     /// The floating addresses that this node holds.
@@ -118,6 +120,7 @@ impl Networks {
             requests,
             ready: watch::Sender::default(),
             is_creating: watch::Sender::default(),
+            distant: watch::Sender::default(),
             foreign_ports: watch::Sender::default(),
             floating_addresses: watch::Sender::default(),
             address_conflicts: watch::Sender::default(),

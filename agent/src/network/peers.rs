@@ -26,7 +26,7 @@ const ENDED_TASKS_MAX: usize = 64;
 /// A task that stops waits no longer than this for the other nodes.
 const WITHDRAW_LIMIT: Duration = Duration::from_secs(1);
 /// A later answer to a probe would change nothing.
-const PROBE_LIMIT: Duration = Duration::from_millis(400);
+const PROBE_LIMIT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Peers {

@@ -8,7 +8,7 @@ use agent_core::reports::{ReportBatch, TaskReport};
 use common::Version;
 use common::config::{ConfigSet, Extent};
 use common::network::report::NetworkReport;
-use common::node::{HEARTBEAT_PERIOD, Role};
+use common::node::{DISTANT_HEARTBEAT_PERIOD, HEARTBEAT_PERIOD, Role};
 use common::volume::home_report::HomeReport;
 use common::volume::is_anonymous;
 use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
@@ -101,7 +101,12 @@ struct Heartbeat {
     /// This is `None` until the leader's welcome has arrived.
     leader: Option<NodeId>,
     number: u64,
+    /// The period that the leader has set.
     period: Duration,
+    /// The leader has stored that this node is distant, and waits longer for its heartbeats.
+    is_leader_patient: bool,
+    /// This node makes use of that.
+    is_slow: bool,
     next: Instant,
     last_heard: Instant,
     /// The numbers of the latest heartbeats, and when they were sent.
@@ -114,9 +119,29 @@ impl Heartbeat {
             leader: None,
             number: 0,
             period: HEARTBEAT_PERIOD,
+            is_leader_patient: false,
+            is_slow: false,
             next: now,
             last_heard: now,
             sent: VecDeque::new(),
+        }
+    }
+
+    fn period(&self) -> Duration {
+        if self.is_slow {
+            self.period.max(DISTANT_HEARTBEAT_PERIOD)
+        } else {
+            self.period
+        }
+    }
+
+    /// Chooses the period. The next heartbeat does not wait for the end of a longer one.
+    fn allow_slow(&mut self, is_allowed: bool) {
+        let was_slow = self.is_slow;
+        self.is_slow = is_allowed && self.is_leader_patient;
+
+        if was_slow && !self.is_slow {
+            self.next = Instant::now();
         }
     }
 
@@ -143,13 +168,13 @@ impl Heartbeat {
     /// One missing answer is enough if the leader's node sends no heartbeats to this one either.
     fn is_leader_lost(&self, unresponsive: &BTreeSet<NodeId>) -> bool {
         self.leader.is_some_and(|it| unresponsive.contains(&it))
-            && self.last_heard.elapsed() > self.period * 4 / 3
+            && self.last_heard.elapsed() > self.period() * 4 / 3
     }
 
     /// Varies the period by up to 10 %, so that not all nodes send their heartbeats together.
     fn advance(&mut self, now: Instant, rng: &mut IdGen) {
         let percent = 90 + u32::try_from(rng.below(21)).unwrap_or(0);
-        self.next = nearest_timer_tick(now + self.period * percent / 100);
+        self.next = nearest_timer_tick(now + self.period() * percent / 100);
     }
 }
 
@@ -198,6 +223,8 @@ impl Session {
             }));
         }
 
+        self.distance.measure_again();
+
         let mut heartbeat = Heartbeat::begin(Instant::now());
         while !self.manager_selector.has_choice()
             || !heartbeat.is_leader_lost(&self.unresponsive_peers.borrow())
@@ -209,13 +236,17 @@ impl Session {
                         return end;
                     }
                     heartbeat.last_heard = Instant::now();
+
+                    // Each heartbeat renews the leases, which are shorter than three slow periods.
+                    let has_leases = self.manager_selector.needs_lease();
+                    heartbeat.allow_slow(self.distance.is_distant() && !has_leases);
                 }
                 Some(batch) = self.reports.recv(), if stream.has_room() => {
                     stream.send(task_reports(batch));
                 }
                 () = tokio::time::sleep_until(heartbeat.next) => {
                     let now = Instant::now();
-                    let limit = self.manager_selector.answer_limit(heartbeat.period);
+                    let limit = self.manager_selector.answer_limit(heartbeat.period());
                     if now - heartbeat.last_heard > limit {
                         return SessionEnd::Failed("no answer to our heartbeats".to_owned());
                     }
@@ -281,7 +312,9 @@ impl Session {
         let Some(now) = node_report.as_ref() else {
             return;
         };
-        if reported == Some(now) {
+        let is_distant = self.distance.is_distant();
+        let has_same_distance = is_distant == self.is_reported_as_distant;
+        if reported == Some(now) && has_same_distance {
             return;
         }
 
@@ -289,8 +322,9 @@ impl Session {
             reported.is_some_and(|before| same(before, now))
         };
         // A part is only sent if it differs from what the leader has.
-        let is_described = is_reported(|a, b| a.description == b.description)
-            || stream.send(agent_message::Of::Description((&now.description).into()));
+        let is_described = (has_same_distance
+            && is_reported(|a, b| a.description == b.description))
+            || stream.send(agent_message::Of::Description(self.description(now)));
         let has_images = is_reported(|a, b| a.images == b.images)
             || stream.send(agent_message::Of::Images(images(now)));
         let has_volumes = is_reported(|a, b| a.volumes == b.volumes)
@@ -298,6 +332,7 @@ impl Session {
 
         if is_described && has_images && has_volumes {
             self.reported = Some(now.clone());
+            self.is_reported_as_distant = is_distant;
         }
     }
 
@@ -440,11 +475,17 @@ impl Session {
                 }
             }
             Of::Membership(membership) => self.read_membership(membership)?,
-            Of::Heartbeat(v1::HeartbeatResponse { number, lease, .. }) => {
-                match heartbeat.answered(number) {
-                    Some(sent) if lease => SessionEvent::Lease(sent),
-                    Some(_) | None => return Ok(None),
+            Of::Heartbeat(response) => {
+                heartbeat.is_leader_patient = response.is_distant;
+                let Some(sent) = heartbeat.answered(response.number) else {
+                    return Ok(None);
+                };
+
+                self.distance.add_round_trip(sent.until(host::boot_time()));
+                if !response.lease {
+                    return Ok(None);
                 }
+                SessionEvent::Lease(sent)
             }
             Of::Assignments(assignments) => {
                 let set = assignments.try_into()?;
