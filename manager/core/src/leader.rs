@@ -850,6 +850,7 @@ enum UpSignal {
 fn watch(liveness: &mut Liveness, node: &Node, now: Stamp) {
     let is_new = liveness.last_contact(node.id).is_none();
     liveness.watch(node.id, node.spec.down_after, now.at);
+    liveness.set_distant(node.id, node.description.is_distant);
 
     // After a join, the agent starts as after a restart, which takes seconds on a slow board.
     if is_new && node.status.state == NodeState::Joining {

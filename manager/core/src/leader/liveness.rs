@@ -2,9 +2,10 @@
 //!
 //! The timeout adapts to each node: a node whose heartbeats were late recently gets more time.
 //! The timeout is shorter if several other nodes report that the node does not respond either.
+//! A distant node has a longer period, and all its timeouts grow with that.
 
 use common::network::watch;
-use common::node::{DownReason, HEARTBEAT_PERIOD};
+use common::node::{DISTANT_HEARTBEAT_PERIOD, DownReason, HEARTBEAT_PERIOD};
 use common::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -82,6 +83,7 @@ struct Watched {
     connected: bool,
     /// This is the leader's own node, whose long period says nothing about the size of the cluster.
     is_own: bool,
+    is_distant: bool,
     /// The timeout that the user has set. It replaces the adaptive one.
     down_after: Option<Duration>,
     /// The worst lateness of each window, as a ring buffer that is indexed by the window's number.
@@ -134,6 +136,17 @@ impl Watched {
         Watched {
             last_seen,
             ..Watched::default()
+        }
+    }
+
+    /// Returns the longest time between its heartbeats. `common` is the period of the cluster.
+    fn period(&self, common: Duration) -> Duration {
+        if self.is_own {
+            common.max(OWN_HEARTBEAT_PERIOD)
+        } else if self.is_distant {
+            common.max(DISTANT_HEARTBEAT_PERIOD)
+        } else {
+            common
         }
     }
 
@@ -254,22 +267,17 @@ impl Liveness {
         }
     }
 
+    /// Returns the period for the node's welcome. A distant node extends it by itself.
     pub fn heartbeat_period(&self, node: NodeId) -> Duration {
-        self.periods()(node)
+        if node == self.own {
+            self.common_period().max(OWN_HEARTBEAT_PERIOD)
+        } else {
+            self.common_period()
+        }
     }
 
-    /// Returns the heartbeat period as a function of the node. It does not borrow `self`, so the
-    /// caller can change the nodes meanwhile.
-    fn periods(&self) -> impl Fn(NodeId) -> Duration + use<> {
-        let own = self.own;
-        let period = period_for(self.nodes.len());
-        move |node| {
-            if node == own {
-                period.max(OWN_HEARTBEAT_PERIOD)
-            } else {
-                period
-            }
-        }
+    fn common_period(&self) -> Duration {
+        period_for(self.nodes.len())
     }
 
     /// Monitors a node from now on, or changes its fixed timeout.
@@ -277,6 +285,12 @@ impl Liveness {
         let watched = self.nodes.entry(node).or_insert_with(|| Watched::new(now));
         watched.down_after = down_after;
         watched.is_own = node == self.own;
+    }
+
+    pub fn set_distant(&mut self, node: NodeId, is_distant: bool) {
+        if let Some(watched) = self.nodes.get_mut(&node) {
+            watched.is_distant = is_distant;
+        }
     }
 
     /// Records that this manager has received Raft heartbeats from the previous leader until
@@ -334,7 +348,7 @@ impl Liveness {
             return false;
         };
 
-        let period = self.heartbeat_period(node);
+        let period = watched.period(self.common_period());
         watched.is_silent(period, now)
             || watched.is_confirmed_by_peers && !watched.may_be_late
             || watched.silent_until > since + period * SILENT_AFTER_PERIODS
@@ -343,9 +357,9 @@ impl Liveness {
     /// Records that the agent has a new connection. The time without one does not count as
     /// lateness.
     pub fn connected(&mut self, node: NodeId, now: Timestamp) {
-        let period = self.heartbeat_period(node);
+        let common = self.common_period();
         if let Some(watched) = self.nodes.get_mut(&node) {
-            watched.note_end_of_silence(period, now);
+            watched.note_end_of_silence(watched.period(common), now);
             watched.last_seen = now;
             watched.connected = true;
             watched.restarting = false;
@@ -353,11 +367,12 @@ impl Liveness {
     }
 
     pub fn on_heartbeat(&mut self, node: NodeId, engine_failure: &str, now: Timestamp) {
-        let period = self.heartbeat_period(node);
+        let common = self.common_period();
         let Some(watched) = self.nodes.get_mut(&node) else {
             return;
         };
 
+        let period = watched.period(common);
         watched.note_end_of_silence(period, now);
         // The time of a restart does not count as lateness.
         if watched.connected && !watched.restarting {
@@ -399,14 +414,14 @@ impl Liveness {
             return;
         }
 
-        let period = self.periods();
-        let is_up = |id: NodeId, it: &Watched| {
-            it.connected && it.last_seen + period(id) + DOWN_AFTER_AGREED > now
+        let common = self.common_period();
+        let is_up = |it: &Watched| {
+            it.connected && it.last_seen + it.period(common) + DOWN_AFTER_AGREED > now
         };
 
         let mut up = 0;
         let mut witnesses = BTreeMap::<NodeId, usize>::new();
-        for (_, witness) in self.nodes.iter().filter(|(id, it)| is_up(**id, it)) {
+        for witness in self.nodes.values().filter(|it| is_up(it)) {
             up += 1;
             for peer in &witness.silent_peers {
                 *witnesses.entry(*peer).or_default() += 1;
@@ -415,7 +430,7 @@ impl Liveness {
 
         let watchers_max = watch::watchers(self.nodes.len());
         for (id, watched) in &mut self.nodes {
-            let watchers = (up - usize::from(is_up(*id, watched))).min(watchers_max);
+            let watchers = (up - usize::from(is_up(watched))).min(watchers_max);
             let witnesses = witnesses.get(id).copied().unwrap_or_default();
             watched.is_confirmed_by_peers = witnesses >= WITNESSES_MIN && witnesses * 2 > watchers;
         }
@@ -433,7 +448,7 @@ impl Liveness {
     /// not processed the heartbeats of that time, so every timeout is extended by the delay.
     pub fn overdue(&mut self, now: Timestamp) -> Vec<(NodeId, DownReason)> {
         let late = now.since(self.expected_check);
-        if late > period_for(self.nodes.len()) / OWN_LATENESS_PERIOD_DIVISOR {
+        if late > self.common_period() / OWN_LATENESS_PERIOD_DIVISOR {
             let shift = late + GRACE_AFTER_OWN_LATENESS;
             for watched in self.nodes.values_mut() {
                 watched.last_seen = (watched.last_seen + shift).min(now);
@@ -446,9 +461,9 @@ impl Liveness {
         self.excuse_backlog(now);
         self.last_check = now;
         self.count_witnesses(now);
-        let period = self.periods();
+        let common = self.common_period();
         let failure =
-            |(id, it): (&NodeId, &mut Watched)| Some((*id, it.failure(period(*id), now)?));
+            |(id, it): (&NodeId, &mut Watched)| Some((*id, it.failure(it.period(common), now)?));
         self.nodes.iter_mut().filter_map(failure).collect()
     }
 
@@ -475,10 +490,10 @@ impl Liveness {
     /// Returns when to call [`Liveness::overdue`] next. The leader measures its own delay against
     /// this time.
     pub fn next_check_at(&mut self, is_up: impl Fn(NodeId) -> bool) -> Option<Timestamp> {
-        let period = self.periods();
+        let common = self.common_period();
         let mut next: Option<Timestamp> = None;
         for (id, watched) in &self.nodes {
-            let due = watched.due(period(*id));
+            let due = watched.due(watched.period(common));
             if next.is_none_or(|it| due < it) && is_up(*id) {
                 next = Some(due);
             }

@@ -1,11 +1,12 @@
 //! Whether connections reach the tasks: through the tunnels between nodes, and at their ports.
 
 use super::{ClusterView, Goal};
+use crate::state::State;
 use crate::state::lookup::{node_name, slot_name};
 use common::domains::Route;
-use common::network::Protocol;
 use common::network::report::NetworkReport;
-use common::node::{Node, Role};
+use common::network::{Protocol, Subnet};
+use common::node::{Node, Role, is_public};
 use common::service::Service;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
 use common::status::{Progress, RemedyAction};
@@ -53,6 +54,40 @@ pub(super) fn problems_of_paths(view: ClusterView<'_>) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Returns a problem if the traffic of containers crosses the internet without encryption.
+pub(super) fn problem_of_plain_tunnel(state: &State) -> Option<Problem> {
+    let public: &Node = state.nodes().find(|it| is_public(it.address.ip()))?;
+
+    // The machines of a university may have public addresses in one local network.
+    let is_neighbor = |node: &Node| {
+        let has_both = |it: &Subnet| {
+            [public, node]
+                .iter()
+                .all(|end| it.contains(end.address.ip()))
+        };
+        node.id == public.id || public.description.subnets.iter().any(has_both)
+    };
+    let other = state.nodes().find(|it| !is_neighbor(it))?;
+
+    let mut plain = state.networks().filter(|it| !it.spec.encrypted);
+    let network = plain.find(|it| state.services_on_network(it.id).next().is_some())?;
+
+    let summary = format!(
+        "container traffic between node {} and {} crosses the internet unencrypted",
+        public.name, other.name
+    );
+    let reason = format!(
+        "{} is a public address, and the network {} is not encrypted. Connect the nodes to a VPN, \
+         and give each its address there",
+        public.address.ip(),
+        network.spec.name
+    );
+    let command = "skep node update --advertise-addr VPN_ADDRESS self";
+
+    let subject = Subject::Node(public.name.clone());
+    Some(Problem::new(ProblemKind::PlainTunnel, subject, summary, command).because(reason))
 }
 
 /// Returns the problem that lists the path between two nodes, if it is blocked.

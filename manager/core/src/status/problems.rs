@@ -100,6 +100,7 @@ pub(super) fn of_cluster(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> 
     let found = [
         of_quorum(view.state, quorum),
         of_two_boards(view.state),
+        network::problem_of_plain_tunnel(view.state),
         of_old_state(view),
         of_versions(view),
     ];

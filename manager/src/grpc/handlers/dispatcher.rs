@@ -104,7 +104,7 @@ pub(crate) async fn session(
     let task = session.run(incoming);
     cluster.scope().spawn("session", OnFailure::Log, task);
 
-    Ok(outgoing::stream(cluster.clone(), commands, requests))
+    Ok(outgoing::stream(cluster.clone(), node, commands, requests))
 }
 
 /// Returns the leader loop. The error has the address of the leader, if that is another manager.

@@ -301,3 +301,18 @@ fn the_backlog_of_a_leader_with_punctual_timers_is_not_silence() {
     });
     assert_eq!(down_at, Some(31_800));
 }
+
+#[test]
+fn a_distant_node_has_more_time_also_with_a_new_leader() {
+    for (has_connected, seconds) in [(true, 16), (false, 40)] {
+        let mut liveness = Liveness::new(LEADER, Timestamp(0));
+        liveness.watch(NODE, None, Timestamp(0));
+        liveness.set_distant(NODE, true);
+        if has_connected {
+            liveness.connected(NODE, Timestamp(0));
+        }
+
+        let due = liveness.next_check_at(|_| true);
+        assert_eq!(due, Some(Timestamp(seconds * 1_000)));
+    }
+}

@@ -193,7 +193,11 @@ fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
     Ok((TaskId(report.task), observed))
 }
 
-pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::ManagerMessage {
+pub(super) fn write(
+    command: AgentCommand,
+    node: NodeId,
+    leader: &ClusterHandle,
+) -> v1::ManagerMessage {
     use manager_message::Of;
     let of = match command {
         AgentCommand::Welcome {
@@ -213,6 +217,7 @@ pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::Manage
                 lease,
                 membership_version: version.map(Into::into),
                 milestone: leader.state().last_milestone().map(|it| it.0),
+                is_distant: is_distant(node, leader),
             })
         }
         AgentCommand::Configs(set) => Of::Configs((&set).into()),
@@ -233,6 +238,11 @@ pub(super) fn write(command: AgentCommand, leader: &ClusterHandle) -> v1::Manage
         AgentCommand::Removed => Of::Removed(v1::Empty {}),
     };
     v1::ManagerMessage { of: Some(of) }
+}
+
+pub(super) fn is_distant(node: NodeId, leader: &ClusterHandle) -> bool {
+    let state = leader.state();
+    state.node(node).is_some_and(|it| it.description.is_distant)
 }
 
 fn write_membership(membership: &Membership) -> v1::Membership {
