@@ -4,6 +4,7 @@ pub mod compare;
 pub mod cost;
 pub mod flaky_link;
 mod orchestrator;
+pub mod places;
 mod plot;
 pub mod proxies;
 mod results;

@@ -213,6 +213,11 @@ impl Host {
         count.parse().expect("the kernel prints a number")
     }
 
+    pub fn received_bytes(&self) -> u64 {
+        let count = self.read_file("/sys/class/net/eth0/statistics/rx_bytes");
+        count.parse().expect("the kernel prints a number")
+    }
+
     /// Starts a program in the background. Its output goes to the log with this name.
     pub fn start_program(&self, name: &'static str, command: &[String]) {
         self.with_machine(|machine| machine.start(name, command));

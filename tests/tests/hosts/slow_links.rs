@@ -1,6 +1,10 @@
 //! Nodes behind NAT, a VPN or a slow link.
 
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, token};
+use std::time::Duration;
+use tests::bench::places::{self, Plan};
+use tests::calls::wait_answering;
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, skep, token};
+use tests::hosts::Daemon;
 
 const ON_WORKER: &str = "--constraint node.hostname==rasp2";
 
@@ -108,5 +112,68 @@ fn join_recognizes_nat_and_an_address_that_is_taken() {
     assert!(
         duplicate.contains("is the address of node rasp1"),
         "{duplicate}"
+    );
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn two_homes_and_a_rented_server_are_one_cluster() {
+    let outcome = places::run(&Plan {
+        name: "places",
+        idle: Duration::from_secs(20),
+        requests: Duration::from_secs(10),
+        configs: 1,
+    });
+
+    // With the heartbeats of a local network, it would be 14.
+    assert!(outcome.idle_gigabytes_per_month < 4.0, "{outcome:?}");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_machine_with_one_to_one_nat_works_and_its_plain_tunnel_is_reported() {
+    const PUBLIC: &str = "198.18.0.1";
+
+    let lab = boot("cloudnat", 2);
+    let [cloud, other] = [1, 2].map(|it| lab.host(it));
+    let private = cloud.address();
+    let outside = other.address();
+
+    // The switch is the provider's router.
+    let rules = [
+        format!("ip saddr {private} ip daddr {outside} ip saddr set {PUBLIC}"),
+        format!("ip saddr {outside} ip daddr {private} drop"),
+        format!("ip daddr {PUBLIC} ip daddr set {private}"),
+    ];
+    for rule in rules {
+        let command = format!("add rule bridge lab forward {rule}");
+        lab.run_outside(&["nft", &command]).ok();
+    }
+    other
+        .shell(&format!("ip route add {PUBLIC} via {private}"))
+        .ok();
+
+    lab.hosts().for_each(|it| it.start_daemon(Daemon::Full));
+    cloud
+        .skep(&["init", "--no-doctor", "--advertise-addr", PUBLIC])
+        .ok();
+    let token = token(cloud, "worker");
+    other
+        .skep(&["join", "--no-doctor", "--token", &token, PUBLIC])
+        .ok();
+    lab.wait_for("both are ready", WAIT_LIMIT, || ready(cloud) == 2);
+
+    skep(
+        &lab,
+        "service create --name web --mode global -p 8080:80 box:1 http 80",
+    )
+    .ok();
+    wait_answering(&lab, 1, 8080, 2);
+    wait_answering(&lab, 2, 8080, 2);
+
+    let status = cloud.shell("skep status || true").ok();
+    assert!(
+        status.contains("crosses the internet unencrypted"),
+        "{status}"
     );
 }
