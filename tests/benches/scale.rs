@@ -3,25 +3,18 @@
 //!
 //! `deploy/dev/bench scale` runs it. With `SKEP_BENCH_NETWORKS=1`, the tasks belong to many small
 //! stacks with networks. With `SKEP_BENCH_NODES` and `SKEP_BENCH_TASKS`, it measures only that
-//! size, and publishes nothing.
+//! size, and publishes nothing. `SKEP_BENCH_SLOW=1` then gives each manager a tenth of the time.
 
-use tests::bench::scale::{self, Workload};
+use tests::bench::scale::{self, Setup, Workload};
 use tests::bench::{Results, rounds};
 use tests::torture::number;
 
-/// Each size is a number of nodes and one of tasks.
-const SIZES: [(u32, u32); 3] = [(100, 10_000), (1_000, 100_000), (5_000, 1_000_000)];
-const SIZES_WITH_NETWORKS: [(u32, u32); 3] = [(20, 400), (100, 2_000), (200, 4_000)];
-
 fn main() -> anyhow::Result<()> {
-    let (name, workload, sizes) = match number("SKEP_BENCH_NETWORKS", 0) {
-        0 => ("scale", Workload::LargeServices, SIZES),
-        _ => (
-            "scale-networks",
-            Workload::StacksWithNetworks,
-            SIZES_WITH_NETWORKS,
-        ),
+    let (name, mut setups) = match number("SKEP_BENCH_NETWORKS", 0) {
+        0 => ("scale", with_large_services()),
+        _ => ("scale-networks", with_networks()),
     };
+    let workload = setups[0].workload;
 
     // The managers are nodes too, and would leave their tunnel and firewall on this machine.
     let has_routes = std::fs::read_to_string("/proc/net/route")?.lines().count() > 1;
@@ -31,16 +24,44 @@ fn main() -> anyhow::Result<()> {
     );
 
     let nodes = number("SKEP_BENCH_NODES", 0).try_into()?;
-    let size = [(nodes, number("SKEP_BENCH_TASKS", 10_000).try_into()?)];
-    let sizes = if nodes == 0 { &sizes[..] } else { &size };
+    if nodes != 0 {
+        setups = vec![Setup {
+            workload,
+            nodes,
+            tasks: number("SKEP_BENCH_TASKS", 10_000).try_into()?,
+            are_managers_slow: number("SKEP_BENCH_SLOW", 0) != 0,
+        }];
+    }
 
     let mut results = Results::new("three managers and all agents on this machine");
-    for (nodes, tasks) in (0..rounds()).flat_map(|_| sizes) {
-        scale::run(workload, *nodes, *tasks, &mut results)?;
+    for setup in (0..rounds()).flat_map(|_| &setups) {
+        scale::run(*setup, &mut results)?;
     }
 
     if nodes == 0 {
         results.publish(name)?;
     }
     Ok(())
+}
+
+fn with_large_services() -> Vec<Setup> {
+    vec![
+        Setup::new(Workload::LargeServices, 100, 10_000),
+        Setup::new(Workload::LargeServices, 1_000, 100_000),
+        Setup::new(Workload::LargeServices, 5_000, 1_000_000),
+    ]
+}
+
+fn with_networks() -> Vec<Setup> {
+    let small = Setup::new(Workload::StacksWithNetworks, 100, 2_000);
+
+    vec![
+        small,
+        Setup {
+            are_managers_slow: true,
+            ..small
+        },
+        Setup::new(Workload::StacksWithNetworks, 1_000, 20_000),
+        Setup::new(Workload::StacksWithoutNetworks, 1_000, 20_000),
+    ]
 }

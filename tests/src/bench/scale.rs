@@ -2,6 +2,7 @@
 //! simulated agents.
 
 mod agent;
+mod throttle;
 
 use super::{Results, Unit};
 use crate::torture::LoopbackCluster;
@@ -10,7 +11,7 @@ use anyhow::{Context as _, ensure};
 use common::Name;
 use common::container::ContainerSpec;
 use common::network::watch::watch_each_other;
-use common::network::{Attachment, NetworkSpec};
+use common::network::{Attachment, NetworkSpec, Port, PortMode, Protocol};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::v1::{self, control_client::ControlClient};
@@ -18,6 +19,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use throttle::Throttle;
 use tonic::transport::Channel;
 
 /// Failures that are closer together look like one network outage, whose tasks wait for a minute.
@@ -29,6 +31,12 @@ const PEER_TIMEOUT: Duration = Duration::from_millis(1_100);
 const POLL_PERIOD: Duration = Duration::from_millis(10);
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 const PHASE_LIMIT: Duration = Duration::from_secs(900);
+/// After a phase, the last changes of the network map arrive within this time.
+const QUIET_FOR: Duration = Duration::from_millis(500);
+const STACKS_PER_PUBLISHED_PORT: u32 = 10;
+/// The agents count their tasks by version. The stacks have the first two.
+const VERSION_OF_GLOBAL: u64 = 3;
+const VERSION_OF_LARGE: u64 = 4;
 
 /// How the tasks are divided into services and stacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,26 +44,31 @@ pub enum Workload {
     /// One stack, whose services have 1,000 replicas and no network.
     LargeServices,
     /// Stacks as real ones are: four services with ten replicas each, on a network of their own.
+    /// Each tenth stack publishes a port. A global and a large service run beside them.
     StacksWithNetworks,
+    /// The same services without networks and ports, as a reference.
+    StacksWithoutNetworks,
 }
 
 impl Workload {
     fn replicas(self) -> u32 {
         match self {
             Workload::LargeServices => 1_000,
-            Workload::StacksWithNetworks => 10,
+            Workload::StacksWithNetworks | Workload::StacksWithoutNetworks => 10,
         }
     }
 
     fn services_per_stack(self) -> usize {
         match self {
             Workload::LargeServices => usize::MAX,
-            Workload::StacksWithNetworks => 4,
+            Workload::StacksWithNetworks | Workload::StacksWithoutNetworks => 4,
         }
     }
 }
 
 struct Bench<'a> {
+    /// By the position of the manager. They are dropped before the cluster.
+    throttles: BTreeMap<usize, Throttle>,
     workload: Workload,
     cluster: LoopbackCluster,
     agents: Vec<(Scope, Arc<Mutex<Observed>>)>,
@@ -67,31 +80,59 @@ struct Bench<'a> {
 /// The time, and for each manager its CPU time and written bytes.
 type Start = (Instant, Vec<(Duration, u64)>);
 
+/// What one column measures.
+#[derive(Debug, Clone, Copy)]
+pub struct Setup {
+    pub workload: Workload,
+    pub nodes: u32,
+    pub tasks: u32,
+    /// Each manager runs for only a tenth of the time, from the first deployment on.
+    pub are_managers_slow: bool,
+}
+
+impl Setup {
+    pub fn new(workload: Workload, nodes: u32, tasks: u32) -> Setup {
+        Setup {
+            workload,
+            nodes,
+            tasks,
+            are_managers_slow: false,
+        }
+    }
+
+    pub fn column(&self) -> String {
+        let mut column = format!("{} nodes, {} tasks", self.nodes, self.tasks);
+        if self.workload == Workload::StacksWithoutNetworks {
+            column += ", no networks";
+        }
+        if self.are_managers_slow {
+            column += ", slow managers";
+        }
+        column
+    }
+}
+
 /// Adds one column. Fails if a phase does not reach its result.
-pub fn run(
-    workload: Workload,
-    nodes: u32,
-    tasks: u32,
-    results: &mut Results,
-) -> anyhow::Result<()> {
+pub fn run(setup: Setup, results: &mut Results) -> anyhow::Result<()> {
     let mut cluster = LoopbackCluster::new(3);
     cluster.form();
-    let column = format!("{nodes} nodes, {tasks} tasks");
+
     let bench = &mut Bench {
-        workload,
+        throttles: BTreeMap::new(),
+        workload: setup.workload,
         cluster,
         agents: Vec::new(),
-        tasks,
+        tasks: setup.tasks,
         results,
-        column,
+        column: setup.column(),
     };
-    runtime::threads::runtime()?.block_on(Box::pin(bench.run(nodes)))
+    runtime::threads::runtime()?.block_on(Box::pin(bench.run(setup)))
 }
 
 impl Bench<'_> {
-    async fn run(&mut self, nodes: u32) -> anyhow::Result<()> {
+    async fn run(&mut self, setup: Setup) -> anyhow::Result<()> {
         let start = Instant::now();
-        self.join(nodes).await?;
+        self.join(setup.nodes).await?;
         self.wait_until_running(0, 0).await?;
         self.add(
             "Join: until all have a session",
@@ -100,11 +141,22 @@ impl Bench<'_> {
         );
 
         let nodes = self.nodes_by_name().await?;
+        if setup.are_managers_slow {
+            let processes = self.cluster.daemons().iter().map(|it| it.process_id());
+            self.throttles = processes.map(Throttle::start).enumerate().collect();
+        }
+
+        if self.workload != Workload::LargeServices {
+            self.deploy_global_service(setup.nodes).await?;
+            self.add_replica_to_large_service().await?;
+        }
         self.roll_out("Deploy", 1).await?;
         self.roll_out("Update of 10 %", 2).await?;
 
-        let start = self.begin();
         let leader = self.leader().context("there is no leader")?;
+        let bytes = self.received_bytes().await;
+        let start = self.begin();
+        self.throttles.remove(&leader);
         self.cluster.daemon(leader).kill();
         self.agents
             .iter()
@@ -118,6 +170,10 @@ impl Bench<'_> {
             seconds,
         );
         self.end("Leader's process killed", start, 2).await?;
+
+        let per_node = (self.received_bytes().await - bytes) / self.agents.len();
+        let row = "Leader's process killed: sent to each node";
+        self.add(row, Unit::Bytes, per_node as f64);
 
         tokio::time::sleep(BETWEEN_FAILURES).await;
         let ring: Vec<u64> = nodes.values().map(|it| it.id).collect();
@@ -139,6 +195,55 @@ impl Bench<'_> {
             .count();
         self.add("Nodes that were wrongly down", Unit::Count, down as f64);
         Ok(())
+    }
+
+    async fn deploy_global_service(&mut self, nodes: u32) -> anyhow::Result<()> {
+        let start = Instant::now();
+        self.deploy_alone("global", Mode::Global, VERSION_OF_GLOBAL)
+            .await?;
+        self.wait_until(|it| it.running(VERSION_OF_GLOBAL) == nodes)
+            .await?;
+
+        let row = "A global service: until all tasks run";
+        self.add(row, Unit::Seconds, start.elapsed().as_secs_f64());
+        Ok(())
+    }
+
+    async fn add_replica_to_large_service(&mut self) -> anyhow::Result<()> {
+        let replicas = Workload::LargeServices.replicas();
+        let mut received = Vec::new();
+
+        for replicas in [replicas, replicas + 1] {
+            self.deploy_alone("large", Mode::Replicated { replicas }, VERSION_OF_LARGE)
+                .await?;
+            self.wait_until(|it| it.running(VERSION_OF_LARGE) == replicas)
+                .await?;
+            received.push(self.received_bytes().await);
+        }
+
+        let row = "One more replica beside 1,000: sent to all nodes";
+        self.add(row, Unit::Bytes, (received[1] - received[0]) as f64);
+        Ok(())
+    }
+
+    /// Returns what all agents have received, once the managers have nothing more to send.
+    async fn received_bytes(&self) -> usize {
+        let sum = || {
+            self.agents
+                .iter()
+                .map(|(_, it)| lock(it).received_bytes)
+                .sum()
+        };
+
+        let mut bytes: usize = sum();
+        loop {
+            tokio::time::sleep(QUIET_FOR).await;
+
+            let before = std::mem::replace(&mut bytes, sum());
+            if bytes == before && self.all_agents(|it| it.uncommitted.is_none()) {
+                return bytes;
+            }
+        }
     }
 
     fn add(&mut self, row: &str, unit: Unit, value: f64) {
@@ -259,52 +364,85 @@ impl Bench<'_> {
 
         let mut control = self.control().await?;
         for first_tasks in stacks.filter(|it| it[0] < self.tasks_of(version)) {
-            let request = v1::DeployStackRequest {
-                spec: Some(self.stack(first_tasks, version)?),
-                resolve_image: v1::ResolveImage::Never.into(),
-                ..Default::default()
-            };
+            let request = self.request(self.services(first_tasks, version)?)?;
             control.deploy_stack(request).await?;
         }
         Ok(())
     }
 
-    /// Each service is named after the number of its first task.
-    fn stack(&self, first_tasks: &[u32], version: u64) -> anyhow::Result<v1::StackSpec> {
-        let name: Name = format!("bench{}", first_tasks[0]).parse()?;
+    /// Deploys a stack with one service.
+    async fn deploy_alone(&self, name: &str, mode: Mode, version: u64) -> anyhow::Result<()> {
+        // The engines of the managers cannot run tasks.
+        let mut service = service(name, mode, version)?;
+        let on_workers = "node.role==worker".parse()?;
+        Arc::make_mut(&mut service.task).constraints = vec![on_workers];
+
+        let request = self.request(vec![service])?;
+        self.control().await?.deploy_stack(request).await?;
+        Ok(())
+    }
+
+    /// Returns the services of a stack. Each is named after the number of its first task.
+    fn services(&self, first_tasks: &[u32], version: u64) -> anyhow::Result<Vec<ServiceSpec>> {
         let replicas = self.workload.replicas();
+
+        let mut services = Vec::new();
+        for &first in first_tasks {
+            let is_updated = first < self.tasks_of(version);
+            let mode = Mode::Replicated {
+                replicas: replicas.min(self.tasks - first),
+            };
+
+            let mut spec = service(
+                &format!("s{first}"),
+                mode,
+                if is_updated { version } else { 1 },
+            )?;
+            spec.update.parallelism = replicas / 10;
+            services.push(spec);
+        }
+
+        let number = first_tasks[0] / replicas / u32::try_from(first_tasks.len())?;
+        if self.workload == Workload::StacksWithNetworks
+            && number.is_multiple_of(STACKS_PER_PUBLISHED_PORT)
+        {
+            services[0].ports.push(Port {
+                target: 80,
+                published: Some(10_000 + u16::try_from(number)?),
+                protocol: Protocol::Tcp,
+                mode: PortMode::Ingress,
+                host_ip: None,
+                allowed_sources: Vec::new(),
+            });
+        }
+        Ok(services)
+    }
+
+    /// Makes a stack of the services, with a network if the workload has some.
+    fn request(&self, mut services: Vec<ServiceSpec>) -> anyhow::Result<v1::DeployStackRequest> {
+        let name: Name = format!("bench-{}", services[0].name).parse()?;
 
         let mut network = NetworkSpec::new(format!("{name}_default").parse()?);
         network.stack = Some(name.clone());
         let network = (self.workload == Workload::StacksWithNetworks).then_some(network);
 
-        let mut services = Vec::new();
-        for &first in first_tasks {
-            let version = if first < self.tasks_of(version) {
-                version
-            } else {
-                1
-            };
-            let mut task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse()?));
-            task.container.env = vec![format!("VERSION={version}")];
+        for service in &mut services {
             let attached = network
                 .iter()
                 .map(|it| (it.name.to_string(), Attachment::default()));
-            task.networks = attached.collect();
-
-            let mode = Mode::Replicated {
-                replicas: replicas.min(self.tasks - first),
-            };
-            let mut spec = ServiceSpec::new(format!("s{first}").parse()?, mode, task);
-            spec.stack = Some(name.clone());
-            spec.update.parallelism = replicas / 10;
-            services.push((&spec).into());
+            Arc::make_mut(&mut service.task).networks = attached.collect();
+            service.stack = Some(name.clone());
         }
 
-        Ok(v1::StackSpec {
+        let spec = v1::StackSpec {
             name: name.to_string(),
-            services,
+            services: services.iter().map(Into::into).collect(),
             networks: network.iter().map(Into::into).collect(),
+            ..Default::default()
+        };
+        Ok(v1::DeployStackRequest {
+            spec: Some(spec),
+            resolve_image: v1::ResolveImage::Never.into(),
             ..Default::default()
         })
     }
@@ -423,4 +561,11 @@ impl Bench<'_> {
         delays.sort_unstable();
         Ok(delays)
     }
+}
+
+fn service(name: &str, mode: Mode, version: u64) -> anyhow::Result<ServiceSpec> {
+    let mut task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse()?));
+    task.container.env = vec![format!("VERSION={version}")];
+
+    Ok(ServiceSpec::new(name.parse()?, mode, task))
 }

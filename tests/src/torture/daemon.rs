@@ -60,9 +60,13 @@ impl Daemon {
         std::fs::metadata(database).map_or(0, |it| it.len())
     }
 
+    pub fn process_id(&self) -> u32 {
+        self.process.as_ref().expect("the daemon runs").id()
+    }
+
     /// The most memory that the process has used.
     pub fn peak_memory_bytes(&self) -> u64 {
-        let process = self.process.as_ref().expect("the daemon runs").id();
+        let process = self.process_id();
         let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
         let number = status
             .split_whitespace()

@@ -8,6 +8,7 @@ mod failures;
 mod forming;
 mod joining;
 mod lives;
+mod map_sizes;
 mod membership;
 mod panics;
 mod quorum;

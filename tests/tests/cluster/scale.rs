@@ -1,12 +1,12 @@
 //! The short form of `deploy/dev/bench scale`, and the published results of the benchmarks.
 
-use tests::bench::scale::{self, Workload};
+use tests::bench::scale::{self, Setup, Workload};
 
 /// Each phase checks that all tasks run.
 #[test]
 fn tasks_run_after_a_node_loss_a_leader_change_and_an_update() {
     let mut results = tests::bench::Results::default();
-    scale::run(Workload::LargeServices, 10, 200, &mut results).unwrap();
+    scale::run(Setup::new(Workload::LargeServices, 10, 200), &mut results).unwrap();
     assert!(results.median("10 nodes, 200 tasks", "Deploy: written per task, most") > 0.0);
 }
 

@@ -9,6 +9,7 @@ use common::node::{HEARTBEAT_PERIOD, Role};
 use common::task::assignment::AssignedTasks;
 use common::{ClusterId, IdGen, NodeId, TaskId, WallTime};
 use futures_util::TryFutureExt as _;
+use prost::Message as _;
 use proto::metadata::LEADER;
 use proto::v1::{self, DesiredState, TaskState, agent_message, manager_message};
 use proto::v1::{ca_client::CaClient, dispatcher_client::DispatcherClient};
@@ -45,6 +46,8 @@ pub(super) struct Observed {
     pub(super) has_lost_power: bool,
     /// The number of its last reports, until the managers have committed them.
     pub(super) uncommitted: Option<u64>,
+    /// The size of all messages from the leader, without the answers to heartbeats.
+    pub(super) received_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -205,6 +208,10 @@ impl Agent {
             };
 
             last_answer = Instant::now();
+            if !matches!(message.of, Some(manager_message::Of::Heartbeat(_))) {
+                self.observed().received_bytes += message.encoded_len();
+            }
+
             match pieces.add(message)?.and_then(|it| it.of) {
                 Some(manager_message::Of::Welcome(welcome)) => {
                     let period = Duration::from_millis(welcome.heartbeat_period_millis);
