@@ -376,6 +376,17 @@ pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
         return conflict(format!("{name} is on {home}, which is down: {remedy}"));
     }
 
+    // The old containers could not run again without their data.
+    for stack in state.stacks_taking_over() {
+        let takeover = state.takeover_under_way(stack);
+        if takeover.is_some_and(|it| !it.project.volumes.is_disjoint(&group.volumes)) {
+            return conflict(format!(
+                "{name} must stay on {home} while {stack} is taking over from Docker Compose: wait \
+                 for that with `skep stack watch {stack}`"
+            ));
+        }
+    }
+
     if !group.exists(state) {
         return conflict(format!(
             "{home} has not created {name} yet: wait until its tasks run, or choose another home \

@@ -8,10 +8,11 @@ use crate::state::backups::{BackupFailure, BackupPart, Damage};
 use crate::state::{State, lookup, volume_groups};
 use common::WallTime;
 use common::backup::Snapshot;
+use common::formats::text::quoted;
 use common::status::backup::{BackupStatus, SnapshotView};
 use common::status::problem::{Problem, ProblemId, ProblemKind, Severity, Subject};
 use common::status::{Remedy, RemedyAction};
-use common::volume::VolumeName;
+use common::volume::{VolumeKind, VolumeName};
 
 /// How much a user may see of a failure. Its reason can contain the names of files, and the output
 /// of a container.
@@ -146,7 +147,21 @@ fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -
             RemedyAction::BackUp.remedy("accept that it is empty"),
         ];
     }
-    vec![RemedyAction::BackUp.remedy("back up now")]
+
+    let mut remedies = vec![RemedyAction::BackUp.remedy("back up now")];
+
+    // A path stays in the backups after its folder was renamed or deleted.
+    if let BackupPart::Volumes(name) = part
+        && name.kind() == VolumeKind::Bind
+        && view.state.services_with_volume(name).next().is_none()
+    {
+        remedies.push(Remedy {
+            purpose: "if this path is no longer in use, drop it and its copies".to_owned(),
+            command: format!("skep volume rm {}", quoted(name)),
+            action: None,
+        });
+    }
+    remedies
 }
 
 /// Whether a restore, a failover or a kept copy has given the volume other data since then.

@@ -13,6 +13,7 @@ use common::volume::standby::StandbyPolicy;
 use common::volume::{VolumeName, anonymous};
 use common::{IdGen, Name, NodeId};
 use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
+use manager_core::requests::replications;
 use manager_core::requests::stacks::{self, TakeoverPlan};
 use manager_core::state::change::Change;
 use manager_core::state::{State, homes};
@@ -64,6 +65,24 @@ fn later_deployments_keep_the_anonymous_volume() {
     let again = case.deployment(case.stack());
     case.world.commit_unconditionally(again);
     assert_eq!(case.volumes_of(Slot::Replica(1)), [ANONYMOUS]);
+}
+
+#[test]
+fn data_cannot_move_while_the_old_container_may_need_it_again() {
+    let mut case = Case::requested(0);
+    let other = case.state().nodes().find(|it| it.id != case.node);
+    let other = other.unwrap().name.to_string();
+
+    let try_move = |case: &Case| {
+        let mut ids = IdGen::from_seed(0);
+        let view = case.view().unwrap();
+        let moved = view.with_draft(|it| replications::start_move(it, ANONYMOUS, &other, &mut ids));
+        moved.err().map(|it| it.to_string()).unwrap_or_default()
+    };
+    assert!(try_move(&case).contains("taking over"));
+
+    case.recover();
+    assert!(!try_move(&case).contains("taking over"));
 }
 
 #[test]
@@ -245,20 +264,15 @@ impl Case {
 
     /// Does what the leader's loop for takeovers and the node do.
     fn take_next_step(&mut self) -> Option<Vec<Change>> {
-        let leader = &self.world.leader.as_ref()?.core;
-        let state = self.world.log.state();
-        let view = ClusterView {
-            state,
-            reported: leader.reported(),
-            waiting: leader.waiting(),
-            now: self.world.stamp(),
-        };
+        let view = self.view()?;
+        let state = view.state;
 
         let takeover = state.compose_takeover(&shop())?;
         let request = match compose_takeovers::next_step(view, &shop(), takeover)? {
             NextStep::Commit(changes) => return Some(changes),
             NextStep::Ask(request) => request,
         };
+        let takeover = takeover.clone();
 
         let mut answer = Ok(());
         match request {
@@ -268,11 +282,22 @@ impl Case {
             NodeRequest::RestoreContainers => self.is_container_running = true,
         }
         Some(compose_takeovers::answered(
-            state,
+            self.state(),
             &shop(),
-            takeover,
+            &takeover,
             answer,
         ))
+    }
+
+    fn view(&self) -> Option<ClusterView<'_>> {
+        let leader = &self.world.leader.as_ref()?.core;
+
+        Some(ClusterView {
+            state: self.state(),
+            reported: leader.reported(),
+            waiting: leader.waiting(),
+            now: self.world.stamp(),
+        })
     }
 
     fn volumes_of(&self, slot: Slot) -> Vec<String> {
