@@ -8,11 +8,10 @@ use tests::bench::places::{self, Plan};
 use tests::torture::number;
 
 fn main() {
-    let outcome = places::run(&Plan {
+    places::run(&Plan {
         name: "places-long",
         idle: Duration::from_secs(180),
         requests: Duration::from_secs(number("SKEP_BENCH_SECONDS", 1_800)),
         configs: 32,
     });
-    eprintln!("{outcome:#?}");
 }

@@ -80,6 +80,7 @@ pub fn run(plan: &Plan) -> Outcome {
     let events = skep(lab, "events --format '{{.Action}}'").lines();
     assert!(!events.iter().any(|it| it == "down"), "{events:?}");
 
+    eprintln!("{outcome:#?}");
     reboot_home_without_internet(lab);
     outcome
 }
@@ -223,7 +224,7 @@ fn reboot_home_without_internet(lab: &Lab) {
         lab.cut_between(board.index(), SERVER);
         lab.power_off(board.index());
     }
-    lab.wait_for("the home is down", WAIT_LIMIT, || {
+    lab.wait_for("the home is down", RECONNECT_LIMIT, || {
         ready(lab.host(SERVER)) == 2
     });
 

@@ -174,14 +174,24 @@ impl Watched {
         self.lateness.iter().copied().max().unwrap_or_default()
     }
 
-    /// Returns how long after the last contact the node is overdue.
-    fn timeout(&self, period: Duration) -> Duration {
-        let common_period = if self.is_own {
-            HEARTBEAT_PERIOD
+    fn reconnect_grace(&self, common: Duration) -> Duration {
+        if self.is_own {
+            return HEARTBEAT_PERIOD * RECONNECT_GRACE_PERIODS;
+        }
+
+        // A distant node notices later that it has lost its leader.
+        let until_noticed = if self.is_distant {
+            DISTANT_HEARTBEAT_PERIOD * DOWN_AFTER_PERIODS
         } else {
-            period
+            Duration::ZERO
         };
-        let reconnect_grace = common_period * RECONNECT_GRACE_PERIODS;
+        until_noticed + common * RECONNECT_GRACE_PERIODS
+    }
+
+    /// Returns how long after the last contact the node is overdue.
+    fn timeout(&self, common: Duration) -> Duration {
+        let period = self.period(common);
+        let reconnect_grace = self.reconnect_grace(common);
 
         match (self.down_after, self.connected) {
             (_, _) if self.restarting => RESTART_GRACE,
@@ -223,10 +233,10 @@ impl Watched {
     }
 
     /// Returns when the node must be checked next.
-    fn due(&self, period: Duration) -> Timestamp {
+    fn due(&self, common: Duration) -> Timestamp {
         let silent = match self.overdue_since {
             Some(at) => at + SECOND_CHECK_AFTER,
-            None => self.last_seen + self.timeout(period),
+            None => self.last_seen + self.timeout(common),
         };
         match &self.engine_failure {
             Some((since, _)) => silent.min(*since + ENGINE_DOWN_AFTER),
@@ -236,8 +246,8 @@ impl Watched {
 
     /// Returns why the node has failed, if it has. A missing heartbeat counts only in the second
     /// check, unless other nodes confirm it.
-    fn failure(&mut self, period: Duration, now: Timestamp) -> Option<DownReason> {
-        if self.last_seen + self.timeout(period) <= now {
+    fn failure(&mut self, common: Duration, now: Timestamp) -> Option<DownReason> {
+        if self.last_seen + self.timeout(common) <= now {
             let overdue_since = *self.overdue_since.get_or_insert(now);
             if self.is_confirmed_by_peers || overdue_since + SECOND_CHECK_AFTER <= now {
                 return Some(DownReason::Silent {
@@ -462,8 +472,7 @@ impl Liveness {
         self.last_check = now;
         self.count_witnesses(now);
         let common = self.common_period();
-        let failure =
-            |(id, it): (&NodeId, &mut Watched)| Some((*id, it.failure(it.period(common), now)?));
+        let failure = |(id, it): (&NodeId, &mut Watched)| Some((*id, it.failure(common, now)?));
         self.nodes.iter_mut().filter_map(failure).collect()
     }
 
@@ -493,7 +502,7 @@ impl Liveness {
         let common = self.common_period();
         let mut next: Option<Timestamp> = None;
         for (id, watched) in &self.nodes {
-            let due = watched.due(watched.period(common));
+            let due = watched.due(common);
             if next.is_none_or(|it| due < it) && is_up(*id) {
                 next = Some(due);
             }

@@ -304,7 +304,7 @@ fn the_backlog_of_a_leader_with_punctual_timers_is_not_silence() {
 
 #[test]
 fn a_distant_node_has_more_time_also_with_a_new_leader() {
-    for (has_connected, seconds) in [(true, 16), (false, 40)] {
+    for (has_connected, seconds) in [(true, 16), (false, 21)] {
         let mut liveness = Liveness::new(LEADER, Timestamp(0));
         liveness.watch(NODE, None, Timestamp(0));
         liveness.set_distant(NODE, true);
