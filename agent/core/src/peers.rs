@@ -153,8 +153,10 @@ impl Peers {
         }
         let report_lifetime = peer.timing().report_lifetime;
 
-        let reports = &datagram.failure_reports;
-        if reports.iter().any(|it| it.node == self.own_number) {
+        // Fewer reports convince nobody, and a busy node must not answer each with more work.
+        let reports = datagram.failure_reports.iter();
+        let reporters = reports.filter(|it| it.node == self.own_number).count();
+        if reporters * 2 >= watch::watchers(self.map.peers.len()) {
             self.heartbeats_to_all_until = now + HEARTBEATS_TO_ALL_FOR;
         }
 

@@ -20,8 +20,9 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, sleep_until};
 
-/// With this many tasks or more, planning may block the thread for a long time.
+/// With this many tasks or nodes, planning may block the thread for a long time.
 const MANY_TASKS: usize = 5_000;
+const MANY_NODES: usize = 200;
 /// Up to this many queued messages are handled without `run_blocking`, which would cost more.
 const FEW_MESSAGES: usize = 16;
 
@@ -106,8 +107,10 @@ impl LeaderLoop {
     /// Runs a step with `run_blocking` if it may be long. Raft shares this thread, and its
     /// heartbeats must not wait.
     fn step<T>(&mut self, has_much_work: bool, step: impl FnOnce(&mut Self) -> T) -> T {
-        let is_long = has_much_work && self.core.state().task_count() >= MANY_TASKS;
-        if is_long {
+        let state = self.core.state();
+        let is_large = state.task_count() >= MANY_TASKS || state.node_count() >= MANY_NODES;
+
+        if has_much_work && is_large {
             run_blocking(|| step(self))
         } else {
             step(self)

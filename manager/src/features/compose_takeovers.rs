@@ -52,20 +52,21 @@ pub(super) async fn plan(
         return Ok(None);
     }
 
-    let nodes = Vec::from_iter(state.nodes().filter(|it| state.is_up(it.id)));
+    let nodes = cluster.read(|view| TakeoverPlan::nodes_to_ask(view.state, view.reported));
+    let nodes = nodes.await?;
     let questions = nodes
         .iter()
-        .map(|it| projects_on(cluster, it.id, stack.as_str()));
+        .map(|it| projects_on(cluster, *it, stack.as_str()));
     let answers = join_all(questions).await;
 
     let mut found = BTreeMap::new();
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
-            Ok(mut projects) => found.extend(projects.pop().map(|it| (node.id, it))),
+            Ok(mut projects) => found.extend(projects.pop().map(|it| (*node, it))),
             // Each node looks for other writers again before it starts a task.
             Err(error) => warnings.push(format!(
                 "cannot see whether Docker Compose runs {stack} on {}: {error}",
-                node.name
+                lookup::node_name(&state, *node)
             )),
         }
     }

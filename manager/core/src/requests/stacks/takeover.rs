@@ -4,6 +4,7 @@
 //! application on other data is refused here, while it still runs.
 
 use super::{StackPlan, removal, services};
+use crate::planner::reported_state::ReportedState;
 use crate::planner::scheduler::filter;
 use crate::requests::{Answer, conflict};
 use crate::state::change::{Change, VolumeChange};
@@ -14,6 +15,7 @@ use crate::state::{State, homes, lookup};
 use common::container::MountSource;
 use common::formats::text::{joined, quoted};
 use common::formats::units::display_bytes;
+use common::node::{Node, Role};
 use common::service::{RestartCondition, ServiceSpec};
 use common::stack::StackSpec;
 use common::stack::compose_project::{
@@ -24,6 +26,8 @@ use common::volume::{Home, HomeReason, VolumeName, is_anonymous};
 use common::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+const ALL_NODES_ASKED_MAX: usize = 32;
 
 #[derive(Debug)]
 pub struct TakeoverPlan {
@@ -49,6 +53,23 @@ impl TakeoverPlan {
     /// Only a stack that does not exist yet takes anything over.
     pub fn is_possible(state: &State, stack: &Name) -> bool {
         services(state, stack).is_empty() && state.takeover_under_way(stack).is_none()
+    }
+
+    /// Returns the nodes to ask for a project of Docker Compose. In a large cluster, asking all
+    /// would cost more than the deployment, so a worker must have shown that it uses Compose.
+    pub fn nodes_to_ask(state: &State, reported: &ReportedState) -> Vec<NodeId> {
+        let may_have_project = |node: &Node| {
+            let mut writers = reported.other_writers(node.id).iter();
+
+            state.node_count() <= ALL_NODES_ASKED_MAX
+                || node.spec.role == Role::Manager
+                || writers.any(|it| it.compose_service.is_some())
+        };
+
+        let up = state.nodes().filter(|it| state.is_up(it.id));
+        up.filter(|it| may_have_project(it))
+            .map(|it| it.id)
+            .collect()
     }
 
     /// Gives the spec the images of the old containers. `found` has the projects with the name of
