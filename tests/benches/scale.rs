@@ -3,7 +3,8 @@
 //!
 //! `deploy/dev/bench scale` runs it. With `SKEP_BENCH_NETWORKS=1`, the tasks belong to many small
 //! stacks with networks. With `SKEP_BENCH_NODES` and `SKEP_BENCH_TASKS`, it measures only that
-//! size, and publishes nothing. `SKEP_BENCH_SLOW=1` then gives each manager a tenth of the time.
+//! size, and publishes nothing. `SKEP_BENCH_SLOW=1` then gives each manager a tenth of the time,
+//! and `SKEP_BENCH_WIDE=1` adds a global service.
 
 use tests::bench::scale::{self, Setup, Workload};
 use tests::bench::{Results, rounds};
@@ -30,6 +31,7 @@ fn main() -> anyhow::Result<()> {
             nodes,
             tasks: number("SKEP_BENCH_TASKS", 10_000).try_into()?,
             are_managers_slow: number("SKEP_BENCH_SLOW", 0) != 0,
+            has_wide_services: number("SKEP_BENCH_WIDE", 0) != 0,
         }];
     }
 
@@ -53,7 +55,10 @@ fn with_large_services() -> Vec<Setup> {
 }
 
 fn with_networks() -> Vec<Setup> {
-    let small = Setup::new(Workload::StacksWithNetworks, 100, 2_000);
+    let small = Setup {
+        has_wide_services: true,
+        ..Setup::new(Workload::StacksWithNetworks, 100, 2_000)
+    };
 
     vec![
         small,

@@ -44,7 +44,7 @@ pub enum Workload {
     /// One stack, whose services have 1,000 replicas and no network.
     LargeServices,
     /// Stacks as real ones are: four services with ten replicas each, on a network of their own.
-    /// Each tenth stack publishes a port. A global and a large service run beside them.
+    /// Each tenth stack publishes a port.
     StacksWithNetworks,
     /// The same services without networks and ports, as a reference.
     StacksWithoutNetworks,
@@ -88,6 +88,8 @@ pub struct Setup {
     pub tasks: u32,
     /// Each manager runs for only a tenth of the time, from the first deployment on.
     pub are_managers_slow: bool,
+    /// A global service and one with 1,000 replicas come first. Each node gets all their tasks.
+    pub has_wide_services: bool,
 }
 
 impl Setup {
@@ -97,6 +99,7 @@ impl Setup {
             nodes,
             tasks,
             are_managers_slow: false,
+            has_wide_services: false,
         }
     }
 
@@ -115,6 +118,11 @@ impl Setup {
 /// Adds one column. Fails if a phase does not reach its result.
 pub fn run(setup: Setup, results: &mut Results) -> anyhow::Result<()> {
     let mut cluster = LoopbackCluster::new(3);
+    if setup.workload == Workload::StacksWithNetworks {
+        // The agent of the last manager programs the kernel. Three would undo each other's work.
+        cluster.daemon(0).forbid_network_changes();
+        cluster.daemon(1).forbid_network_changes();
+    }
     cluster.form();
 
     let bench = &mut Bench {
@@ -146,7 +154,7 @@ impl Bench<'_> {
             self.throttles = processes.map(Throttle::start).enumerate().collect();
         }
 
-        if self.workload != Workload::LargeServices {
+        if setup.has_wide_services {
             self.deploy_global_service(setup.nodes).await?;
             self.add_replica_to_large_service().await?;
         }

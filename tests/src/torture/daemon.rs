@@ -20,6 +20,8 @@ pub struct Daemon {
     engine: FakeDocker,
     /// Environment variables of the process, such as those of the disk shim.
     environment: Vec<(String, String)>,
+    /// Further options for `setpriv`.
+    privileges: &'static [&'static str],
     process: Option<Child>,
 }
 
@@ -34,6 +36,7 @@ impl Daemon {
             folder,
             engine,
             environment: Vec::new(),
+            privileges: &[],
             process: None,
         }
     }
@@ -106,6 +109,11 @@ impl Daemon {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
+    /// Its agent can then change neither routes nor the firewall. This needs root.
+    pub fn forbid_network_changes(&mut self) {
+        self.privileges = &["--bounding-set=-net_admin", "--inh-caps=-net_admin"];
+    }
+
     /// Does not wait until the daemon answers.
     pub fn start(&mut self) {
         assert!(!self.runs(), "{} is already running", self.name);
@@ -115,6 +123,7 @@ impl Daemon {
             .expect("a file descriptor can be duplicated");
         // The kernel kills the daemon if the test process is killed.
         let process = Command::new("setpriv")
+            .args(self.privileges)
             .args(["--pdeathsig", "KILL", "--"])
             .arg(binary("skep"))
             .arg("daemon")
