@@ -153,7 +153,7 @@ impl Peers {
         }
         let report_lifetime = peer.timing().report_lifetime;
 
-        // Fewer reports convince nobody, and a busy node must not answer each with more work.
+        // Fewer reports convince no node, and a busy one must not answer each with more work.
         let reports = datagram.failure_reports.iter();
         let reporters = reports.filter(|it| it.node == self.own_number).count();
         if reporters * 2 >= watch::watchers(self.map.peers.len()) {

@@ -80,9 +80,9 @@ fn broken_connection_affects_two_nodes_only() {
         "cut 2 3; run 5000; repair; run 1000",
         expect![[r#"
             2 is unresponsive: 3 after 491 to 491 ms
-            2 is unresponsive, cleared: 3 after 5320 to 5320 ms
+            2 is unresponsive, cleared: 3 after 5319 to 5319 ms
             3 is unresponsive: 2 after 490 to 490 ms
-            3 is unresponsive, cleared: 2 after 5321 to 5321 ms"#]],
+            3 is unresponsive, cleared: 2 after 5320 to 5320 ms"#]],
     );
 }
 

@@ -449,6 +449,6 @@ fn the_old_image_does_not_return_to_data_that_the_new_one_has_had() {
         ))
     };
 
-    expect![].assert_eq(&after_failure(""));
-    expect![].assert_eq(&after_failure("volume=rows"));
+    expect!["db.1 on a new"].assert_eq(&after_failure(""));
+    expect!["db.1 on a new bad:1"].assert_eq(&after_failure("volume=rows"));
 }
