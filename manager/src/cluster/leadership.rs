@@ -60,6 +60,7 @@ async fn lead_when_elected(
         handle.send_replace(Some(LeaderHandle {
             inbox: inbox.clone(),
             generation,
+            map_encoder: Default::default(),
         }));
 
         let has_loop_failed = tokio::select! {

@@ -53,8 +53,16 @@ impl OutboxWriter {
 }
 
 impl OutboxReader {
+    pub(crate) fn leader(&self) -> &LeaderHandle {
+        &self.leader
+    }
+
     pub(crate) fn pop_renewal(&self) -> Option<AgentCommand> {
         lock(&self.outbox).pop_renewal()
+    }
+
+    pub(crate) fn pop_map(&self) -> Option<AgentCommand> {
+        lock(&self.outbox).pop_map()
     }
 
     /// Returns `None` after the last command of a closed session. It can be cancelled.

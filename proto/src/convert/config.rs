@@ -34,7 +34,7 @@ macro_rules! hidden {
 
 hidden! {
     CreateConfigRequest ConfigView GetSealingKeyResponse Configs DeliveredConfig MapUpdate
-    CheckLoginRequest SealedLogin BuildOptions Backup SecretBytes CertifiedKey Piece
+    CheckLoginRequest SealedLogin BuildOptions Backup SecretBytes CertifiedKey Piece EncodedMap
 }
 
 /// Converts messages with a config or secret: protobuf has its kind and its content as two fields.

@@ -1,5 +1,6 @@
 //! Tests of the conversion of the network map.
 
+use crate::map_encoder::MapEncoder;
 use crate::v1;
 use common::network::external::{ExternalContainer, ExternalEndpoint};
 use common::network::map::{
@@ -10,7 +11,6 @@ use common::network::{Protocol, PublicKey, Subnet};
 use common::secret::Secret;
 use common::task::Slot;
 use common::{NetworkId, NodeId, ServiceId, TaskId};
-use prost::Message;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -137,9 +137,8 @@ fn full() -> MapUpdate {
 #[test]
 fn updates() {
     for update in [full(), MapUpdate::default()] {
-        let bytes = v1::MapUpdate::from(&update).encode_to_vec();
-        let wire = v1::MapUpdate::decode(bytes.as_slice()).expect("a valid message");
-        assert_eq!(MapUpdate::try_from(wire), Ok(update));
+        let encoded = MapEncoder::default().encode(update.clone());
+        assert_eq!(MapUpdate::try_from(encoded), Ok(update));
     }
 }
 

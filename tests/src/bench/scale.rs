@@ -163,6 +163,7 @@ impl Bench<'_> {
 
         let leader = self.leader().context("there is no leader")?;
         let bytes = self.received_bytes().await;
+        self.read_maps().await?;
         let start = self.begin();
         self.throttles.remove(&leader);
         self.cluster.daemon(leader).kill();
@@ -252,6 +253,15 @@ impl Bench<'_> {
                 return bytes;
             }
         }
+    }
+
+    /// Afterwards, the agents can say in a hello what they have.
+    async fn read_maps(&self) -> anyhow::Result<()> {
+        for (_, agent) in &self.agents {
+            lock(agent).read_maps()?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
     }
 
     fn add(&mut self, row: &str, unit: Unit, value: f64) {

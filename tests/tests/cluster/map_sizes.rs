@@ -7,8 +7,7 @@ use common::network::map::{
 use common::task::Slot;
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use manager_core::leader::map_version::MapVersion;
-use prost::Message as _;
-use proto::v1;
+use proto::map_encoder::MapEncoder;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -83,14 +82,14 @@ fn version(replicas: u32) -> MapVersion {
 }
 
 fn bytes(update: &MapUpdate) -> usize {
-    v1::MapUpdate::from(update).encoded_len()
+    MapEncoder::default().encode(update.clone()).data.len()
 }
 
 #[test]
 fn one_more_replica_costs_one_row_for_each_node_on_its_network() {
     let old = version(1_000);
     let new = version(1_001);
-    let changes = new.map.since(&old.map).unwrap();
+    let changes = new.since(&old).unwrap();
 
     for number in 0..NODES {
         let update = new.update_for(node(number), &old, &changes);

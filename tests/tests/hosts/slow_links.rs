@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 use tests::bench::places::{self, Plan};
-use tests::calls::wait_answering;
+use tests::calls::{call_host, wait_answering};
 use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, skep, token};
 use tests::hosts::Daemon;
 
@@ -72,6 +72,39 @@ fn large_configs_arrive_in_one_session_and_end_no_lease() {
         .ok();
     manager.shell(&format!("{create} box:1 sleep")).ok();
     assert_eq!(observe(), before);
+}
+
+/// The configs would need five minutes.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_node_that_waits_for_configs_routes_to_the_tasks_of_an_update() {
+    let lab = boot("slowmap", 2);
+    form(&lab, 1);
+    let manager = lab.host(1);
+
+    let on_manager = "--constraint node.hostname==rasp1";
+    let web = format!("service create --name web -p 8080:80 {on_manager} box:1 http 80");
+    skep(&lab, &web).ok();
+
+    let mut large = format!("service create -d --name large {ON_WORKER}");
+    for number in 0..20 {
+        let random = "head -c 1000000 /dev/urandom";
+        manager
+            .shell(&format!("{random} | skep config create c{number} -"))
+            .ok();
+        large += &format!(" --config c{number}");
+    }
+
+    manager
+        .shell("tc qdisc add dev eth0 root tbf rate 512kbit burst 16kb latency 100ms")
+        .ok();
+    skep(&lab, &format!("{large} box:1 sleep")).ok();
+    skep(&lab, "service update --force web").ok();
+
+    lab.wait_for("the worker reaches the new task", WAIT_LIMIT, || {
+        call_host(&lab, 2, 8080, 3, 10).failed == 0
+    });
+    assert_eq!(containers(lab.host(2), "large"), [""; 0]);
 }
 
 #[test]

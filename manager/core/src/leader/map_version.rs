@@ -21,7 +21,20 @@ pub struct MapVersion {
     services_by_network: BTreeMap<NetworkId, Vec<ServiceId>>,
     /// The networks through which the nodes reach the public services.
     public_networks: BTreeSet<NetworkId>,
+    /// All nodes that are not on a network share one entry, so that it is encoded only once.
+    segments_without_blocks: BTreeMap<NetworkId, OnceLock<Arc<Segment>>>,
     peers_digest: OnceLock<u64>,
+}
+
+/// What differs between two versions. All nodes that have the older one share it.
+#[derive(Debug)]
+pub struct MapChanges {
+    all: MapUpdate,
+    /// The changed services by the networks that they are or were on. So a node's update costs
+    /// nothing for the services of other networks.
+    services_by_network: BTreeMap<NetworkId, Vec<ServiceId>>,
+    /// The changed services that are or were public.
+    public_services: Vec<ServiceId>,
 }
 
 /// A version as one node sees it.
@@ -38,6 +51,10 @@ impl MapVersion {
         };
 
         for (network, segment) in &map.segments {
+            version
+                .segments_without_blocks
+                .insert(*network, OnceLock::new());
+
             for node in segment.blocks.values() {
                 version
                     .networks_by_node
@@ -113,8 +130,45 @@ impl MapVersion {
         }
     }
 
-    /// Returns the node's part of `all`, which has the changes of the whole map since `old`.
-    pub fn update_for(&self, node: NodeId, old: &MapVersion, all: &MapUpdate) -> Option<MapUpdate> {
+    /// Returns `None` if nothing has changed.
+    pub fn since(&self, old: &MapVersion) -> Option<MapChanges> {
+        let all = self.map.since(&old.map)?;
+        let mut services_by_network = BTreeMap::<_, Vec<_>>::new();
+        let mut public_services = Vec::new();
+
+        let put = all.services.put.keys();
+        for id in put
+            .chain(&all.services.remove)
+            .chain(all.service_rows.keys())
+        {
+            let versions = [old, self].map(|it| it.map.services.get(id));
+
+            for service in versions.into_iter().flatten() {
+                if is_public(service) {
+                    public_services.push(*id);
+                }
+                for network in service.endpoints.keys() {
+                    services_by_network.entry(*network).or_default().push(*id);
+                }
+            }
+        }
+
+        public_services.dedup();
+        Some(MapChanges {
+            all,
+            services_by_network,
+            public_services,
+        })
+    }
+
+    /// Returns the node's part of the changes since `old`.
+    pub fn update_for(
+        &self,
+        node: NodeId,
+        old: &MapVersion,
+        changes: &MapChanges,
+    ) -> Option<MapUpdate> {
+        let all = &changes.all;
         let before = old.view_of(node);
         let after = self.view_of(node);
 
@@ -126,7 +180,7 @@ impl MapVersion {
             ..MapUpdate::default()
         };
         after.add_segments(&before, all, &mut update);
-        after.add_services(&before, all, &mut update);
+        after.add_services(&before, changes, &mut update);
 
         (update != MapUpdate::default()).then_some(update)
     }
@@ -143,8 +197,7 @@ impl MapVersion {
 
 impl NodeView<'_> {
     fn has(&self, service: &MappedService) -> bool {
-        let is_public = !service.ports.is_empty() || !service.routes.is_empty();
-        is_public
+        is_public(service)
             || service
                 .endpoints
                 .keys()
@@ -162,10 +215,11 @@ impl NodeView<'_> {
     /// The firewall needs the subnet of each network.
     fn segment(&self, id: NetworkId, whole: &Arc<Segment>) -> Arc<Segment> {
         if self.has_blocks_of(id) {
-            Arc::clone(whole)
-        } else {
-            Arc::new(whole.without_blocks())
+            return Arc::clone(whole);
         }
+
+        let shared = &self.version.segments_without_blocks[&id];
+        Arc::clone(shared.get_or_init(|| Arc::new(whole.without_blocks())))
     }
 
     fn add_segments(&self, before: &NodeView<'_>, all: &MapUpdate, update: &mut MapUpdate) {
@@ -184,27 +238,31 @@ impl NodeView<'_> {
             }
         }
 
-        for (id, rows) in &all.block_rows {
-            if self.has_blocks_of(*id) && before.has_blocks_of(*id) {
+        for id in self.networks.union(public) {
+            if let Some(rows) = all.block_rows.get(id)
+                && before.has_blocks_of(*id)
+            {
                 update.block_rows.insert(*id, Arc::clone(rows));
             }
         }
     }
 
-    fn add_services(&self, before: &NodeView<'_>, all: &MapUpdate, update: &mut MapUpdate) {
-        let changed = all
-            .services
-            .put
-            .keys()
-            .chain(&all.services.remove)
-            .chain(all.service_rows.keys());
+    fn add_services(&self, before: &NodeView<'_>, changes: &MapChanges, update: &mut MapUpdate) {
+        let all = &changes.all;
+
+        let changed = self
+            .networks
+            .union(before.networks)
+            .filter_map(|it| changes.services_by_network.get(it))
+            .flatten()
+            .chain(&changes.public_services);
         let gained_or_lost = self
             .networks
             .symmetric_difference(before.networks)
             .filter_map(|it| self.version.services_by_network.get(it))
             .flatten();
 
-        for id in changed.chain(gained_or_lost).copied() {
+        for id in BTreeSet::from_iter(changed.chain(gained_or_lost).copied()) {
             let was_known = before.service(id).is_some();
 
             match self.service(id) {
@@ -222,6 +280,10 @@ impl NodeView<'_> {
             }
         }
     }
+}
+
+fn is_public(service: &MappedService) -> bool {
+    !service.ports.is_empty() || !service.routes.is_empty()
 }
 
 /// Returns what the digest of the networks does not cover.

@@ -1,10 +1,12 @@
 //! The commands that wait for the connection of one agent.
 //!
-//! On a slow link, configs can take minutes. Two rules keep that from looking like a failure:
+//! On a slow link, configs can take minutes. Three rules keep that from looking like a failure:
 //!
 //! - An outbox that fills up is *congested*. The leader then sends no changes until it is empty,
 //!   and after that only the difference to the newest state.
 //! - The renewal of a lease overtakes all other commands.
+//! - The network map overtakes configs, and what waits behind them. Otherwise the node would route
+//!   to tasks that an update has replaced meanwhile.
 
 use super::AgentCommand;
 use common::config::{ConfigSet, Extent};
@@ -71,8 +73,22 @@ impl Outbox {
         self.renewal.take()
     }
 
+    /// Returns the next change of the network map. Call it only while configs hold up the queue.
+    pub fn pop_map(&mut self) -> Option<AgentCommand> {
+        let is_map = |it: &AgentCommand| matches!(it, AgentCommand::NetworkMap(_));
+        let position = self.in_order.iter().position(is_map)?;
+        self.in_order.remove(position)
+    }
+
     /// Returns additional configs one by one, so that a new session need not repeat them all.
     pub fn pop(&mut self) -> Option<AgentCommand> {
+        if let Some(AgentCommand::Configs(set)) = self.in_order.front()
+            && !set.put.is_empty()
+            && let Some(map) = self.pop_map()
+        {
+            return Some(map);
+        }
+
         if let Some(AgentCommand::Configs(set)) = self.in_order.front_mut()
             && set.extent != Extent::Complete
             && set.put.len() > 1

@@ -5,7 +5,7 @@
 
 use super::Output;
 use super::inherited_tasks::InheritedTasks;
-use super::map_version::MapVersion;
+use super::map_version::{MapChanges, MapVersion};
 use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
 use crate::leader::assignments::{self, DirtyTask};
@@ -177,7 +177,7 @@ impl Session {
     fn advance_map(
         &mut self,
         newest: &Arc<MapVersion>,
-        changes: Option<&MapUpdate>,
+        changes: Option<&MapChanges>,
     ) -> Option<AgentCommand> {
         let old = std::mem::replace(&mut self.sent_map, Arc::clone(newest));
         newest
@@ -365,7 +365,7 @@ impl Sessions {
         let sharing = assignments::with_accepted_writers(state).into_iter();
         tasks.extend(sharing.filter(|(on, _)| *on == node).map(|(_, task)| task));
 
-        let changes = self.newest_map.map.since(&session.sent_map.map);
+        let changes = self.newest_map.since(&session.sent_map);
         if let Some(message) = session.advance_map(&self.newest_map, changes.as_ref()) {
             self.send(id, message);
         }
@@ -539,7 +539,7 @@ impl Sessions {
         for (id, session) in self.sessions.iter_mut().filter(|(_, it)| !it.is_paused) {
             let changes = changes_since
                 .entry(Arc::as_ptr(&session.sent_map))
-                .or_insert_with(|| newest.map.since(&session.sent_map.map));
+                .or_insert_with(|| newest.since(&session.sent_map));
 
             if let Some(message) = session.advance_map(newest, changes.as_ref()) {
                 self.out.push(Output::Send {

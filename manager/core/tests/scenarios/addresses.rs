@@ -86,11 +86,14 @@ impl World {
         let newest = MapVersion::new(&self.received);
 
         for old in self.versions.iter().rev().take(6) {
-            let changes = newest.map.since(&old.map).unwrap_or_default();
+            let changes = newest.since(old);
 
             for node in (1..=3).map(NodeId) {
                 let mut updated = part_of(old, node);
-                updated.update(newest.update_for(node, old, &changes).unwrap_or_default());
+                let update = changes
+                    .as_ref()
+                    .and_then(|it| newest.update_for(node, old, it));
+                updated.update(update.unwrap_or_default());
                 assert_eq!(updated, part_of(&newest, node));
 
                 let mut resumed = part_of(old, node);
@@ -849,7 +852,7 @@ fn one_more_replica_is_one_row_for_the_nodes_of_its_network() {
     world.scale("web", 21);
     world.settle();
     let new = MapVersion::new(&world.received);
-    let changes = new.map.since(&old.map).expect("it has changed");
+    let changes = new.since(&old).expect("it has changed");
 
     let update = new
         .update_for(NodeId(1), &old, &changes)

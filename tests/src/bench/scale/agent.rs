@@ -3,7 +3,7 @@
 use agent_core::manager_selector::ManagerSelector;
 use anyhow::{Context as _, ensure};
 use common::cluster::token::JoinToken;
-use common::network::map::{MapUpdate, NetworkMap, Peer};
+use common::network::map::{MapDigests, MapUpdate, NetworkMap, Peer};
 use common::node::resources::Resources;
 use common::node::{HEARTBEAT_PERIOD, Role};
 use common::task::assignment::AssignedTasks;
@@ -48,6 +48,11 @@ pub(super) struct Observed {
     pub(super) uncommitted: Option<u64>,
     /// The size of all messages from the leader, without the answers to heartbeats.
     pub(super) received_bytes: usize,
+    map: NetworkMap,
+    digests: MapDigests,
+    /// Real agents read their maps on processors of their own. Here that would delay the heartbeats
+    /// of all other agents, so it happens between the phases.
+    unread_maps: Vec<v1::EncodedMap>,
 }
 
 #[derive(Debug)]
@@ -58,6 +63,17 @@ pub(super) struct Task {
 }
 
 impl Observed {
+    pub(super) fn read_maps(&mut self) -> anyhow::Result<()> {
+        for encoded in std::mem::take(&mut self.unread_maps) {
+            let mut update = MapUpdate::try_from(encoded)?;
+            share_peers(&mut update);
+            self.map.update(update);
+        }
+
+        self.digests = self.map.digests();
+        Ok(())
+    }
+
     fn set_state(&mut self, id: u64, version: u64, state: TaskState) {
         let new = || Task {
             version,
@@ -71,6 +87,19 @@ impl Observed {
     }
 }
 
+/// All agents share their peers, of which 5,000 agents would have 25 million.
+fn share_peers(update: &mut MapUpdate) {
+    static PEERS: Mutex<BTreeMap<NodeId, Arc<Peer>>> = Mutex::new(BTreeMap::new());
+
+    let mut shared = PEERS.lock().expect("no agent panics");
+    for (id, peer) in &mut update.peers.put {
+        match shared.get(id) {
+            Some(known) if known == peer => *peer = Arc::clone(known),
+            _ => drop(shared.insert(*id, Arc::clone(peer))),
+        }
+    }
+}
+
 pub(super) fn lock(observed: &Mutex<Observed>) -> MutexGuard<'_, Observed> {
     observed.lock().expect("no agent panics")
 }
@@ -80,7 +109,6 @@ pub(super) struct Agent {
     credentials: Credentials,
     selector: ManagerSelector,
     reports: u64,
-    map: NetworkMap,
     assigned: AssignedTasks,
     pub(super) observed: Arc<Mutex<Observed>>,
 }
@@ -132,7 +160,6 @@ impl Agent {
             credentials,
             selector,
             reports: 0,
-            map: NetworkMap::default(),
             assigned: AssignedTasks::default(),
             observed: Arc::new(Mutex::new(Observed {
                 node: joined.node,
@@ -234,7 +261,9 @@ impl Agent {
                     self.observed().uncommitted.take_if(|it| *it <= number);
                 }
                 Some(manager_message::Of::Map(update)) => {
-                    self.update_map(update)?;
+                    let mut observed = self.observed();
+                    observed.unread_maps.push(update);
+                    observed.digests = MapDigests::default();
                 }
                 // The leader waits for this answer before it deploys a new stack.
                 Some(manager_message::Of::OpenStream(v1::OpenStream {
@@ -248,23 +277,6 @@ impl Agent {
                 _ => {}
             }
         }
-    }
-
-    /// All agents share their peers, of which 5,000 agents would have 25 million.
-    fn update_map(&mut self, wire: v1::MapUpdate) -> anyhow::Result<()> {
-        static PEERS: Mutex<BTreeMap<NodeId, Arc<Peer>>> = Mutex::new(BTreeMap::new());
-
-        let mut update = MapUpdate::try_from(wire)?;
-        let mut shared = PEERS.lock().expect("no agent panics");
-        for (id, peer) in &mut update.peers.put {
-            match shared.get(id) {
-                Some(known) if known == peer => *peer = Arc::clone(known),
-                _ => drop(shared.insert(*id, Arc::clone(peer))),
-            }
-        }
-
-        self.map.update(update);
-        Ok(())
     }
 
     fn obey(&mut self, assignment: &v1::Assignment) -> anyhow::Result<(u64, TaskState)> {
@@ -312,6 +324,8 @@ impl Agent {
             resources: RESOURCES,
             ..Default::default()
         };
+        let digests = self.observed().digests;
+
         v1::Hello {
             membership_version: None,
             milestone: None,
@@ -323,8 +337,8 @@ impl Agent {
             volumes: Some(v1::Volumes::default()),
             kind: v1::NodeKind::AgentOnly.into(),
             address: format!("{}:7373", self.ip),
-            peers_digest: self.map.peers_digest(),
-            networks_digest: self.map.networks_digest(),
+            peers_digest: digests.peers,
+            networks_digest: digests.networks,
             configs: Vec::new(),
             assignments_digest: Some(self.assigned.digest()),
         }

@@ -2,6 +2,7 @@
 //! here, before the leader keeps them.
 
 use crate::cluster::ClusterHandle;
+use crate::cluster::leader::LeaderHandle;
 use crate::features::reported_risks;
 use crate::grpc::errors::{Reply, invalid};
 use common::cluster::MembershipVersion;
@@ -196,7 +197,8 @@ fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
 pub(super) fn write(
     command: AgentCommand,
     node: NodeId,
-    leader: &ClusterHandle,
+    cluster: &ClusterHandle,
+    leader: &LeaderHandle,
 ) -> v1::ManagerMessage {
     use manager_message::Of;
     let of = match command {
@@ -208,20 +210,20 @@ pub(super) fn write(
             node_name,
             heartbeat_period_millis: common::time::millis(heartbeat_period),
             membership: Some(write_membership(&membership)),
-            leader: Some(leader.node().0),
+            leader: Some(cluster.node().0),
         }),
         AgentCommand::HeartbeatAck { number, lease } => {
-            let version = leader.raft_node().committed_membership_version();
+            let version = cluster.raft_node().committed_membership_version();
             Of::Heartbeat(v1::HeartbeatResponse {
                 number,
                 lease,
                 membership_version: version.map(Into::into),
-                milestone: leader.state().last_milestone().map(|it| it.0),
-                is_distant: is_distant(node, leader),
+                milestone: cluster.state().last_milestone().map(|it| it.0),
+                is_distant: is_distant(node, cluster),
             })
         }
         AgentCommand::Configs(set) => Of::Configs((&set).into()),
-        AgentCommand::NetworkMap(update) => Of::Map((&update).into()),
+        AgentCommand::NetworkMap(update) => Of::Map(leader.encode_map(update)),
         AgentCommand::Assignments(set) => Of::Assignments((&set).into()),
         AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::StringList {
             words: names.into_iter().collect(),
@@ -240,8 +242,8 @@ pub(super) fn write(
     v1::ManagerMessage { of: Some(of) }
 }
 
-pub(super) fn is_distant(node: NodeId, leader: &ClusterHandle) -> bool {
-    let state = leader.state();
+pub(super) fn is_distant(node: NodeId, cluster: &ClusterHandle) -> bool {
+    let state = cluster.state();
     state.node(node).is_some_and(|it| it.description.is_distant)
 }
 

@@ -11,11 +11,13 @@ use proto::{pieces, v1};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// After so many in a row, the leader loop hangs, and the agent must look after its tasks itself.
-const SIGNS_OF_LIFE_MAX: u32 = 60;
+/// After so many heartbeat periods without a command, the leader loop hangs. The agent must then
+/// look after its tasks itself.
+const SILENT_PERIODS_MAX: u32 = 90;
 
 struct Sender {
     cluster: ClusterHandle,
@@ -23,8 +25,13 @@ struct Sender {
     commands: OutboxReader,
     /// The rest of the command that is being sent.
     pieces: VecDeque<v1::ManagerMessage>,
+    /// Whether all of these pieces belong to configs.
+    is_sending_configs: bool,
     heartbeat_period: Duration,
-    signs_of_life: u32,
+    last_command: Instant,
+    last_answer: Instant,
+    /// A distant node has a longer period, unless it renews a lease.
+    has_long_period: bool,
 }
 
 /// Merges the leader's commands and the requests for streams. The result ends with the commands,
@@ -40,8 +47,11 @@ pub(super) fn stream(
         node,
         commands,
         pieces: VecDeque::new(),
+        is_sending_configs: false,
         heartbeat_period: HEARTBEAT_PERIOD,
-        signs_of_life: 0,
+        last_command: Instant::now(),
+        last_answer: Instant::now(),
+        has_long_period: false,
     };
 
     // `None` marks the end.
@@ -56,34 +66,72 @@ pub(super) fn stream(
 impl Sender {
     async fn next(&mut self) -> Option<v1::ManagerMessage> {
         if let Some(renewal) = self.commands.pop_renewal() {
-            return Some(messages::write(renewal, self.node, &self.cluster));
+            self.note(&renewal);
+            return Some(self.write(renewal));
         }
         if let Some(piece) = self.pieces.pop_front() {
+            self.let_map_overtake();
             return Some(piece);
         }
 
         // Agents that hang up on a busy leader loop would only give it more work.
         let patience = self.time_between_heartbeats() * 3 / 2;
         let Ok(command) = tokio::time::timeout(patience, self.commands.next()).await else {
-            self.signs_of_life += 1;
-            return (self.signs_of_life <= SIGNS_OF_LIFE_MAX).then(v1::ManagerMessage::default);
+            let hangs = self.last_command.elapsed() > self.heartbeat_period * SILENT_PERIODS_MAX;
+            return (!hangs).then(v1::ManagerMessage::default);
         };
-        self.signs_of_life = 0;
 
         let command = command?;
+        self.note(&command);
+
+        self.is_sending_configs = matches!(command, AgentCommand::Configs(_));
+        self.pieces = pieces::split(self.write(command));
+        self.pieces.pop_front()
+    }
+
+    /// Puts a change of the network map before the remaining pieces of configs. One that needs
+    /// pieces itself must wait for their end, because the agent assembles one message at a time.
+    fn let_map_overtake(&mut self) {
+        if !self.is_sending_configs {
+            return;
+        }
+        let Some(map) = self.commands.pop_map() else {
+            return;
+        };
+
+        let mut pieces = pieces::split(self.write(map));
+        if pieces.len() == 1 {
+            pieces.append(&mut self.pieces);
+            self.pieces = pieces;
+        } else {
+            self.pieces.append(&mut pieces);
+            self.is_sending_configs = false;
+        }
+    }
+
+    /// Follows the period with which the agent sends its heartbeats.
+    fn note(&mut self, command: &AgentCommand) {
+        self.last_command = Instant::now();
+
         if let AgentCommand::Welcome {
             heartbeat_period, ..
         } = command
         {
-            self.heartbeat_period = heartbeat_period;
+            self.heartbeat_period = *heartbeat_period;
         }
+        if let AgentCommand::HeartbeatAck { .. } = command {
+            self.has_long_period = self.last_answer.elapsed() > DISTANT_HEARTBEAT_PERIOD / 2
+                && messages::is_distant(self.node, &self.cluster);
+            self.last_answer = Instant::now();
+        }
+    }
 
-        self.pieces = pieces::split(messages::write(command, self.node, &self.cluster));
-        self.pieces.pop_front()
+    fn write(&self, command: AgentCommand) -> v1::ManagerMessage {
+        messages::write(command, self.node, &self.cluster, self.commands.leader())
     }
 
     fn time_between_heartbeats(&self) -> Duration {
-        if messages::is_distant(self.node, &self.cluster) {
+        if self.has_long_period {
             self.heartbeat_period.max(DISTANT_HEARTBEAT_PERIOD)
         } else {
             self.heartbeat_period
