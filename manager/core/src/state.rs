@@ -100,7 +100,7 @@ pub struct Tables {
     pub(crate) volumes: BTreeMap<VolumeName, Arc<Volume>>,
     pub(crate) replications: Arc<replications::Replications>,
     pub(crate) backups: Arc<backups::Backups>,
-    pub(crate) networks: BTreeMap<NetworkId, Arc<Network>>,
+    pub(crate) networks: SharedMap<NetworkId, Arc<Network>>,
     pub(crate) addresses: Addresses,
     pub(crate) logins: BTreeMap<Registry, Arc<RegistryLogin>>,
     /// Certificates of a node with a lower serial number are revoked.
@@ -119,9 +119,9 @@ pub struct Tables {
     pub(crate) events: EventLog,
     pub(crate) milestones: Arc<BTreeSet<Timestamp>>,
     pub(crate) recovery: Option<Arc<recovery::Recovery>>,
-    pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
+    pub(crate) stacks: SharedMap<Name, Vec<Arc<StackVersion>>>,
     /// The latest deployment of each stack.
-    pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,
+    pub(crate) deployments: SharedMap<Name, Arc<Deployment>>,
     pub(crate) compose_takeovers: BTreeMap<Name, Arc<compose_takeovers::ComposeTakeover>>,
     pub(crate) restore_points: Arc<BTreeMap<Name, restore_points::RestorePoints>>,
     pub(crate) git: Arc<git::Git>,

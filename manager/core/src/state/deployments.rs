@@ -131,7 +131,10 @@ impl State {
     }
 
     pub fn deployments(&self) -> impl Iterator<Item = (&Name, &Arc<Deployment>)> {
-        self.tables.deployments.iter()
+        self.tables
+            .deployments
+            .iter()
+            .map(|(stack, it)| (stack, it))
     }
 
     /// Returns the jobs of a deployment that have not been removed.

@@ -146,7 +146,7 @@ impl State {
 
                 let deployments = &self.tables.deployments;
                 git.stacks.retain(|name, it| {
-                    deployments.contains_key(name) || !source.includes(&it.origin.source)
+                    deployments.get(name).is_some() || !source.includes(&it.origin.source)
                 });
             }
             GitChange::Checked {

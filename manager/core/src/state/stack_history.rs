@@ -72,7 +72,7 @@ impl State {
 
         let of_points =
             Vec::from_iter(self.restore_points(stack).iter().map(|it| it.stack_version));
-        let versions = self.tables.stacks.entry(stack.clone()).or_default();
+        let versions = self.tables.stacks.get_or_default(stack.clone());
 
         // An edit that changes no service, such as one of a comment, is no version of its own.
         if let Some(last) = versions.last_mut()

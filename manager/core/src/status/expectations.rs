@@ -167,7 +167,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
 
     // The problem of a deployment says more than those of its jobs.
     let mut jobs = BTreeSet::new();
-    for (stack, deployment) in deployments {
+    for (stack, deployment) in deployments.iter() {
         all.push(Expectation::Deployment(stack, deployment));
         jobs.extend(deployment.jobs.iter().copied());
     }

@@ -58,11 +58,14 @@ pub(crate) fn check(
 /// Checks for free addresses without regard to the tasks that this plan places. If the plan needs
 /// too many, `apply` refuses some of its changes and the next plan places those tasks again.
 pub(crate) fn annotate_addresses(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Candidate]) {
-    if spec.networks.is_empty() {
-        return;
-    }
+    let state = draft.state;
+    let depends_on_node = state.needs_own_block(spec);
+
     for candidate in candidates {
-        let checked = draft.state.check_addresses(spec, candidate.node);
+        let checked = state.check_addresses(spec, candidate.node);
+        if checked.is_ok() && !depends_on_node {
+            return;
+        }
         candidate.address_error = checked.err().map(Box::new);
     }
 }

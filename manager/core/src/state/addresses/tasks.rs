@@ -30,6 +30,13 @@ impl State {
         self.find_addresses(spec, node).map(|_| ())
     }
 
+    /// Whether one of the task's networks is attachable. On other networks, any node can borrow any
+    /// free address, so if one node has room for the task, all have.
+    pub(crate) fn needs_own_block(&self, spec: &TaskSpec) -> bool {
+        let mut networks = attachments(spec).filter_map(|(id, _)| self.network(id));
+        networks.any(|it| it.spec.attachable)
+    }
+
     pub(crate) fn allocate_addresses(
         &mut self,
         spec: &TaskSpec,
