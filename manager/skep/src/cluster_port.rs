@@ -1,7 +1,7 @@
 //! Serves the manager's port for other nodes.
 //!
-//! In a large cluster, the sessions of agents keep a thread busy, and the heartbeats of Raft would
-//! wait behind them. So a second thread accepts all further connections then.
+//! In a large cluster, the sessions of agents keep a thread busy, and Raft and the requests of
+//! users would wait behind them. So a second thread accepts all further connections then.
 
 use futures_util::stream::{self, StreamExt as _};
 use manager::grpc;

@@ -1,5 +1,6 @@
 //! Heartbeats between managers. They do not go through the log. So a disk that needs seconds for a
-//! sync does not look like a failed leader.
+//! sync does not look like a failed leader. The leader sends them from a thread of their own, over
+//! connections of their own. So neither does a burst of deployments on a slow board.
 //!
 //! Heartbeats compare only terms, although openraft can elect two leaders in one term. That is
 //! safe: a leader acts only after its own first entry is committed, and a majority then refuses
@@ -11,12 +12,14 @@ use super::clock::ClusterClock;
 use super::membership::is_quorum;
 use super::raft_node::RaftNode;
 use super::types::{Metrics, Peer};
+use common::task::lease::LEASE;
 use common::{NodeId, Timestamp};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
+use proto::v1::raft_client::RaftClient;
 use proto::v1::{RaftHeartbeatRequest, RaftHeartbeatResponse};
 use runtime::supervisor::{OnFailure, Scope};
-use runtime::threads::nearest_timer_tick;
+use runtime::threads::run_on_own_thread;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -35,6 +38,14 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1_000);
 const UNRESPONSIVE_LEADER_TIMEOUT: Duration = Duration::from_millis(600);
 /// After this time, the leader reports "no quorum" to users instead of letting them wait.
 pub(super) const QUORUM_LOST_AFTER: Duration = Duration::from_millis(1_500);
+
+/// If the main thread gets to no other task for so long, the leader lets another manager take over.
+const MAIN_THREAD_HANGS_AFTER: Duration = Duration::from_secs(4);
+const PROBE_PERIOD: Duration = Duration::from_secs(1);
+
+// The other half of a lease is for the election, and for the agents to connect.
+const _: () =
+    assert!(MAIN_THREAD_HANGS_AFTER.as_secs() + PROBE_PERIOD.as_secs() <= LEASE.as_secs() / 2);
 
 /// The last heartbeat of a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -222,6 +233,34 @@ struct HeartbeatStream {
     ended: CancellationToken,
 }
 
+/// Tells a main thread that hangs from one that is only busy.
+struct MainThread {
+    /// A task of that thread empties this queue.
+    probes: mpsc::Sender<()>,
+    worked_at: Instant,
+}
+
+impl MainThread {
+    fn new(probes: mpsc::Sender<()>) -> MainThread {
+        MainThread {
+            probes,
+            worked_at: Instant::now(),
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.probes.is_closed()
+    }
+
+    fn hangs(&mut self) -> bool {
+        // There is room for a probe if the thread has taken the previous one.
+        if self.worked_at.elapsed() >= PROBE_PERIOD && self.probes.try_send(()).is_ok() {
+            self.worked_at = Instant::now();
+        }
+        self.worked_at.elapsed() >= MAIN_THREAD_HANGS_AFTER
+    }
+}
+
 impl RaftNode {
     /// Whether a read on this manager has all writes that any leader has confirmed so far.
     ///
@@ -269,23 +308,46 @@ impl RaftNode {
             let term = metrics.borrow_watched().current_term;
             self.heartbeats
                 .start_term(&peers(&metrics.borrow_watched()));
-            self.send_heartbeats(&tasks, term).await;
+
+            // A single manager needs no thread.
+            let is_due = |it: &Metrics| !leads_in(term, it) || !peers(it).is_empty();
+            if metrics.wait_until(is_due).await.is_ok() {
+                self.run_heartbeat_thread(&tasks, term).await;
+            }
         }
     }
 
+    /// Returns when the thread has ended.
+    async fn run_heartbeat_thread(&self, tasks: &Scope, term: u64) {
+        let (probes, mut from_thread) = mpsc::channel(1);
+        let raft_node = self.clone();
+        let scope = tasks.clone();
+
+        run_on_own_thread(tasks, "heartbeats", OnFailure::StopScope, async move {
+            let heartbeats = raft_node.send_heartbeats(&scope, term, MainThread::new(probes));
+            scope.token().run_until_cancelled(heartbeats).await;
+            Ok::<(), Infallible>(())
+        });
+
+        while from_thread.recv().await.is_some() {}
+    }
+
     /// Sends heartbeats to all other managers while this manager leads in `term`.
-    async fn send_heartbeats(&self, tasks: &Scope, term: u64) {
+    async fn send_heartbeats(&self, tasks: &Scope, term: u64, mut main_thread: MainThread) {
         let mut streams: BTreeMap<RaftId, HeartbeatStream> = BTreeMap::new();
         let mut stepping_down = self.heartbeats.is_stepping_down.subscribe();
 
         loop {
             let is_stepping_down = *stepping_down.borrow_and_update();
             let current = self.raft.metrics().borrow_watched().clone();
-            if current.state != ServerState::Leader || current.current_term != term {
+            if !leads_in(term, &current) || main_thread.has_ended() {
                 return;
             }
 
-            let peers = peers(&current);
+            let mut peers = peers(&current);
+            if main_thread.hangs() {
+                peers.clear();
+            }
             streams.retain(|id, it| !it.ended.is_cancelled() && peers.contains_key(id));
 
             for (id, peer) in peers {
@@ -307,8 +369,7 @@ impl RaftNode {
                 }
             }
 
-            let next = nearest_timer_tick(Instant::now() + HEARTBEAT_PERIOD);
-            drop(tokio::time::timeout_at(next, stepping_down.changed()).await);
+            drop(tokio::time::timeout(HEARTBEAT_PERIOD, stepping_down.changed()).await);
         }
     }
 
@@ -323,12 +384,17 @@ impl RaftNode {
             let _end = end;
             let exchanged = exchange(&raft_node, node, peer, term, to_send).await;
             if exchanged.is_none() {
+                // The connection for the log is probably broken too.
                 raft_node.channels.drop_channel(node, ChannelKind::Raft);
             }
             Ok::<(), Infallible>(())
         });
         HeartbeatStream { heartbeats, ended }
     }
+}
+
+fn leads_in(term: u64, metrics: &Metrics) -> bool {
+    metrics.state == ServerState::Leader && metrics.current_term == term
 }
 
 /// Returns all other managers in the Raft membership.
@@ -348,7 +414,8 @@ async fn exchange(
     heartbeats: mpsc::Receiver<RaftHeartbeatRequest>,
 ) -> Option<()> {
     let call = async {
-        let mut client = raft_node.channels.raft(node, peer.address).await.ok()?;
+        let channel = raft_node.channels.dedicated_channel(node, peer.address);
+        let mut client = RaftClient::new(channel.await.ok()?);
 
         let request = raft_node
             .channels
