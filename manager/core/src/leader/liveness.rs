@@ -175,9 +175,11 @@ impl Watched {
     }
 
     fn reconnect_grace(&self, common: Duration) -> Duration {
-        if self.is_own {
-            return HEARTBEAT_PERIOD * RECONNECT_GRACE_PERIODS;
-        }
+        let period = if self.is_own {
+            HEARTBEAT_PERIOD
+        } else {
+            common
+        };
 
         // A distant node notices later that it has lost its leader.
         let until_noticed = if self.is_distant {
@@ -185,7 +187,7 @@ impl Watched {
         } else {
             Duration::ZERO
         };
-        until_noticed + common * RECONNECT_GRACE_PERIODS
+        until_noticed + period * RECONNECT_GRACE_PERIODS
     }
 
     /// Returns how long after the last contact the node is overdue.
@@ -218,16 +220,16 @@ impl Watched {
     }
 
     /// Returns whether heartbeats are missing, even if the node has more time until it is down.
-    fn is_silent(&self, period: Duration, now: Timestamp) -> bool {
-        let periods = match self.connected {
-            true => SILENT_AFTER_PERIODS,
-            false => RECONNECT_GRACE_PERIODS / 2,
-        };
-        !self.restarting && now.since(self.last_seen) >= period * periods
+    fn is_silent(&self, common: Duration, now: Timestamp) -> bool {
+        let mut limit = self.period(common) * SILENT_AFTER_PERIODS;
+        if !self.connected {
+            limit = limit.max(common * RECONNECT_GRACE_PERIODS / 2);
+        }
+        !self.restarting && now.since(self.last_seen) >= limit
     }
 
-    fn note_end_of_silence(&mut self, period: Duration, now: Timestamp) {
-        if self.is_silent(period, now) {
+    fn note_end_of_silence(&mut self, common: Duration, now: Timestamp) {
+        if self.is_silent(common, now) {
             self.silent_until = now;
         }
     }
@@ -358,18 +360,26 @@ impl Liveness {
             return false;
         };
 
-        let period = watched.period(self.common_period());
-        watched.is_silent(period, now)
+        let common = self.common_period();
+        let period = watched.period(common);
+        watched.is_silent(common, now)
             || watched.is_confirmed_by_peers && !watched.may_be_late
             || watched.silent_until > since + period * SILENT_AFTER_PERIODS
     }
 
     /// Records that the agent has a new connection. The time without one does not count as
-    /// lateness.
+    /// lateness, except for the previous leader: it has lost an election by being late.
     pub fn connected(&mut self, node: NodeId, now: Timestamp) {
         let common = self.common_period();
         if let Some(watched) = self.nodes.get_mut(&node) {
-            watched.note_end_of_silence(watched.period(common), now);
+            watched.note_end_of_silence(common, now);
+
+            // A machine that has rebooted was overdue meanwhile.
+            if watched.connected && watched.may_be_late && watched.overdue_since.is_none() {
+                let silence = now.since(watched.last_seen);
+                watched.record_lateness(silence.saturating_sub(watched.period(common)), now);
+            }
+
             watched.last_seen = now;
             watched.connected = true;
             watched.restarting = false;
@@ -383,7 +393,7 @@ impl Liveness {
         };
 
         let period = watched.period(common);
-        watched.note_end_of_silence(period, now);
+        watched.note_end_of_silence(common, now);
         // The time of a restart does not count as lateness.
         if watched.connected && !watched.restarting {
             watched.record_lateness(now.since(watched.last_seen).saturating_sub(period), now);

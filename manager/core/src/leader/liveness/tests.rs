@@ -316,3 +316,33 @@ fn a_distant_node_has_more_time_also_with_a_new_leader() {
         assert_eq!(due, Some(Timestamp(seconds * 1_000)));
     }
 }
+
+/// Their last heartbeats are up to a period apart, and TCP has closed both sessions.
+#[test]
+fn two_distant_nodes_that_lose_their_uplink_are_silent_together() {
+    const NEIGHBOR: NodeId = NodeId(2);
+    let mut liveness = Liveness::new(LEADER, Timestamp(0));
+
+    for (node, last_seen) in [(NODE, 0), (NEIGHBOR, 3_900)] {
+        liveness.watch(node, None, Timestamp(0));
+        liveness.set_distant(node, true);
+        liveness.connected(node, Timestamp(last_seen));
+        liveness.disconnected(node);
+    }
+
+    let overdue_at = liveness.next_check_at(|_| true).unwrap();
+    assert!(liveness.was_silent(NEIGHBOR, Timestamp(0), overdue_at));
+}
+
+#[test]
+fn a_leader_that_was_voted_out_for_a_pause_may_pause_again() {
+    let mut liveness = Liveness::new(LEADER, Timestamp(10_000));
+    liveness.watch(NODE, None, Timestamp(10_000));
+    liveness.set_last_heartbeat(NODE, Timestamp(9_000));
+
+    liveness.connected(NODE, Timestamp(10_400));
+    liveness.on_heartbeat(NODE, "", Timestamp(10_400));
+
+    let due = liveness.next_check_at(|_| true);
+    assert_eq!(due, Some(Timestamp(10_400 + 500 + 3 * 900)));
+}
