@@ -63,6 +63,9 @@ pub fn command(run_dir: &Path, ports: [u16; 2]) -> Command {
     let mut command = child_process::command(SUBCOMMAND);
     command.arg(run_dir);
     command.args(ports.map(|it| it.to_string()));
+
+    // The daemon's allocator gives large buffers back at once. A proxy needs them repeatedly.
+    command.env_remove("GLIBC_TUNABLES");
     command
 }
 

@@ -101,6 +101,17 @@ pub(super) fn run_with_input<Word: AsRef<str>>(words: &[Word], input: &[u8]) -> 
     }
 }
 
+/// Returns the variable with which the systemd unit configures glibc's allocator, as `NAME=VALUE`.
+pub fn allocator_settings() -> &'static str {
+    let unit = include_str!("../../../deploy/systemd/skep.service");
+
+    let mut variables = unit
+        .lines()
+        .filter_map(|it| it.strip_prefix("Environment="));
+    let settings = variables.find(|it| it.starts_with("GLIBC_TUNABLES="));
+    settings.expect("the unit has this variable")
+}
+
 /// The path of a program of this workspace. Looks in `SKEP_BIN_DIR`, or else in cargo's output
 /// folder.
 pub fn binary(name: &str) -> PathBuf {

@@ -250,7 +250,14 @@ impl Host {
     /// Starts the daemon with another command, such as `env` or `setpriv`.
     pub fn start_daemon_through(&self, wrapper: &[&str], kind: Daemon, arguments: &[&str]) {
         let owned = |words: &[&str]| words.iter().map(|&it| it.to_owned()).collect::<Vec<_>>();
-        let command = [owned(wrapper), kind.command(), owned(arguments)].concat();
+        let like_systemd = owned(&["env", super::allocator_settings()]);
+        let command = [
+            like_systemd,
+            owned(wrapper),
+            kind.command(),
+            owned(arguments),
+        ]
+        .concat();
         let first_process = self.with_machine(|machine| {
             machine.start(DAEMON, &command);
             machine.first_process()

@@ -20,7 +20,7 @@ mod switch;
 
 pub use card::CARD_FILE;
 pub use clock::Clock;
-pub use command::{Output, binary, run};
+pub use command::{Output, allocator_settings, binary, run};
 pub use host::{Daemon, Engine, Host};
 pub use nix::sys::signal::Signal;
 pub use slow_engine::{EngineCall, SlowEngine};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::client::Client;
 use super::engine::FakeDocker;
-use crate::hosts::binary;
+use crate::hosts::{allocator_settings, binary};
 
 const PORT: u16 = 7373;
 
@@ -121,17 +121,21 @@ impl Daemon {
         let stderr = stdout
             .try_clone()
             .expect("a file descriptor can be duplicated");
+        let engine = self.real_engine.clone();
+        let engine = engine.unwrap_or_else(|| self.engine.address());
+
         // The kernel kills the daemon if the test process is killed.
         let process = Command::new("setpriv")
             .args(self.privileges)
             .args(["--pdeathsig", "KILL", "--"])
+            .args(["env", allocator_settings()])
             .arg(binary("skep"))
             .arg("daemon")
             .arg("--data-dir")
             .arg(self.data_folder())
             .arg("--run-dir")
             .arg(self.folder.join("run"))
-            .args(["--docker", &self.engine.address()])
+            .args(["--docker", &engine])
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(stdout)
