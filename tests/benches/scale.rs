@@ -17,7 +17,7 @@ fn main() -> anyhow::Result<()> {
     };
     let workload = setups[0].workload;
 
-    // The managers are nodes too, and would leave their tunnel and firewall on this machine.
+    // A real worker takes part, and would leave its tunnel and firewall on this machine.
     let has_routes = std::fs::read_to_string("/proc/net/route")?.lines().count() > 1;
     anyhow::ensure!(
         workload == Workload::LargeServices || !has_routes,

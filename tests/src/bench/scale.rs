@@ -2,6 +2,7 @@
 //! simulated agents.
 
 mod agent;
+mod real_worker;
 mod throttle;
 
 use super::{Results, Unit};
@@ -15,6 +16,7 @@ use common::network::{Attachment, NetworkSpec, Port, PortMode, Protocol};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::v1::{self, control_client::ControlClient};
+use real_worker::RealWorker;
 use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -26,6 +28,7 @@ use tonic::transport::Channel;
 const BETWEEN_FAILURES: Duration = Duration::from_secs(15);
 const SAMPLED_SERVICES: u32 = 10;
 const JOINS_AT_ONCE: usize = 16;
+const DEPLOYMENTS_AT_ONCE: usize = 16;
 /// After this time, real agents report a silent peer even without their probes.
 const PEER_TIMEOUT: Duration = Duration::from_millis(1_100);
 const POLL_PERIOD: Duration = Duration::from_millis(10);
@@ -69,6 +72,8 @@ impl Workload {
 struct Bench<'a> {
     /// By the position of the manager. They are dropped before the cluster.
     throttles: BTreeMap<usize, Throttle>,
+    /// It takes part if the stacks have networks.
+    real_worker: Option<RealWorker>,
     workload: Workload,
     cluster: LoopbackCluster,
     agents: Vec<(Scope, Arc<Mutex<Observed>>)>,
@@ -118,15 +123,20 @@ impl Setup {
 /// Adds one column. Fails if a phase does not reach its result.
 pub fn run(setup: Setup, results: &mut Results) -> anyhow::Result<()> {
     let mut cluster = LoopbackCluster::new(3);
-    if setup.workload == Workload::StacksWithNetworks {
-        // The agent of the last manager programs the kernel. Three would undo each other's work.
-        cluster.daemon(0).forbid_network_changes();
-        cluster.daemon(1).forbid_network_changes();
+    let has_networks = setup.workload == Workload::StacksWithNetworks;
+    if has_networks {
+        // Only the real worker programs the kernel. Several agents would undo each other's work.
+        for position in 0..cluster.daemons().len() {
+            cluster.daemon(position).forbid_network_changes();
+        }
     }
+
     cluster.form();
+    let real_worker = has_networks.then(|| RealWorker::join(&mut cluster));
 
     let bench = &mut Bench {
         throttles: BTreeMap::new(),
+        real_worker: real_worker.transpose()?,
         workload: setup.workload,
         cluster,
         agents: Vec::new(),
@@ -200,9 +210,30 @@ impl Bench<'_> {
         let names = (0..self.agents.len()).map(|it| format!("w{it}"));
         // A status has the time of its last change.
         let down = names
+            .chain(
+                self.real_worker
+                    .is_some()
+                    .then(|| real_worker::NAME.to_owned()),
+            )
             .filter(|it| after[it].status != nodes[it].status)
             .count();
         self.add("Nodes that were wrongly down", Unit::Count, down as f64);
+
+        if let Some(worker) = &self.real_worker {
+            let (cpu, _) = worker.daemon.cpu_and_written();
+            let memory = worker.daemon.peak_memory_bytes() >> 20;
+
+            self.add(
+                "The real worker: CPU time in all",
+                Unit::Seconds,
+                cpu.as_secs_f64(),
+            );
+            self.add(
+                "The real worker: peak memory",
+                Unit::Mebibytes,
+                memory as f64,
+            );
+        }
         Ok(())
     }
 
@@ -380,12 +411,17 @@ impl Bench<'_> {
         let first_tasks: Vec<u32> = (0..self.tasks).step_by(step).collect();
         let stacks = first_tasks.chunks(self.workload.services_per_stack());
 
-        let mut control = self.control().await?;
-        for first_tasks in stacks.filter(|it| it[0] < self.tasks_of(version)) {
+        let control = self.control().await?;
+        let deploy_one = async |first_tasks: &[u32]| {
             let request = self.request(self.services(first_tasks, version)?)?;
-            control.deploy_stack(request).await?;
-        }
-        Ok(())
+            control.clone().deploy_stack(request).await?;
+            Ok(())
+        };
+
+        let changed = stacks.filter(|it| it[0] < self.tasks_of(version));
+        stream::iter(changed.map(Ok))
+            .try_for_each_concurrent(DEPLOYMENTS_AT_ONCE, deploy_one)
+            .await
     }
 
     /// Deploys a stack with one service.
@@ -481,6 +517,9 @@ impl Bench<'_> {
         self.wait_until_running(self.tasks, version)
             .await
             .context(phase.to_owned())?;
+        let answers = self.real_worker.as_ref().is_none_or(RealWorker::answers);
+        ensure!(answers, "{phase}: the real worker's server does not answer");
+
         let (start, before) = start;
         let (end, after) = self.begin();
         let written = after

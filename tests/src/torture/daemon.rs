@@ -18,6 +18,8 @@ pub struct Daemon {
     address: String,
     folder: PathBuf,
     engine: FakeDocker,
+    /// The address of an engine that the daemon uses instead.
+    real_engine: Option<String>,
     /// Environment variables of the process, such as those of the disk shim.
     environment: Vec<(String, String)>,
     /// Further options for `setpriv`.
@@ -35,6 +37,7 @@ impl Daemon {
             address: format!("{ip}:{PORT}"),
             folder,
             engine,
+            real_engine: None,
             environment: Vec::new(),
             privileges: &[],
             process: None,
@@ -107,6 +110,10 @@ impl Daemon {
 
     pub fn set_environment(&mut self, name: &str, value: &str) {
         self.environment.push((name.to_owned(), value.to_owned()));
+    }
+
+    pub fn use_engine(&mut self, address: &str) {
+        self.real_engine = Some(address.to_owned());
     }
 
     /// Its agent can then change neither routes nor the firewall. This needs root.
