@@ -17,7 +17,6 @@ use manager_core::requests::replications;
 use manager_core::requests::stacks::{self, TakeoverPlan};
 use manager_core::state::change::Change;
 use manager_core::state::{State, homes};
-use manager_core::status::ClusterView;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -75,7 +74,7 @@ fn data_cannot_move_while_the_old_container_may_need_it_again() {
 
     let try_move = |case: &Case| {
         let mut ids = IdGen::from_seed(0);
-        let view = case.view().unwrap();
+        let view = case.world.view().unwrap();
         let moved = view.with_draft(|it| replications::start_move(it, ANONYMOUS, &other, &mut ids));
         moved.err().map(|it| it.to_string()).unwrap_or_default()
     };
@@ -264,7 +263,7 @@ impl Case {
 
     /// Does what the leader's loop for takeovers and the node do.
     fn take_next_step(&mut self) -> Option<Vec<Change>> {
-        let view = self.view()?;
+        let view = self.world.view()?;
         let state = view.state;
 
         let takeover = state.compose_takeover(&shop())?;
@@ -287,17 +286,6 @@ impl Case {
             &takeover,
             answer,
         ))
-    }
-
-    fn view(&self) -> Option<ClusterView<'_>> {
-        let leader = &self.world.leader.as_ref()?.core;
-
-        Some(ClusterView {
-            state: self.state(),
-            reported: leader.reported(),
-            waiting: leader.waiting(),
-            now: self.world.stamp(),
-        })
     }
 
     fn volumes_of(&self, slot: Slot) -> Vec<String> {

@@ -13,7 +13,7 @@ use manager_core::features::deployments::{self, NextStep};
 use manager_core::requests::{self, stacks};
 use manager_core::state::State;
 use manager_core::state::deployments::{DeploymentStep, StopReason};
-use manager_core::status::{self, ClusterView, Quorum};
+use manager_core::status::{self, Quorum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -105,16 +105,16 @@ fn a_migration_waits_for_the_end_of_the_previous_rollout() {
 fn a_failed_rollout_keeps_its_job_but_not_the_leader_busy() {
     let mut case = Case::migrating(0);
     case.run_until_rollout();
-    assert!(deployments::any_in_progress(case.view().unwrap()));
+    assert!(deployments::any_in_progress(case.world.view().unwrap()));
 
     let rollback = requests::roll_back(case.state(), "shop_web", None).unwrap();
     case.world.commit_unconditionally(vec![rollback.change]);
     case.recover();
 
     assert!(deployments::any_unfinished(case.state()));
-    assert!(!deployments::any_in_progress(case.view().unwrap()));
+    assert!(!deployments::any_in_progress(case.world.view().unwrap()));
 
-    let problems = status::problems(case.view().unwrap(), Quorum::default());
+    let problems = status::problems(case.world.view().unwrap(), Quorum::default());
     let of_stack = problems
         .iter()
         .find(|it| it.subject.to_string() == JOB)
@@ -325,7 +325,7 @@ impl Case {
         self.observe_job();
 
         let mut ids = IdGen::from_seed(self.world.rng.next_u64());
-        if let Some(view) = self.view() {
+        if let Some(view) = self.world.view() {
             let steps = deployments::next_steps(view, &mut ids);
             self.delayed.extend(steps);
         }
@@ -392,7 +392,7 @@ impl Case {
             "seed {seed}"
         );
 
-        let view = self.view().expect("there is a leader");
+        let view = self.world.view().expect("there is a leader");
         let problems = status::problems(view, Quorum::default());
         let is_reported = problems.iter().any(|it| it.summary.contains("stack shop"));
         assert_eq!(
@@ -406,16 +406,6 @@ impl Case {
     fn version(&self) -> Option<u64> {
         let web = self.state().service_named("shop_web")?;
         web.spec.labels["version"].parse().ok()
-    }
-
-    fn view(&self) -> Option<ClusterView<'_>> {
-        let leader = &self.world.leader.as_ref()?.core;
-        Some(ClusterView {
-            state: self.state(),
-            reported: leader.reported(),
-            waiting: leader.waiting(),
-            now: self.world.stamp(),
-        })
     }
 
     fn state(&self) -> &State {

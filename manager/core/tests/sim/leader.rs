@@ -7,6 +7,7 @@ use common::{IdGen, NodeId, Stamp, Timestamp, Version};
 use manager_core::leader::{Heartbeat, Input, Leader, Output, PreviousLeader, SessionId, Uplink};
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Event;
+use manager_core::status::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -147,6 +148,18 @@ impl World {
                 wall: self.wall(self.managers.first().copied().unwrap_or(NodeId(0))),
             },
         }
+    }
+
+    /// Returns what `skep status` would read, or `None` without a leader.
+    pub(crate) fn view(&self) -> Option<ClusterView<'_>> {
+        let leader = &self.leader.as_ref()?.core;
+
+        Some(ClusterView {
+            state: self.log.state(),
+            reported: leader.reported(),
+            waiting: leader.waiting(),
+            now: self.stamp(),
+        })
     }
 
     pub(crate) fn elect(&mut self) {

@@ -126,6 +126,7 @@ impl Life {
         }
 
         let changes = match self
+            .world
             .view()
             .and_then(|it| compose_takeovers::next_step(it, &shop, &takeover))
         {

@@ -163,7 +163,7 @@ impl Life {
             responding: voters.clone(),
             voters,
         };
-        let cluster = ClusterCopy::new(self.view().expect("there is a leader"), managers);
+        let cluster = ClusterCopy::new(self.world.view().expect("there is a leader"), managers);
 
         let mut forecast = forecast::of_node(&cluster, node);
         forecast.nodes.pop().expect("the node is up")
@@ -266,6 +266,7 @@ impl Life {
             && is_sound(old)
             && is_sound(new)
             && self
+                .world
                 .view()
                 .is_some_and(|it| it.now.at.since(new.created.at) < MOVE_TIME)
     }

@@ -74,7 +74,7 @@ impl Life {
 
     /// Tries all that the status, `skep why` and the dashboard offer, on a copy of the state.
     pub(super) fn check_remedies_are_accepted(&mut self) {
-        let (Some(view), Some(problems)) = (self.view(), self.problems()) else {
+        let (Some(view), Some(problems)) = (self.world.view(), self.problems()) else {
             return;
         };
 
@@ -109,7 +109,7 @@ impl Life {
     /// Tries the command that a refusal has advised, on a copy of the state. It may have to wait
     /// for a move or a node, but must not be a dead end.
     pub(super) fn check_is_accepted(&mut self, command: &str) {
-        if let Some(fault) = self.view().and_then(|it| refusal(it, command))
+        if let Some(fault) = self.world.view().and_then(|it| refusal(it, command))
             && !fault.contains(": wait ")
         {
             self.world.report_violation(Rule::RemediesWork, fault);

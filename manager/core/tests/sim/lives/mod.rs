@@ -29,7 +29,6 @@ use file::File;
 use ledger::Ledger;
 use manager_core::features::deployments;
 use manager_core::state::State;
-use manager_core::status::ClusterView;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use steps::Step;
@@ -234,22 +233,14 @@ impl Life {
             }
 
             let mut ids = self.ids();
-            let due = self.view().map(|it| deployments::next_steps(it, &mut ids));
+            let due = self
+                .world
+                .view()
+                .map(|it| deployments::next_steps(it, &mut ids));
             for step in due.into_iter().flatten() {
                 self.world.request(step.changes);
             }
         }
-    }
-
-    /// Returns `None` while there is no leader.
-    fn view(&self) -> Option<ClusterView<'_>> {
-        let leader = &self.world.leader.as_ref()?.core;
-        Some(ClusterView {
-            state: self.world.log.state(),
-            reported: leader.reported(),
-            waiting: leader.waiting(),
-            now: self.world.stamp(),
-        })
     }
 
     fn ids(&mut self) -> IdGen {

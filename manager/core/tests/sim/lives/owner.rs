@@ -245,7 +245,7 @@ impl Life {
 
     /// Returns `None` while there is no leader.
     pub(super) fn problems(&self) -> Option<Vec<Problem>> {
-        let mut problems = status::problems(self.view()?, QUORUM);
+        let mut problems = status::problems(self.world.view()?, QUORUM);
 
         // The simulated clocks are wrong on purpose, so the status would never be quiet.
         problems.retain(|it| it.kind != ProblemKind::WrongClock);
@@ -360,7 +360,7 @@ impl Life {
 
     /// Returns each service without a running task, with the commands that `skep why` prints.
     fn stalled_services(&self) -> Option<BTreeMap<Name, Vec<String>>> {
-        let view = self.view()?;
+        let view = self.world.view()?;
         let running = || {
             self.world
                 .machines
@@ -428,7 +428,7 @@ impl Life {
         }
 
         let mut ids = self.ids();
-        let Some(view) = self.view() else {
+        let Some(view) = self.world.view() else {
             return;
         };
         let changes = match view.with_draft(|draft| request(view, draft, &words, &mut ids)) {
@@ -530,7 +530,11 @@ impl Life {
     }
 
     fn run_on_kept(&mut self, verb: &str, volume: &str, position: usize) {
-        let mut copies = self.view().map(status::kept_copies).unwrap_or_default();
+        let mut copies = self
+            .world
+            .view()
+            .map(status::kept_copies)
+            .unwrap_or_default();
         copies.retain(|it| it.volumes.contains(&VolumeName::new(volume)));
 
         if let Some(copy) = copies.iter().cycle().nth(position) {
@@ -699,7 +703,10 @@ impl Life {
         self.run_for(REPORT_SECONDS);
 
         let is_healthy = self.problems().is_some_and(|it| it.is_empty());
-        let started = self.view().map(|it| reboots::start(it, QUORUM, &[], None));
+        let started = self
+            .world
+            .view()
+            .map(|it| reboots::start(it, QUORUM, &[], None));
         let (true, Some(Ok(start))) = (is_healthy, started) else {
             return;
         };
@@ -712,7 +719,11 @@ impl Life {
             }
 
             self.run_for(1);
-            let Some(step) = self.view().and_then(|it| reboots::next_step(it, QUORUM)) else {
+            let Some(step) = self
+                .world
+                .view()
+                .and_then(|it| reboots::next_step(it, QUORUM))
+            else {
                 continue;
             };
             self.world.request(vec![Change::Reboot(step.clone())]);
