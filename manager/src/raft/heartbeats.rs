@@ -64,12 +64,16 @@ struct Confirmed {
 }
 
 /// Tracks the heartbeats and responses of the other managers.
+///
+/// The thread of the heartbeats writes `responses` and `confirmed`, so no other code may run while
+/// one of them is borrowed. If that code borrowed it again, it would wait behind the writer, which
+/// waits for the first borrow.
 #[derive(Debug, Clone)]
 pub(super) struct HeartbeatTracker {
     /// The last heartbeat from a leader.
     pub(super) received: watch::Sender<Option<LeaderHeartbeat>>,
     /// When each manager last responded to this one.
-    pub(super) responses: watch::Sender<BTreeMap<NodeId, Instant>>,
+    responses: watch::Sender<BTreeMap<NodeId, Instant>>,
     /// The last heartbeat that each manager has confirmed without a newer term.
     confirmed: watch::Sender<BTreeMap<NodeId, Confirmed>>,
     /// Whether this manager is about to transfer its leadership.
@@ -166,6 +170,18 @@ impl HeartbeatTracker {
             .borrow()
             .get(&node)
             .is_none_or(|it| it.elapsed() < QUORUM_LOST_AFTER)
+    }
+
+    pub(super) fn has_responded_since(&self, node: NodeId, time: Instant) -> bool {
+        let responded_at = self.responses.borrow().get(&node).copied();
+        responded_at.is_some_and(|it| it > time)
+    }
+
+    /// Resolves at the first response after this call.
+    pub(super) fn next_response(&self) -> impl Future<Output = ()> + use<> {
+        let mut responses = self.responses.subscribe();
+        // An error means that the manager has stopped.
+        async move { drop(responses.changed().await) }
     }
 
     /// Whether a quorum still responds. The result is valid only on the leader.

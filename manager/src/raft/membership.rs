@@ -143,19 +143,22 @@ impl RaftNode {
     /// last response, so only responses from now on count.
     async fn wait_for_majority_without(&self, node: NodeId) -> Result<(), MembershipError> {
         let start = Instant::now();
-        let has_majority = |responses: &BTreeMap<NodeId, Instant>| {
+        let has_majority = || {
             let mut voters = self.voters();
             let own = voters.leader;
-            let responded = |it: &NodeId| responses.get(it).is_some_and(|at| *at > start);
-            voters.answering.retain(|it| *it == own || responded(it));
+            let responded = |it: NodeId| self.heartbeats.has_responded_since(it, start);
+            voters.answering.retain(|it| *it == own || responded(*it));
             voters.has_majority_without(node)
         };
 
-        let mut responses = self.heartbeats.responses.subscribe();
-        let majority = responses.wait_for(has_majority);
-        match tokio::time::timeout(QUORUM_LOST_AFTER, majority).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(MembershipError::NoMajorityWithout { node }),
+        loop {
+            let response = self.heartbeats.next_response();
+            if has_majority() {
+                return Ok(());
+            }
+
+            let response = tokio::time::timeout_at(start + QUORUM_LOST_AFTER, response).await;
+            response.map_err(|_| MembershipError::NoMajorityWithout { node })?;
         }
     }
 
