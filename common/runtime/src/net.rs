@@ -12,6 +12,7 @@ pub mod quota;
 pub mod reconfigure;
 #[cfg(target_os = "linux")]
 pub mod relay;
+mod send_buffer;
 mod users;
 
 pub use error::ConnectError;
@@ -23,6 +24,7 @@ pub use users::{login_user, user_name};
 use crate::tls::{Credentials, Expect, client_config};
 use error::{tcp_error, tls_error};
 use hyper_util::rt::TokioIo;
+use send_buffer::PacedStream;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
@@ -132,7 +134,11 @@ pub async fn connect_over(
 
     let connector = TlsConnector::from(Arc::new(config));
     let failed = |error| tls_error(address, error, expect);
+    let stream = PacedStream::new(stream).map_err(failed)?;
+
+    let started = Instant::now();
     let mut stream = connector.connect(name, stream).await.map_err(failed)?;
+    stream.get_mut().0.set_handshake_time(started.elapsed());
 
     // In TLS 1.3, the client's handshake completes before the server has verified the client's
     // certificate. The server sends its first bytes only after that. They stay in the buffer for

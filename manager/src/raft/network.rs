@@ -18,14 +18,15 @@ use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::time::Duration;
 
-/// An append waits for the follower's disk. One sync of an SD card may take seconds.
-const APPEND_LIMIT: Duration = Duration::from_secs(60);
+/// Appends and snapshots wait for the follower's disk. One sync of an SD card may take seconds.
+const DISK_LIMIT: Duration = Duration::from_secs(60);
 /// A vote needs one small sync. If it takes longer, a new election is better.
 const VOTE_LIMIT: Duration = Duration::from_secs(5);
 /// A pre-vote writes nothing.
 const PRE_VOTE_LIMIT: Duration = Duration::from_millis(500);
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
-const SNAPSHOT_LIMIT_PER_CHUNK: Duration = Duration::from_secs(90);
+/// A transfer that is slower than this is begun again.
+const BYTES_PER_SECOND_MIN: u64 = 10_000;
 /// How long to wait before an unreachable peer is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
@@ -69,7 +70,7 @@ impl Connection {
             to_store: self.target.store.0,
         };
         let limit = match kind {
-            RequestKind::Append => APPEND_LIMIT,
+            RequestKind::Append => write_limit(message.payload.len()),
             RequestKind::PreVote => PRE_VOTE_LIMIT,
             RequestKind::Vote | RequestKind::TransferLeadership => VOTE_LIMIT,
         };
@@ -105,7 +106,7 @@ impl Connection {
         let header = codec::encode(&header).map_err(unreachable)?;
 
         let starts = (0..data.len()).step_by(SNAPSHOT_CHUNK_BYTES);
-        let limit = starts.clone().map(|_| SNAPSHOT_LIMIT_PER_CHUNK).sum();
+        let limit = write_limit(data.len());
         let chunks = starts.map(move |start| {
             let end = data.len().min(start + SNAPSHOT_CHUNK_BYTES);
             data[start..end].to_vec()
@@ -145,6 +146,11 @@ impl Connection {
             codec::decode(&answer.payload).map_err(unreachable)?;
         result.map_err(unreachable)
     }
+}
+
+/// Returns how long a follower may take to receive and store so many bytes.
+fn write_limit(bytes: usize) -> Duration {
+    DISK_LIMIT + Duration::from_secs(bytes as u64 / BYTES_PER_SECOND_MIN)
 }
 
 /// Returns the error after which openraft waits before it tries again.

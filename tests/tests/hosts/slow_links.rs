@@ -3,7 +3,7 @@
 use std::time::Duration;
 use tests::bench::places::{self, Plan};
 use tests::calls::{call_host, wait_answering};
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, skep, token};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, leader, ready, skep, token};
 use tests::hosts::Daemon;
 
 const ON_WORKER: &str = "--constraint node.hostname==rasp2";
@@ -72,6 +72,35 @@ fn large_configs_arrive_in_one_session_and_end_no_lease() {
         .ok();
     manager.shell(&format!("{create} box:1 sleep")).ok();
     assert_eq!(observe(), before);
+}
+
+/// The leader sends the config to the other managers, and then to all agents. The queue of its link
+/// has room for a second of packets, and a heartbeat that is so late means a failure.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_transfer_does_not_delay_the_heartbeats_on_its_link() {
+    let lab = boot("bloat", 4);
+    form(&lab, 3);
+    let first_leader = leader(lab.host(1)).expect("there is a leader");
+    let host = lab.host(first_leader);
+
+    // The connections have seen a fast link before.
+    let create_config = |name: &str| {
+        let random = "head -c 480000 /dev/urandom";
+        host.shell(&format!("{random} | skep config create {name} -"))
+            .ok();
+        let service = format!("--name {name} --mode global --config {name} box:1 sleep");
+        host.shell(&format!("skep service create {service}")).ok();
+    };
+    create_config("fast");
+
+    host.shell("tc qdisc add dev eth0 root tbf rate 1500kbit burst 16kb latency 1s")
+        .ok();
+    create_config("slow");
+
+    let events = host.shell("skep events").ok();
+    assert!(!events.contains(" down "), "{events}");
+    assert_eq!(leader(host), Some(first_leader));
 }
 
 /// The configs would need five minutes.

@@ -1,6 +1,7 @@
 //! Incoming connections: TCP with TLS, and the daemon's Unix socket.
 
 use super::quota::{Permit, Quota};
+use super::send_buffer::PacedStream;
 use super::set_socket_options;
 use crate::identity::Certificate;
 use crate::supervisor::{OnFailure, Scope};
@@ -24,7 +25,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep};
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -101,7 +102,7 @@ struct ConnectionLimits {
 }
 
 /// A TLS connection after the handshake. Clients without a certificate are `Caller::Unknown`.
-pub type TlsConnection = Connection<tokio_rustls::server::TlsStream<TcpStream>>;
+pub type TlsConnection = Connection<tokio_rustls::server::TlsStream<PacedStream>>;
 pub type UnixConnection = Connection<UnixStream>;
 
 #[derive(Debug, thiserror::Error)]
@@ -200,15 +201,19 @@ async fn handshake(
 ) -> io::Result<TlsConnection> {
     permit.throttle(HANDSHAKE_COST).await;
     set_socket_options(&stream);
-    let stream = TlsAcceptor::from(server.config()).accept(stream).await?;
+    let address = stream.peer_addr()?.ip().to_canonical();
+    let stream = PacedStream::new(stream)?;
 
-    let (tcp, session) = stream.get_ref();
+    let started = Instant::now();
+    let mut stream = TlsAcceptor::from(server.config()).accept(stream).await?;
+    let (tcp, session) = stream.get_mut();
+    tcp.set_handshake_time(started.elapsed());
+
     let certificates = session.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
     let certificate = certificates.and_then(<[_]>::first);
     let key = certificate.and_then(|it| Some(Certificate::read(it).ok()?.key_digest()));
     let trust = certificate.map(|it| (server, it.clone()));
-    let address = tcp.peer_addr()?.ip().to_canonical();
 
     let mut anonymous = None;
     let permit = match &caller {
