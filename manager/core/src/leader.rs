@@ -110,9 +110,10 @@ pub enum Input {
     SessionClosed {
         session: SessionId,
     },
-    /// The session's [`outbox`] has filled up.
+    /// The session's [`outbox`] has filled up, or its congestion has changed.
     SessionCongested {
         session: SessionId,
+        congestion: outbox::Congestion,
     },
     /// That outbox is empty again.
     SessionDrained {
@@ -330,7 +331,10 @@ impl Leader {
                 }
                 self.sessions.ended(session);
             }
-            Input::SessionCongested { session } => self.sessions.pause(session),
+            Input::SessionCongested {
+                session,
+                congestion,
+            } => self.sessions.pause(session, congestion),
             Input::SessionDrained { session } => self.sessions.resume(session, &self.state),
             Input::SessionRefused { node, cause } => self.reported.set_refusal(node, cause, now.at),
             Input::Heartbeat { session, heartbeat } => self.heartbeat(session, &heartbeat, now),

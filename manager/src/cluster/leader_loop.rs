@@ -214,7 +214,12 @@ impl LeaderLoop {
                 };
                 match outbox.push(message) {
                     Some(Pressure::Unchanged) => {}
-                    Some(Pressure::Congested) => self.input(Input::SessionCongested { session }),
+                    Some(Pressure::Congested(congestion)) => {
+                        self.input(Input::SessionCongested {
+                            session,
+                            congestion,
+                        });
+                    }
                     Some(Pressure::Overflowed) | None => {
                         self.outboxes.remove(&session);
                         self.input(Input::SessionClosed { session });

@@ -6,7 +6,8 @@
 //!   and after that only the difference to the newest state.
 //! - The renewal of a lease overtakes all other commands.
 //! - The network map overtakes configs, and what waits behind them. Otherwise the node would route
-//!   to tasks that an update has replaced meanwhile.
+//!   to tasks that an update has replaced meanwhile. For the same reason, the leader goes on to
+//!   send the map in a congestion, unless its changes pile up too.
 
 use super::AgentCommand;
 use common::config::{ConfigSet, Extent};
@@ -22,14 +23,22 @@ pub struct Outbox {
     renewal: Option<AgentCommand>,
     /// Whether the last answer to a heartbeat has granted a lease.
     has_lease: bool,
-    is_congested: bool,
+    congestion: Option<Congestion>,
+}
+
+/// What the leader holds back while an outbox is congested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Congestion {
+    /// The node's tasks, and their configs and volumes.
+    Assignments,
+    AssignmentsAndMap,
 }
 
 /// What the leader must know after it has added a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pressure {
     Unchanged,
-    Congested,
+    Congested(Congestion),
     Overflowed,
 }
 
@@ -42,12 +51,24 @@ impl Outbox {
         }
 
         if self.in_order.len() > COMMANDS_MAX {
-            Pressure::Overflowed
-        } else if self.in_order.len() >= CONGESTED_AT && !self.is_congested {
-            self.is_congested = true;
-            Pressure::Congested
-        } else {
+            return Pressure::Overflowed;
+        }
+        if self.in_order.len() < CONGESTED_AT && !self.is_congested() {
+            return Pressure::Unchanged;
+        }
+
+        // Changes of the map overtake configs, so they can be gone long before the rest.
+        let maps = self.in_order.iter().filter(|it| is_map(it)).count();
+        let congestion = match (maps, self.congestion) {
+            (CONGESTED_AT.., _) => Congestion::AssignmentsAndMap,
+            (0, _) | (_, None) => Congestion::Assignments,
+            (_, Some(as_before)) => as_before,
+        };
+
+        if self.congestion.replace(congestion) == Some(congestion) {
             Pressure::Unchanged
+        } else {
+            Pressure::Congested(congestion)
         }
     }
 
@@ -61,7 +82,7 @@ impl Outbox {
                 Some(first_lease) => *first_lease = answer,
                 None => self.renewal = Some(answer),
             }
-        } else if !(has_lease && self.is_congested) {
+        } else if !(has_lease && self.is_congested()) {
             self.has_lease = has_lease;
             self.in_order.retain(|it| !is_answer(it));
             self.in_order.push_back(answer);
@@ -75,7 +96,6 @@ impl Outbox {
 
     /// Returns the next change of the network map. Call it only while configs hold up the queue.
     pub fn pop_map(&mut self) -> Option<AgentCommand> {
-        let is_map = |it: &AgentCommand| matches!(it, AgentCommand::NetworkMap(_));
         let position = self.in_order.iter().position(is_map)?;
         self.in_order.remove(position)
     }
@@ -105,13 +125,17 @@ impl Outbox {
     }
 
     pub fn is_congested(&self) -> bool {
-        self.is_congested
+        self.congestion.is_some()
     }
 
     /// Call this just before the leader sends what the agent has missed.
     pub fn end_congestion(&mut self) {
-        self.is_congested = false;
+        self.congestion = None;
     }
+}
+
+fn is_map(command: &AgentCommand) -> bool {
+    matches!(command, AgentCommand::NetworkMap(_))
 }
 
 #[cfg(test)]
@@ -144,6 +168,30 @@ mod tests {
 
         let after_gap = pass(outbox, &[answer(4, false), OTHER, answer(5, true)]);
         assert_eq!(after_gap, [OTHER, answer(5, true)]);
+    }
+
+    #[test]
+    fn only_its_own_changes_hold_the_map_back() {
+        let outbox = &mut Outbox::default();
+        let mut fill_with = |command: AgentCommand| {
+            let pressures = (0..2 * CONGESTED_AT).map(|_| outbox.push(command.clone()));
+            Vec::from_iter(pressures.filter(|it| *it != Pressure::Unchanged))
+        };
+
+        assert_eq!(
+            fill_with(OTHER),
+            [Pressure::Congested(Congestion::Assignments)]
+        );
+        assert_eq!(
+            fill_with(AgentCommand::NetworkMap(Default::default())),
+            [Pressure::Congested(Congestion::AssignmentsAndMap)]
+        );
+
+        while outbox.pop_map().is_some() {}
+        assert_eq!(
+            outbox.push(answer(1, false)),
+            Pressure::Congested(Congestion::Assignments)
+        );
     }
 
     #[test]

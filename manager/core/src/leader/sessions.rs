@@ -6,6 +6,7 @@
 use super::Output;
 use super::inherited_tasks::InheritedTasks;
 use super::map_version::{MapChanges, MapVersion};
+use super::outbox::Congestion;
 use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
 use crate::leader::assignments::{self, DirtyTask};
@@ -167,12 +168,20 @@ struct Session {
     acknowledged: u64,
     /// The next round sends the acknowledgement.
     is_ack_due: bool,
-    /// The agent reads slowly, so the rounds leave it out.
-    is_paused: bool,
+    /// The agent reads slowly, so the rounds leave this out.
+    congestion: Option<Congestion>,
     disconnect: DisconnectState,
 }
 
 impl Session {
+    fn is_paused(&self) -> bool {
+        self.congestion.is_some()
+    }
+
+    fn takes_map(&self) -> bool {
+        self.congestion != Some(Congestion::AssignmentsAndMap)
+    }
+
     /// `changes` are those of the whole map since the version that the agent has.
     fn advance_map(
         &mut self,
@@ -305,7 +314,7 @@ impl Sessions {
             in_proposal: 0,
             acknowledged: 0,
             is_ack_due: false,
-            is_paused: false,
+            congestion: None,
             disconnect: DisconnectState::No,
         };
 
@@ -345,9 +354,11 @@ impl Sessions {
         }
     }
 
-    pub(super) fn pause(&mut self, id: SessionId) {
+    pub(super) fn pause(&mut self, id: SessionId, congestion: Congestion) {
         if let Some(session) = self.sessions.get_mut(&id) {
-            session.is_paused = true;
+            let has_missed_maps = !session.takes_map();
+            session.congestion = Some(congestion);
+            self.is_map_due |= has_missed_maps;
         }
     }
 
@@ -355,10 +366,10 @@ impl Sessions {
     /// heartbeat can get a lease.
     pub(super) fn resume(&mut self, id: SessionId, state: &State) {
         self.refresh_map(state);
-        let Some(session) = self.sessions.get_mut(&id).filter(|it| it.is_paused) else {
+        let Some(session) = self.sessions.get_mut(&id).filter(|it| it.is_paused()) else {
             return;
         };
-        session.is_paused = false;
+        session.congestion = None;
 
         let node = session.node;
         let mut tasks = session.all_tasks(state);
@@ -536,7 +547,7 @@ impl Sessions {
         let newest = &self.newest_map;
         let mut changes_since = BTreeMap::new();
 
-        for (id, session) in self.sessions.iter_mut().filter(|(_, it)| !it.is_paused) {
+        for (id, session) in self.sessions.iter_mut().filter(|(_, it)| it.takes_map()) {
             let changes = changes_since
                 .entry(Arc::as_ptr(&session.sent_map))
                 .or_insert_with(|| newest.since(&session.sent_map));
@@ -650,7 +661,7 @@ impl Sessions {
         let Some(id) = self.of_node(node) else {
             return;
         };
-        let Some(session) = self.sessions.get_mut(&id).filter(|it| !it.is_paused) else {
+        let Some(session) = self.sessions.get_mut(&id).filter(|it| !it.is_paused()) else {
             return;
         };
 

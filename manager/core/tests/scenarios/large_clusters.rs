@@ -10,6 +10,7 @@ use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::task::{Observation, TaskState};
 use common::{IdGen, NodeId, ServiceId, Stamp, Timestamp, Version};
 use manager_core::features::forecast::{self, ClusterCopy, Managers};
+use manager_core::leader::outbox::Congestion;
 use manager_core::leader::{AgentCommand, Digests, Hello, Input, Leader, Output, SessionId};
 use manager_core::planner::draft::Draft;
 use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
@@ -367,7 +368,14 @@ fn a_slow_agent_skips_versions() {
     let session = SessionId(1);
     connect(&mut leader, 1, Digests::default());
     leader.plan_and_send(at(0));
-    leader.handle(Input::SessionCongested { session }, at(0));
+    let congestion = Congestion::AssignmentsAndMap;
+    leader.handle(
+        Input::SessionCongested {
+            session,
+            congestion,
+        },
+        at(0),
+    );
 
     for id in 2..6 {
         apply(&mut state, vec![node(id), service(id, 5)]);
@@ -394,4 +402,44 @@ fn a_slow_agent_skips_versions() {
 
     assert_eq!(map.peers.put.len(), 4);
     assert_eq!(assigned.0.len(), state.tasks_on(NodeId(1)).count());
+}
+
+#[test]
+fn an_agent_that_waits_for_its_assignments_still_gets_the_map() {
+    let mut state = with_nodes(1);
+    let mut leader = elect(&state);
+    let session = SessionId(1);
+    connect(&mut leader, 1, Digests::default());
+    leader.plan_and_send(at(0));
+    let congestion = Congestion::AssignmentsAndMap;
+    leader.handle(
+        Input::SessionCongested {
+            session,
+            congestion,
+        },
+        at(0),
+    );
+
+    apply(&mut state, vec![node(2), service(2, 5)]);
+    plan_all(&mut state, 10);
+    let changed = Input::StateChanged {
+        state: Arc::new(state),
+        events: vec![Event::Resync],
+    };
+    leader.handle(changed, at(2));
+    assert_eq!(commands(leader.plan_and_send(at(2)).0), []);
+
+    let congestion = Congestion::Assignments;
+    leader.handle(
+        Input::SessionCongested {
+            session,
+            congestion,
+        },
+        at(3),
+    );
+    let sent = commands(leader.plan_and_send(at(3)).0);
+    assert!(
+        matches!(sent[..], [AgentCommand::NetworkMap(_)]),
+        "{sent:?}"
+    );
 }
