@@ -16,7 +16,7 @@ mod recovery;
 pub mod shutdown_signal;
 
 use crate::agent::{AgentConfig, AgentHandle, DisconnectReason, Membership};
-pub use crate::network::{UnresponsivePeers, address::AddressError};
+pub use crate::network::{UnresponsivePeers, address::AddressError, address::AddressOwner};
 use crate::node::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
 use crate::node::member::{MemberFile, MemberRecord};
 use crate::{engine::ContainerEngine, node::join::JoinError};
@@ -290,6 +290,7 @@ where
             cluster: identity.cluster,
             kind: self.managers.kind(),
             address: record.address,
+            address_owner: record.address_owner,
             run_dir: self.options.run_dir.clone(),
             data_dir: self.options.data_dir.clone(),
             socket: self.options.socket.clone(),

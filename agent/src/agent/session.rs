@@ -108,6 +108,7 @@ pub(crate) struct Disconnect {
 pub(crate) struct Session {
     pub(crate) kind: NodeKind,
     pub(crate) address: SocketAddr,
+    address_owner: address::AddressOwner,
     pub(crate) credentials: Credentials,
     certificates: watch::Receiver<Arc<Identity>>,
     pub(crate) manager_selector: ManagerSelector,
@@ -205,6 +206,7 @@ pub(crate) fn start(
     let session = Session {
         kind: config.kind,
         address: config.address,
+        address_owner: config.address_owner,
         membership: membership(config, credentials),
         manager_selector: ManagerSelector::new(config.managers.clone()),
         credentials: credentials.clone(),
@@ -345,7 +347,7 @@ impl Session {
         let identity = self.credentials.current();
         let known = &self.membership.managers;
         let mut found = discovery::search(identity.cluster, known).await;
-        if identity.role == Role::Manager && address::is_gone(self.address) {
+        if identity.role == Role::Manager && self.is_address_gone() {
             found.insert(address::own_manager(self.address.port()));
         }
 
@@ -353,17 +355,21 @@ impl Session {
         self.manager_selector.discovered(addresses);
     }
 
+    fn is_address_gone(&self) -> bool {
+        address::is_gone(self.address, self.address_owner)
+    }
+
     /// Whether the machine has its original address again, or any address after it had none.
     fn has_network_again(&self, manager: &str) -> bool {
         if self.membership.address != self.address {
-            return !address::is_gone(self.address);
+            return !self.is_address_gone();
         }
 
         let is_over_loopback = manager
             .parse::<SocketAddr>()
             .is_ok_and(|it| it.ip().is_loopback());
         is_over_loopback
-            && address::is_gone(self.address)
+            && self.is_address_gone()
             && !address::own_manager(self.address.port()).ip().is_loopback()
     }
 
@@ -377,7 +383,7 @@ impl Session {
             .await
             .map_err(|it| self.not_connected(manager, &it))?;
 
-        let new_address = address::changed_address(self.address, manager).await;
+        let new_address = address::changed_address(self.address, self.address_owner, manager).await;
         if let Some(address) = new_address
             && address != self.membership.address
         {

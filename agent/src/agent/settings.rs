@@ -1,6 +1,7 @@
 //! The settings with which a node starts its agent.
 
 use crate::network::UnresponsivePeers;
+use crate::network::address::AddressOwner;
 use crate::usage::Usage;
 use command_line::ImageOptions;
 use common::Timestamp;
@@ -15,6 +16,7 @@ pub struct AgentConfig {
     pub kind: NodeKind,
     /// The address at which other nodes reach this node.
     pub address: SocketAddr,
+    pub address_owner: AddressOwner,
     /// This directory must be on a tmpfs, so that a reboot empties it.
     pub run_dir: PathBuf,
     /// This directory survives a reboot.

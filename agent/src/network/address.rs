@@ -3,11 +3,39 @@
 use crate::engine::host;
 use common::network::ports;
 use common::node::{AdvertisesIpv6, check_advertised, is_public};
+use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::{collections::BTreeSet, time::Duration};
 
 pub(crate) const PORT: u16 = ports::MANAGER;
 const RESOLVE_LIMIT: Duration = Duration::from_secs(5);
+
+/// Who had the advertised address when it was chosen. Later, a machine that has lost its own public
+/// address would look like one behind NAT.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddressOwner {
+    Machine,
+    /// A router with 1:1 NAT.
+    Router,
+}
+
+impl AddressOwner {
+    pub fn of(address: SocketAddr) -> AddressOwner {
+        if host::addresses().is_ok_and(|own| is_translated(address.ip(), &own)) {
+            AddressOwner::Router
+        } else {
+            AddressOwner::Machine
+        }
+    }
+
+    /// Whether the address still leads to a machine with the addresses `own`.
+    fn still_has(self, address: IpAddr, own: &BTreeSet<IpAddr>) -> bool {
+        match self {
+            AddressOwner::Machine => is_own(address, own),
+            AddressOwner::Router => is_usable(address, own),
+        }
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
@@ -121,8 +149,12 @@ fn source_address(target: SocketAddr) -> std::io::Result<SocketAddr> {
 }
 
 /// Returns the new address of a node, if the machine no longer has the previous one.
-pub(crate) async fn changed_address(previous: SocketAddr, manager: &str) -> Option<SocketAddr> {
-    if !is_gone(previous) {
+pub(crate) async fn changed_address(
+    previous: SocketAddr,
+    owner: AddressOwner,
+    manager: &str,
+) -> Option<SocketAddr> {
+    if !is_gone(previous, owner) {
         return None;
     }
 
@@ -143,12 +175,16 @@ pub(crate) fn own_manager(port: u16) -> SocketAddr {
     SocketAddr::new(own.unwrap_or(Ipv4Addr::LOCALHOST.into()), port)
 }
 
-pub(crate) fn is_gone(address: SocketAddr) -> bool {
-    host::addresses().is_ok_and(|own| !is_usable(address.ip(), &own))
+pub(crate) fn is_gone(address: SocketAddr, owner: AddressOwner) -> bool {
+    host::addresses().is_ok_and(|own| !owner.still_has(address.ip(), &own))
+}
+
+fn is_own(address: IpAddr, own: &BTreeSet<IpAddr>) -> bool {
+    address.is_loopback() || own.contains(&address)
 }
 
 fn is_usable(address: IpAddr, own: &BTreeSet<IpAddr>) -> bool {
-    address.is_loopback() || own.contains(&address) || is_translated(address, own)
+    is_own(address, own) || is_translated(address, own)
 }
 
 /// Whether the address may be that of a router with 1:1 NAT. Many cloud providers give a machine
@@ -160,9 +196,7 @@ fn is_translated(address: IpAddr, own: &BTreeSet<IpAddr>) -> bool {
 /// Returns where the agent reaches this manager. If it is on the same machine, a router with 1:1
 /// NAT need not send the connection back.
 pub(crate) fn without_detour(manager: &str, advertised: SocketAddr) -> String {
-    let is_behind_nat = || host::addresses().is_ok_and(|own| is_translated(advertised.ip(), &own));
-
-    if manager.parse() == Ok(advertised) && is_behind_nat() {
+    if manager.parse() == Ok(advertised) && AddressOwner::of(advertised) == AddressOwner::Router {
         own_manager(advertised.port()).to_string()
     } else {
         manager.to_owned()
@@ -225,12 +259,23 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_public_address_is_gone_when_its_machine_moves_to_a_home_network() {
+        let public = "198.18.0.1".parse().unwrap();
+        let own = ["192.168.1.2".parse().unwrap()].into();
+
+        assert!(!AddressOwner::Machine.still_has(public, &own));
+        assert!(AddressOwner::Router.still_has(public, &own));
+    }
+
     #[tokio::test]
     async fn loopback_never_replaces_an_address() {
         let own = "127.0.0.1:7373";
         let gone = "192.0.2.1:7373";
-        assert_eq!(changed_address(own.parse().unwrap(), own).await, None);
-        assert_eq!(changed_address(gone.parse().unwrap(), own).await, None);
+        for previous in [own, gone] {
+            let changed = changed_address(previous.parse().unwrap(), AddressOwner::Machine, own);
+            assert_eq!(changed.await, None);
+        }
     }
 
     #[tokio::test]

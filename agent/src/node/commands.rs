@@ -2,7 +2,7 @@
 //! registry or an engine may respond slowly, so logins and the machine are checked in the
 //! background.
 
-use super::{Command, LocalNode, NodeError, Reply};
+use super::{AddressOwner, Command, LocalNode, NodeError, Reply};
 use crate::node::join::{self, JoinError};
 use crate::node::manager_lifecycle::{InitParameters, InitResult, ManagerLifecycle, RaftLog};
 use crate::{
@@ -144,6 +144,7 @@ where
         let joined = join::join(&token, manager, details).await?;
         let record = MemberRecord {
             address: advertise,
+            address_owner: AddressOwner::of(advertise),
             listen,
             name: joined.name.clone(),
             managers: joined.managers,

@@ -1,5 +1,6 @@
 //! `member.json`: the addresses and the name of a member. Its certificate is stored separately.
 
+use super::AddressOwner;
 use common::Timestamp;
 use common::cluster::MembershipVersion;
 use runtime::files;
@@ -12,6 +13,7 @@ pub(super) const FILE_NAME: &str = "member.json";
 pub struct MemberRecord {
     /// Where other nodes reach this node.
     pub address: SocketAddr,
+    pub address_owner: AddressOwner,
     /// Where its manager listens.
     pub listen: SocketAddr,
     pub name: String,

@@ -77,7 +77,7 @@ where
             return;
         };
         let record = &member.record;
-        if !advertise.is_empty() || address::is_gone(record.address) {
+        if !advertise.is_empty() || address::is_gone(record.address, record.address_owner) {
             return;
         }
 
@@ -124,6 +124,7 @@ where
 
         if !request.advertise_addr.is_empty() {
             record.address = address::advertised(&request.advertise_addr)?;
+            record.address_owner = address::AddressOwner::of(record.address);
             // A manager that listens on one address must not begin to listen on all.
             let is_specific =
                 request.listen_addr.is_empty() && !record.listen.ip().is_unspecified();

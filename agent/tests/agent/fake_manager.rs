@@ -100,6 +100,7 @@ impl Cluster {
             cluster: CLUSTER,
             kind: NodeKind::AgentOnly,
             address: SocketAddr::from(([127, 0, 0, 1], 7373)),
+            address_owner: agent::node::AddressOwner::Machine,
             run_dir: self.run_dir.path().to_owned(),
             data_dir: self.run_dir.path().to_owned(),
             socket: self.run_dir.path().join("skep.sock"),

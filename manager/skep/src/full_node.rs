@@ -4,11 +4,11 @@ use crate::cluster_port::{self, ClusterPort};
 use crate::data_dir::DataDir;
 use crate::error::LifecycleError;
 use crate::first_manager;
-use agent::node::UnresponsivePeers;
 use agent::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
 use agent::node::member::MemberRecord;
+use agent::node::{AddressOwner, UnresponsivePeers};
 use command_line::DaemonOptions;
 use common::IdGen;
 use common::cluster::CertificateAuthority;
@@ -189,6 +189,7 @@ impl FullNode {
         let credentials = Credentials::new(identity.clone())?;
         let mut record = MemberRecord {
             address: parameters.advertise,
+            address_owner: AddressOwner::of(parameters.advertise),
             listen: parameters.listen,
             name: String::new(),
             membership_version: None,
