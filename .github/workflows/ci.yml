@@ -69,12 +69,14 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: deploy/release --only build "$GITHUB_REF_NAME"
+      - run: deploy/book
       - uses: actions/upload-artifact@v4
         with:
           name: programs
           path: |
             target/programs
             target/help
+            target/book
 
   release:
     needs: [tests, arm-tests, advisories, build]
@@ -121,6 +123,7 @@ jobs:
           gh release upload --clobber "$GITHUB_REF_NAME" \
             ./*.deb ./*.tar.gz SHA256SUMS SHA256SUMS.asc install.sh skep.asc
 
+      - run: mv target/book target/packages/book
       - uses: actions/upload-pages-artifact@v4
         with:
           path: target/packages

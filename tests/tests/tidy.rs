@@ -580,6 +580,70 @@ fn architecture_lists_the_dependencies_between_crates() {
     }));
 }
 
+#[test]
+fn links_lead_to_files_and_headings() {
+    let pages = files().into_iter().filter(|it| it.path.ends_with(".md"));
+
+    check(pages.flat_map(|page| {
+        let broken = links(&page.text).filter(|link| !link_works(&page.path, link));
+        Vec::from_iter(broken.map(|link| format!("{}: broken link to {link}", page.path)))
+    }));
+}
+
+/// A page that the book's table of contents lacks is not published, and links to it break.
+#[test]
+fn the_book_has_every_page_of_the_documentation() {
+    let summary = fs::read_to_string(root().join("docs/SUMMARY.md")).expect("the file exists");
+    let chapters: Vec<String> = links(&summary).map(|it| format!("docs/{it}")).collect();
+
+    let pages = files().into_iter().map(|it| it.path).filter(|path| {
+        path.starts_with("docs/") && path.ends_with(".md") && path != "docs/SUMMARY.md"
+    });
+    let missing = pages.filter(|it| !chapters.contains(it));
+    check(missing.map(|it| format!("{it}: is not in docs/SUMMARY.md")));
+}
+
+/// The lines of a Markdown page, except for its blocks of code.
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    let outside_of_code = page.split("```").step_by(2);
+    outside_of_code.flat_map(str::lines)
+}
+
+/// The targets of `[text](target)` and `[name]: target` that are in the repository.
+fn links(page: &str) -> impl Iterator<Item = &str> {
+    let targets = prose(page).flat_map(|line| {
+        let inline = line.split("](").skip(1);
+        let inline = inline.filter_map(|it| Some(it.split_once(')')?.0));
+        let named = line.strip_prefix('[').and_then(|it| it.split_once("]: "));
+        inline.chain(named.map(|(_, target)| target))
+    });
+    targets.filter(|it| !it.contains("://"))
+}
+
+fn link_works(page: &str, link: &str) -> bool {
+    let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let page = root().join(page);
+    let target = if path.is_empty() {
+        page
+    } else {
+        page.with_file_name(path)
+    };
+
+    if anchor.is_empty() {
+        return target.exists();
+    }
+    let text = fs::read_to_string(target).unwrap_or_default();
+    prose(&text).filter_map(anchor_of).any(|it| it == anchor)
+}
+
+/// Returns `the-hosts-network` for the line `## The host's network`.
+fn anchor_of(line: &str) -> Option<String> {
+    let heading = line.strip_prefix('#')?.trim_start_matches('#').trim();
+    let mut anchor = heading.to_lowercase().replace(' ', "-");
+    anchor.retain(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
+    Some(anchor)
+}
+
 /// `deploy/dev/planted-bugs` is rarely run, so this test checks that its patches still apply.
 #[test]
 fn the_patches_with_planted_bugs_apply() {
