@@ -4,8 +4,15 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The README has the table of this benchmark too.
+/// The README has some rows of this benchmark too.
 const IN_README: &str = "compare";
+const ROWS_IN_README: [&str; 5] = [
+    "A worker loses power: its task runs again",
+    "Create 12 replicas",
+    "Rolling update of 4 replicas",
+    "Overlay network: TCP throughput",
+    "The leader loses power: a change is accepted",
+];
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Results {
@@ -201,12 +208,18 @@ impl Results {
     /// The files that show these results, with the content that they must have.
     pub fn documents(&self, benchmark: &str) -> io::Result<Vec<(PathBuf, String)>> {
         let mut documents = vec![(raw_data(benchmark).with_extension("svg"), self.plot())];
-        let readme = (benchmark == IN_README).then_some("README.md");
-        for path in ["docs/benchmarks.md"]
-            .into_iter()
-            .chain(readme)
-            .map(in_repository)
-        {
+
+        let mut tables = vec![("docs/benchmarks.md", self.table())];
+        if benchmark == IN_README {
+            let mut excerpt = self.clone();
+            excerpt
+                .rows
+                .retain(|it| ROWS_IN_README.contains(&it.name.as_str()));
+            tables.push(("README.md", excerpt.table()));
+        }
+
+        for (path, table) in tables {
+            let path = in_repository(path);
             let marker = format!("<!-- deploy/dev/bench {benchmark} -->\n");
             let text = std::fs::read_to_string(&path)?;
             let [before, _, after] = text.split(&marker).collect::<Vec<_>>()[..] else {
@@ -215,7 +228,7 @@ impl Results {
                     path.display()
                 )));
             };
-            documents.push((path, [before, &self.table(), after].join(&marker)));
+            documents.push((path, [before, &table, after].join(&marker)));
         }
         Ok(documents)
     }
