@@ -47,22 +47,18 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// How long the other process may take to answer a ping. It may be busy or swapped out. SSH gives
 /// up after 30 s, so a call also survives every pause that its tunnel survives.
 const PING_TIMEOUT: Duration = Duration::from_secs(40);
-/// Flow control windows. They limit the memory per stream and per connection if a reader is slow.
+/// The flow control window of a stream. It limits the memory if a reader is slow.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
-/// Large enough that streams with slow readers do not block the others.
-const TUNNEL_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
+/// The window of a connection is so large that streams with slow readers do not block the others.
+///
+/// It must also be large for a single stream. The crate `h2` counts each unread frame as at least
+/// 256 bytes, and closes the connection if the difference exceeds half of this window. Here, that
+/// cannot happen to a full stream of messages with 8 bytes or more, such as the lines of a log.
+const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
 /// A second TCP connection attempt starts after this time.
 const SECOND_CONNECT_AFTER: Duration = Duration::from_millis(500);
 const REQUESTS_WAITING_MAX: usize = 64;
 const STREAMS_MAX: u32 = 1_024;
-
-/// What carries the bytes of a channel.
-#[derive(Debug, Clone, Copy)]
-enum Carrier {
-    Socket,
-    Tunnel,
-}
 
 /// Connects to `address`, which is `HOST:PORT`.
 ///
@@ -91,7 +87,7 @@ pub async fn connect(
 
 pub async fn connect_local(socket: &Path) -> Result<Channel, ConnectError> {
     let stream = connect_socket(socket).await?;
-    channel("the daemon", stream, Carrier::Socket).await
+    channel("the daemon", stream).await
 }
 
 /// Opens a channel over another program's connection, such as SSH. All calls of a command share it.
@@ -99,7 +95,7 @@ pub async fn connect_tunnel<S>(address: &str, stream: S) -> Result<Channel, Conn
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    channel(address, stream, Carrier::Tunnel).await
+    channel(address, stream).await
 }
 
 pub async fn connect_socket(socket: &Path) -> Result<UnixStream, ConnectError> {
@@ -148,7 +144,7 @@ pub async fn connect_over(
         return Err(failed(io::ErrorKind::UnexpectedEof.into()));
     }
 
-    channel(address, stream, Carrier::Socket).await
+    channel(address, stream).await
 }
 
 /// Tries all IP addresses of a host name. Each gets a share of the timeout, so that one address
@@ -229,21 +225,16 @@ pub fn may_have_arrived(failure: &(dyn Error + 'static)) -> bool {
 }
 
 /// Starts HTTP/2 on an open connection. When tonic tries to reconnect, it gets [`AlreadyClosed`].
-async fn channel<S>(address: &str, stream: S, carrier: Carrier) -> Result<Channel, ConnectError>
+async fn channel<S>(address: &str, stream: S) -> Result<Channel, ConnectError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let mut stream = Some(TokioIo::new(stream));
     let once = tower::service_fn(move |_| std::future::ready(stream.take().ok_or(AlreadyClosed)));
 
-    let window_bytes = match carrier {
-        Carrier::Socket => CONNECTION_WINDOW_BYTES,
-        Carrier::Tunnel => TUNNEL_WINDOW_BYTES,
-    };
-
     Endpoint::from_static("http://skep")
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(window_bytes)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(PING_TIMEOUT)
         // hyper counts a connection as idle if its only stream has outlived the `Channel`. Without

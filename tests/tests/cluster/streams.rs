@@ -1,6 +1,7 @@
 //! Streams between clients and nodes: service logs and network checks.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use agent::node::ShutdownReason;
 use common::TaskId;
@@ -63,6 +64,31 @@ async fn a_client_of_any_manager_follows_logs_to_other_nodes() {
     next(&mut lines)
         .await
         .expect_err("without an error, the log would seem complete");
+}
+
+/// Each line is a small frame of HTTP/2, and thousands of them wait in each connection on the way.
+#[tokio::test]
+async fn a_client_that_pauses_gets_every_line_of_a_log() {
+    const LINES: usize = 4_000;
+
+    let mut cluster = Cluster::formed(1, 1).await;
+    let client = cluster.client(0);
+    client.create("web", 1).await.expect("the leader runs");
+    cluster.wait_running(0, "web", 1).await;
+    let (task, position) = cluster.containers("web").pop_first().expect("it runs");
+
+    let mut lines = client.follow_logs("web").await.expect("the leader runs");
+    for number in 0..LINES {
+        let engine = cluster.nodes()[position].engine();
+        engine.write_log(task, &number.to_string());
+        // Otherwise many lines would share a frame.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+
+    for number in 0..LINES {
+        let line = next(&mut lines).await.expect("the connection stays open");
+        assert_eq!(String::from_utf8_lossy(&line.line), number.to_string());
+    }
 }
 
 #[tokio::test]

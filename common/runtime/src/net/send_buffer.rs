@@ -24,7 +24,7 @@ const QUEUE_TIME: Duration = Duration::from_millis(100);
 const QUEUE_ROUND_TRIPS: u32 = 8;
 /// About what TCP itself sends before it knows anything of the link.
 const BYTES_MIN: usize = 16 << 10;
-/// More than the flow control of HTTP/2 permits.
+/// More than the flow control of HTTP/2 lets a few streams send.
 const BYTES_MAX: usize = 512 << 10;
 /// The size changes in such steps, because each change is a system call.
 const BYTES_STEP: usize = 4 << 10;
