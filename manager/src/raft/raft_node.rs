@@ -209,6 +209,12 @@ impl RaftNode {
         }
     }
 
+    /// Whether there is a leader, but this manager has not received enough of the log to know it.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        let heartbeat = self.heartbeats.recent_heartbeat(LEADER_LOST_AFTER);
+        heartbeat.is_some_and(|it| !self.is_member(it.leader))
+    }
+
     /// Whether this manager is the leader, and has applied all committed entries.
     pub fn leads(&self) -> bool {
         leads_with_full_state(&self.raft.metrics().borrow_watched())

@@ -103,6 +103,31 @@ fn a_transfer_does_not_delay_the_heartbeats_on_its_link() {
     assert_eq!(leader(host), Some(first_leader));
 }
 
+/// The state would need a minute.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_manager_that_is_receiving_the_state_says_so() {
+    let lab = boot("slowjoin", 2);
+    form(&lab, 1);
+    let leader = lab.host(1);
+
+    for number in 0..4 {
+        let random = "head -c 1000000 /dev/urandom";
+        leader
+            .shell(&format!("{random} | skep config create c{number} -"))
+            .ok();
+    }
+    leader
+        .shell("tc qdisc add dev eth0 root tbf rate 512kbit burst 16kb latency 100ms")
+        .ok();
+    skep(&lab, "node promote rasp2").ok();
+
+    lab.wait_for("the new manager explains itself", WAIT_LIMIT, || {
+        let status = lab.host(2).skep(&["status"]);
+        status.stderr.contains("is still receiving the state")
+    });
+}
+
 /// The configs would need five minutes.
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]

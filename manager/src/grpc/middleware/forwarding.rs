@@ -29,6 +29,8 @@ const LATE_RESPONSE_LIMIT: Duration = Duration::from_millis(300);
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 const LEADER_LOST: &str = "the connection to the leader was lost";
+const CATCHING_UP: &str = "this manager is still receiving the state of the cluster from the \
+    leader: wait for that, or run the command on another manager";
 const NO_LEADER_STALE: &str = "no leader responds: this data may be out of date";
 
 /// Where an accepted call is handled.
@@ -83,6 +85,10 @@ pub(super) async fn forward_to_leader(
         }
 
         if Instant::now() >= deadline {
+            // Its own state may be empty, and would look like a cluster that has lost everything.
+            if raft_node.is_catching_up() {
+                return Err(Status::unavailable(CATCHING_UP));
+            }
             if target != CallTarget::LeaderOrStale {
                 return Err(no_leader(raft_node));
             }
