@@ -183,7 +183,7 @@ fn of_paths(view: ClusterView<'_>, node: &Node, others: &BTreeSet<NodeId>) -> Pr
         "container traffic is blocked between node {} and {names}",
         node.name
     );
-    let reason = "pings through the tunnel get no answer, as behind a firewall or NAT";
+    let reason = "pings through the tunnel get no answer, as behind a firewall, NAT or a full link";
 
     let subject = Subject::Node(node.name.clone());
     Problem {
