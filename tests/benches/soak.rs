@@ -39,50 +39,74 @@ struct Gauge {
     name: &'static str,
     /// Prints numbers, whose sum is the value. `$processes` are skep's folders in `/proc`.
     script: &'static str,
+    /// How far the level of the value may move by chance.
+    noise: u64,
 }
 
 const WRITTEN: &str = "KiB written in a round";
 
-const GAUGES: [Gauge; 10] = [
+const GAUGES: [Gauge; 12] = [
     Gauge {
         name: "KiB of anonymous memory",
         script: "for it in $processes; do awk '/^RssAnon/ {print $2}' $it/status; done",
+        noise: 0,
     },
     Gauge {
         name: "file descriptors",
         script: "for it in $processes; do ls $it/fd | wc -l; done",
+        noise: 0,
     },
     Gauge {
         name: "threads",
         script: "for it in $processes; do ls $it/task | wc -l; done",
+        noise: 0,
     },
     Gauge {
-        name: "KiB in /var/lib/skep",
-        script: "du -sk /var/lib/skep | cut -f 1",
+        name: "bytes of the cluster state",
+        script: "skep backup save --no-passphrase - | wc -c",
+        noise: 0,
+    },
+    Gauge {
+        name: "KiB of the Raft database",
+        script: "du -sk /var/lib/skep/store | cut -f 1",
+        // With the same content, sled's file grows and shrinks by some segments of 512 KiB. A log
+        // that is not compacted adds more than this, and the gauge above shows a smaller leak.
+        noise: 3 * 512,
+    },
+    Gauge {
+        name: "KiB of other files in /var/lib/skep",
+        script: "du -sk --exclude store --exclude reserve /var/lib/skep | cut -f 1",
+        noise: 0,
     },
     Gauge {
         name: "files in /var/lib/skep and /run/skep",
         script: "find /var/lib/skep /run/skep | wc -l",
+        noise: 0,
     },
     Gauge {
         name: "containers",
         script: "docker ps -aq | wc -l",
+        noise: 0,
     },
     Gauge {
         name: "networks and volumes",
         script: "docker network ls -q | wc -l; docker volume ls -q | wc -l",
+        noise: 0,
     },
     Gauge {
         name: "mounts",
         script: "wc -l </proc/mounts",
+        noise: 0,
     },
     Gauge {
         name: "routes",
         script: "ip route show table all | wc -l",
+        noise: 0,
     },
     Gauge {
         name: "words in the firewall's rules",
         script: "nft list ruleset | wc -w",
+        noise: 0,
     },
 ];
 
@@ -220,14 +244,15 @@ fn print_table(nodes: &[Measurements<'_>]) -> Vec<String> {
 
     let mut growing = Vec::new();
     for node in nodes {
-        let gauges = GAUGES.iter().map(|it| it.name).zip(&node.gauges);
+        let gauges = GAUGES.iter().map(|it| (it.name, it.noise));
+        let gauges = gauges.zip(&node.gauges);
 
-        for (name, series) in gauges.chain([(WRITTEN, &node.written)]) {
+        for ((name, noise), series) in gauges.chain([((WRITTEN, 0), &node.written)]) {
             let row = format!("{}: {name}", node.host.name());
             let quarters = series.quarters().map(|it| it.to_string());
             eprintln!("| {row} | {} |", quarters.join(" | "));
 
-            if series.keeps_growing() {
+            if series.keeps_growing(noise) {
                 growing.push(row);
             }
         }

@@ -197,6 +197,30 @@ fn a_database_cannot_grow_beyond_its_limit() {
     assert_eq!(listing(&disk, &KeyRange::all(), 99), "");
 }
 
+/// sled moves pages between the segments of its file, whose size thus goes up and down.
+#[test]
+fn the_space_of_a_compacted_log_is_used_again() {
+    const ENTRIES: usize = 10_000;
+    const KEPT: usize = 100;
+    let folder = tempfile::tempdir().unwrap();
+    let disk = SledDisk::open(folder.path()).unwrap();
+    let key = |index: usize| format!("{index:08}");
+    let value = "x".repeat(VALUE_BYTES_MAX);
+
+    for index in KEPT..KEPT + ENTRIES {
+        disk.write(&[put(&key(index), &value)]).unwrap();
+
+        if index % KEPT == 0 {
+            let compaction = delete_range("", Some(&key(index - KEPT)));
+            disk.write(&[compaction]).unwrap();
+        }
+    }
+
+    let file_bytes = std::fs::metadata(folder.path().join("db")).unwrap().len();
+    let written_bytes = (ENTRIES * VALUE_BYTES_MAX) as u64;
+    assert!(file_bytes < written_bytes / 3, "{file_bytes} bytes");
+}
+
 #[test]
 fn the_largest_values_are_in_the_synced_file() {
     let folder = tempfile::tempdir().unwrap();

@@ -37,9 +37,14 @@ impl Series {
 
     /// Whether the lowest value has risen in both of the last two quarters. Work causes peaks, but
     /// only a leak raises the level to which a value returns. In the first quarter, caches fill.
-    pub fn keeps_growing(&self) -> bool {
+    ///
+    /// `noise` is how far the level of this value may move by chance.
+    pub fn keeps_growing(&self, noise: u64) -> bool {
         let [_, second, third, last] = self.quarters().map(|it| it.lowest);
-        let has_risen = |before: u64, after: u64| after * 100 > before * (100 + TOLERANCE_PERCENT);
+        let has_risen = |before: u64, after: u64| {
+            let tolerance = noise.max(before * TOLERANCE_PERCENT / 100);
+            after > before + tolerance
+        };
 
         has_risen(second, third) && has_risen(third, last)
     }
@@ -56,7 +61,7 @@ mod tests {
     use super::*;
 
     fn keeps_growing(value_in_round: fn(u64) -> u64) -> bool {
-        Series((0..400).map(value_in_round).collect()).keeps_growing()
+        Series((0..400).map(value_in_round).collect()).keeps_growing(0)
     }
 
     #[test]
@@ -70,5 +75,13 @@ mod tests {
         assert!(!keeps_growing(|_| 0));
         assert!(!keeps_growing(|round| round.min(180)));
         assert!(!keeps_growing(|round| 100 + round % 70));
+    }
+
+    #[test]
+    fn only_a_rise_beyond_the_noise_is_a_leak() {
+        let series = Series(vec![4_096, 4_608, 5_120, 5_632]);
+
+        assert!(!series.keeps_growing(512));
+        assert!(series.keeps_growing(511));
     }
 }
