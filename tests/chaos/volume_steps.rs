@@ -93,6 +93,10 @@ pub(crate) fn run(lab: &Lab) -> usize {
 
     use Step::{Copying, Fencing, Finishing, Promoting, Stopping, Syncing};
     for step in [Copying, Stopping, Finishing, Syncing, Fencing, Promoting] {
+        if step == Fencing {
+            cluster.make_failovers_wait();
+        }
+
         for role in [Role::Source, Role::Target, Role::Leader] {
             case(format!("{step:?}: the {role:?} loses power"), &|before| {
                 cluster.cut_power_at(before, step, role)
@@ -110,6 +114,13 @@ impl<'a> Cluster<'a> {
 
         let left = manager.shell("cat /root/unsynced").stdout;
         assert_eq!(left, "", "the power cut has lost no data");
+    }
+
+    /// A failover by hand waits only for a task that is at-most-one. Any other task would go on at
+    /// its former home, and the step `Fencing` would be over at once.
+    fn make_failovers_wait(&self) {
+        let update = format!("service update -q --at-most-one {}", self.ledger.service());
+        skep(self.lab, &update).ok();
     }
 
     fn prepare(&self) -> Before<'a> {
