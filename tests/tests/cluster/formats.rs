@@ -2,6 +2,7 @@
 
 use agent::agent::StoredTasks;
 use agent::node::member::MemberFile;
+use common::NodeId;
 use common::config::{Blob, ConfigSet};
 use common::file_tree::FileTree;
 use common::network::map::{MapUpdate, NetworkMap};
@@ -11,6 +12,7 @@ use common::service::ServiceSpec;
 use common::task::assignment::AssignmentSet;
 use common::volume::replication::ReplicationOrder;
 use manager::features::backup_files;
+use manager::raft::RaftId;
 use manager::raft::types::TypeConfig;
 use manager_core::state::State;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
@@ -35,6 +37,25 @@ async fn the_log_in_a_store_leads_to_the_same_state_as_in_its_release() {
         let state = manager::raft::recovery::read_state(store, None).await;
         writer.stop().await.unwrap();
 
+        assert_has_state_of(&release, &state.unwrap());
+    }
+}
+
+/// A manager that overlooked the identity of its store would start again as a new member.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_with_a_snapshot_keeps_its_state_and_its_identity() {
+    for release in all_releases() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let archive = release.join("compacted-store.tar.gz");
+        tar("--extract", &archive, data_dir.path());
+
+        let (store, writer) = open_store(data_dir.path());
+        let id = RaftId::of_store(&store, NodeId(1)).await;
+        let state = manager::raft::recovery::read_state(store, None).await;
+        writer.stop().await.unwrap();
+
+        let recorded_id = String::from_utf8(read(&release, "store-id.txt")).unwrap();
+        assert_eq!(id.unwrap().store.to_string(), recorded_id);
         assert_has_state_of(&release, &state.unwrap());
     }
 }

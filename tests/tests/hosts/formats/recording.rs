@@ -5,16 +5,20 @@ use common::IdGen;
 use common::config::{ConfigContent, ConfigKind};
 use common::network::map::NetworkMap;
 use common::secret::Secret;
+use futures_util::stream;
 use manager::features::backup_files;
+use manager::raft::RaftId;
 use manager::raft::log_store::LogStore;
 use manager::raft::recovery::read_state;
+use manager::raft::snapshot_store::SnapshotStore;
+use manager::raft::state_machine::StateMachine;
 use manager::raft::types::{Entry, TypeConfig, Vote};
 use manager::store::Store;
 use manager_core::leader::{AgentCommand, Hello, Input, Leader, Output, SessionId};
 use manager_core::state::State;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
-use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
-use openraft::{EntryPayload, RaftLogReader as _};
+use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _, RaftStateMachine as _};
+use openraft::{EntryPayload, RaftLogReader as _, RaftSnapshotBuilder as _};
 use proto::map_encoder::MapEncoder;
 use proto::v1;
 use rmpv::Value;
@@ -106,6 +110,7 @@ async fn write_fixtures(copied: &Path, release: &Path) -> Result<()> {
 
     let (vote, entries) = read_log_without_keys(&copied.join("data-dir")).await?;
     let state = write_store(release, vote, &entries).await?;
+    write_compacted_store(release, vote, &entries).await?;
 
     write_backups(release, &state)?;
     write_secret(release)?;
@@ -161,6 +166,33 @@ async fn write_store(release: &Path, vote: Vote, entries: &[Entry]) -> Result<St
 
     tar("--create", &release.join("store.tar.gz"), data_dir.path());
     Ok(state)
+}
+
+/// Writes the store as it is after some thousand entries: a snapshot has replaced the log.
+async fn write_compacted_store(release: &Path, vote: Vote, entries: &[Entry]) -> Result<()> {
+    let data_dir = tempfile::tempdir()?;
+    let (store, writer) = open_store(data_dir.path());
+    let last = entries.last().context("the log is empty")?.log_id;
+
+    let id = RaftId::of_store(&store, vote.leader_id.node_id.node).await?;
+    fs::write(release.join("store-id.txt"), id.store.to_string())?;
+
+    let mut log = LogStore::open(store.clone())?;
+    log.save_vote(&vote).await?;
+    log.blocking_append(entries.to_vec()).await?;
+
+    let mut machine = StateMachine::open(SnapshotStore::open(store)?)?;
+    let without_responders = entries.iter().map(|it| Ok((it.clone(), None)));
+    machine.apply(stream::iter(without_responders)).await?;
+    machine.build_snapshot().await?;
+    log.purge(last).await?;
+
+    drop((log, machine));
+    writer.stop().await?;
+
+    let archive = release.join("compacted-store.tar.gz");
+    tar("--create", &archive, data_dir.path());
+    Ok(())
 }
 
 fn write_backups(release: &Path, state: &State) -> Result<()> {
