@@ -28,7 +28,7 @@ pub struct Assignment {
     pub spec: Arc<TaskSpec>,
     /// The task's IP address on each network. The network map has the rest.
     pub addresses: BTreeMap<NetworkId, IpAddr>,
-    /// The TCP ports of the container that the service publishes.
+    /// The TCP ports of the container to which published ports and domains lead.
     pub target_ports: Vec<u16>,
     /// The node has reported the task as running, perhaps before a restart of its agent.
     pub was_running: bool,

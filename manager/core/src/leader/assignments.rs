@@ -3,6 +3,7 @@
 use crate::planner::anonymous_volumes;
 use crate::state::State;
 use crate::state::homes::{self, Tie};
+use crate::state::task_ports;
 use common::network::Protocol;
 use common::task::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::task::{DesiredState, Task};
@@ -129,7 +130,9 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         .ports
         .iter()
         .filter(|it| it.protocol == Protocol::Tcp);
-    let of_domains = service.spec.domains.iter().map(|it| it.port);
+    let published = ports.map(|it| task_ports::of_published_port(service, it, task));
+    let routes = service.spec.domains.iter();
+    let of_domains = routes.map(|it| task_ports::of_route(service, it, task));
 
     Some(Assignment {
         task: task.id,
@@ -142,7 +145,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         desired: desired(task),
         spec: Arc::clone(state.task_spec(task)?),
         addresses: task.addresses.clone(),
-        target_ports: ports.map(|it| it.target).chain(of_domains).collect(),
+        target_ports: published.chain(of_domains).collect(),
         was_running: task.ran.is_some(),
         is_job: service.spec.mode.is_job(),
         image_volumes: service.image_volumes.clone(),
