@@ -353,6 +353,20 @@ fn old_tasks_keep_the_target_of_their_published_port() {
         "the old task gets the connections"
     );
 
+    // The task that replaces it has the old version too, and must not wait for the port of the failed one.
+    let running = || {
+        let tasks = rows(manager, &["service", "ps", "web"]).into_iter();
+        let mut tasks = tasks.filter(|it| text(it, "DesiredState") == "Running");
+        tasks.find(|it| text(it, "CurrentState").starts_with("Running"))
+    };
+    let first = running().expect("the old task runs");
+    for host in lab.hosts() {
+        host.shell("docker ps -q | xargs -r docker kill").ok();
+    }
+    let is_new = || running().is_some_and(|it| it["ID"] != first["ID"]);
+    lab.wait_for("the old version runs again", WAIT_LIMIT, is_new);
+    assert_eq!(text(&running().expect("it runs"), "Error"), "");
+
     update(manager, &["--args=http 81"]).ok();
     lab.wait_for("the new task answers", WAIT_LIMIT, || {
         lab.hosts().all(answers)

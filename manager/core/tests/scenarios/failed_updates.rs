@@ -474,3 +474,14 @@ fn a_rollback_converges_with_the_old_task_that_a_failed_one_should_have_replaced
     );
     assert!(status.starts_with("1 of 1, converged"), "{status}");
 }
+
+#[test]
+fn an_old_task_that_ends_after_its_replacement_has_failed_returns_in_its_version() {
+    let failed = "update web image=bad:1 order=start-first
+                  plan\nweb.1 ready\nplan\nweb.1 failed\nsettle";
+    let output = output_of(failed, "web.1 failed\nplan\nadvance 10s\nplan");
+    assert!(
+        output.contains("web.1 on a new") && !output.contains("bad:1"),
+        "{output}"
+    );
+}

@@ -260,7 +260,11 @@ pub(crate) fn update_service(world: &mut World) {
         }
         3 if !spec.mode.is_job() => {
             task.container.image = bootstrap::bad_image();
-            spec.update.on_failure = FailureAction::Rollback;
+            spec.update.on_failure = if world.one_in(2) {
+                FailureAction::Rollback
+            } else {
+                FailureAction::Pause
+            };
             spec.update.monitor = Duration::from_secs(3);
         }
         _ => {

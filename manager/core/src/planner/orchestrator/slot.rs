@@ -106,9 +106,16 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
     let last_template = last.map_or(check.service.template, |it| it.template);
     let last_is_current = last.is_none_or(|it| check.is_current(draft, it));
 
-    let previous = started.rev().find(|task| {
-        task.ran.is_some() && task.desired > DesiredState::Running && !check.is_current(draft, task)
-    });
+    // With start-first, the old task outlives its failed replacement, and may end by itself later.
+    let update = check.service.update.as_ref();
+    let has_worked = |task: &Task| {
+        let was_stopped = task.desired > DesiredState::Running;
+        let has_lasted = update.is_some_and(|it| task.status.since.at >= it.started.at);
+        task.ran.is_some() && (was_stopped || has_lasted)
+    };
+    let previous = started
+        .rev()
+        .find(|task| has_worked(task) && !check.is_current(draft, task));
     let previous_template = previous
         .map(|it| it.template)
         .filter(|it| !has_version_failed(check.service, *it));

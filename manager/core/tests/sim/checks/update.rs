@@ -1,9 +1,10 @@
 //! Checks on updates and jobs: which slots a plan may change at the same time.
 
 use super::{Rule, Violation};
+use crate::bootstrap;
 use crate::leader::LeaderProcess;
-use common::service::update::{UpdateOrder, UpdatePolicy};
-use common::service::{Mode, Service};
+use common::service::update::{UpdateOrder, UpdatePolicy, UpdateState};
+use common::service::{Mode, Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::volume::VolumePolicy;
 use common::{ServiceId, TaskId};
@@ -56,6 +57,11 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, after: &State) 
             DesiredState::Ready | DesiredState::Shutdown | DesiredState::Remove => {}
         }
     }
+    found.extend(
+        after
+            .services()
+            .filter_map(|it| failed_version_again(before, after, it)),
+    );
     for (service, slots) in stopped {
         found.extend(too_many((before, after), service, &slots));
     }
@@ -159,6 +165,36 @@ fn too_early(after: &State, raised: &Task) -> Option<Violation> {
     Some(Violation {
         rule: Rule::StopFirst,
         detail,
+    })
+}
+
+/// While an update is paused, a slot in which the version before it has run gets that one again.
+fn failed_version_again(before: &State, after: &State, service: &Service) -> Option<Violation> {
+    let update = before.service(service.id)?.update.as_ref()?;
+    let is_bad = |spec: &TaskSpec| spec.container.image == bootstrap::bad_image();
+    if update.state != UpdateState::Paused || service.update.as_ref() != Some(update) {
+        return None;
+    }
+
+    // The old version may be unable to read what the new one has written.
+    let mut history = service.history.iter();
+    let base = history.find(|it| Some(it.number) == update.base)?;
+    if base.has_failed || is_bad(&base.spec.task) || bootstrap::has_data(&base.spec.task) {
+        return None;
+    }
+
+    let mut tasks = after.tasks_of(service.id);
+    let created =
+        tasks.find(|it| before.task(it.id).is_none() && is_bad(service.task_spec(it.template)))?;
+
+    let has_worked = before.tasks_of(service.id).any(|it| {
+        let has_lasted = it.ran.is_some() && it.status.since.at >= update.started.at;
+        let is_kept = it.desired != DesiredState::Remove;
+        it.slot == created.slot && it.template == base.template && has_lasted && is_kept
+    });
+    has_worked.then(|| Violation {
+        rule: Rule::UpToDate,
+        detail: format!("{} has the version that has failed", created.id),
     })
 }
 
