@@ -411,7 +411,23 @@ impl State {
         (best.time > time && !self.has_undone_writes(best, volume)).then_some(best)
     }
 
-    /// Returns the snapshots that the retention no longer keeps, and that no restore point needs.
+    /// Returns the newest snapshot with writes that the last automatic failover has lost, until a
+    /// user has accepted that loss. If the former home stays down, no other copy has them.
+    pub(crate) fn snapshot_with_lost_writes<'a>(
+        &'a self,
+        volume: &'a VolumeName,
+    ) -> Option<&'a Snapshot> {
+        let lost = self.volume(volume)?.lost_writes.as_ref()?;
+        let synced_at = lost.after?;
+
+        let mut snapshots = self.backups().snapshots_of(volume);
+        snapshots.find(|it| {
+            synced_at < it.time && it.time < lost.failed_over_at && !it.empty.contains(volume)
+        })
+    }
+
+    /// Returns the snapshots that the retention no longer keeps, except those that a restore point
+    /// needs, or that have lost writes.
     pub(crate) fn expired_snapshots(&self) -> Vec<SnapshotId> {
         let Some(settings) = &self.backups().settings else {
             return Vec::new();
@@ -419,6 +435,12 @@ impl State {
 
         let mut expired = settings.retention.expired(&self.backups().snapshots);
         expired.retain(|it| !self.is_part_of_restore_point(&PointCopy::Snapshot(it.clone())));
+
+        for volume in self.volumes() {
+            if let Some(snapshot) = self.snapshot_with_lost_writes(&volume.name) {
+                expired.retain(|it| *it != snapshot.id);
+            }
+        }
         expired
     }
 

@@ -351,8 +351,23 @@ fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem>
         summary += &format!(" (the last of {} failovers)", lost.earlier_failovers + 1);
     }
 
+    let mut reason = None;
+    if let Some(snapshot) = view.state.snapshot_with_lost_writes(name) {
+        summary += &format!(
+            "; the backup of {} has some of that",
+            rfc3339(snapshot.time)
+        );
+        reason = Some(format!(
+            "`skep volume restore --snapshot {:.8} {}` uses it, and sets aside what was written \
+             since the failover",
+            snapshot.id,
+            quoted(name)
+        ));
+    }
+
     let volume = name.to_string();
     Some(Problem {
+        reason,
         remedies: vec![RemedyAction::AcceptLoss { volume }.remedy("accept the loss")],
         ..kept_copies::problem(ProblemKind::WritesLost, name, summary)
     })
