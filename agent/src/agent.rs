@@ -41,6 +41,7 @@ use agent_core::container::Operation;
 use agent_core::doctor::facts::Daemon;
 use agent_core::floating::ProxyHealth;
 use agent_core::lease::BootTime;
+use agent_core::readiness::PortWait;
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
 use common::doctor::Check;
@@ -612,12 +613,11 @@ impl<C: ContainerEngine> Agent<C> {
                     .begin(&self.worker, node_name, task, operation);
             }
             Action::Report(report) => self.outbox.push(report),
-            Action::WaitForPort { task, id, ports } => {
-                let service = self.worker.assignment(task).map(|it| it.service);
-                let of_other_tasks = service
-                    .and_then(|it| self.networks.listening_ports(it))
-                    .unwrap_or_default();
-                self.executor.wait_for_port(task, id, ports, of_other_tasks);
+            Action::WaitForPort { task, id } => {
+                let assignment = self.worker.assignment(task);
+                let wait = assignment.map(|it| self.networks.read_map(|map| PortWait::of(map, it)));
+                self.executor
+                    .wait_for_port(task, id, wait.unwrap_or_default());
             }
             Action::WatchPorts { task, id, known } => self.executor.watch_ports(task, id, known),
             Action::Probe(probe) => self.executor.probe(probe),

@@ -1,9 +1,12 @@
 //! Readiness of tasks without a health check: an application gets connections once it listens.
 //!
-//! If a service publishes no port, the agents report where its tasks listen. The leader puts that
-//! into the network map, and new tasks wait for the same ports.
+//! The agents report where the tasks of a service listen, and the leader puts that into the network
+//! map. If the service publishes no port, new tasks wait for the same ports.
 
+use crate::network::ports::needed_ports;
 use common::network::ListeningPorts;
+use common::network::map::{MappedService, NetworkMap};
+use common::task::assignment::Assignment;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -26,6 +29,16 @@ pub(crate) const WATCH_CHANGES_MAX: u8 = 8;
 /// The kernel assigns ports from here on to programs that ask for any port.
 const EPHEMERAL_MIN: u16 = 32_768;
 const STATE_LISTEN: &str = "0A";
+
+/// What the cluster knows about the ports of a new task. The image's ports come from the engine.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PortWait {
+    /// The ports to which published ports and domains lead.
+    pub published: Vec<u16>,
+    pub of_other_tasks: ListeningPorts,
+    /// See [`must_listen`].
+    pub must_listen: bool,
+}
 
 /// What a new task has to listen on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +63,36 @@ pub struct DeclaredPorts {
 struct Listener {
     is_loopback: bool,
     port: u16,
+}
+
+impl PortWait {
+    /// Each wait reads the map again, so that a user can correct a port while the task waits.
+    pub fn of(map: &NetworkMap, assignment: &Assignment) -> PortWait {
+        let needed = needed_ports(map, assignment);
+        let service = map.services.get(&assignment.service);
+        let of_other_tasks = service.and_then(|it| it.listening_ports.clone());
+
+        PortWait {
+            published: needed.into_iter().map(|(_, port)| port).collect(),
+            of_other_tasks: of_other_tasks.unwrap_or_default(),
+            must_listen: service.is_some_and(|it| must_listen(it)),
+        }
+    }
+}
+
+/// Whether a new task gets no connections until it listens, however long that takes.
+///
+/// That is so while other tasks serve the clients of a published port or a domain. The new task
+/// would only refuse its share of them, and an update would stop the other tasks for it. Without
+/// such tasks, waiting helps no client, and would hold up the services that depend on this one.
+pub fn must_listen(service: &MappedService) -> bool {
+    let Some(listening) = &service.listening_ports else {
+        return false;
+    };
+
+    let serving = service.tasks.iter().filter(|it| it.serves);
+    let mut targets = serving.flat_map(|it| service.target_ports(it.id));
+    targets.any(|it| listening.tcp.contains(&it))
 }
 
 impl ExpectedPorts {
@@ -83,7 +126,7 @@ impl ExpectedPorts {
         }))
     }
 
-    /// After this time, the task counts as ready anyway.
+    /// After this time, the task counts as ready anyway, unless it [`must_listen`].
     pub fn limit(&self) -> Duration {
         match self {
             ExpectedPorts::Declared(declared) => declared.limit,

@@ -21,7 +21,7 @@ use common::TaskId;
 use common::network::ListeningPorts;
 use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Observation, TaskState};
-use entry::{Entry, PortCheck};
+use entry::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -62,10 +62,13 @@ pub enum Input {
         task: TaskId,
         outcome: Outcome,
     },
-    /// The container listens, or the remark explains why the agent no longer waits for that.
+    /// This is the result of [`Action::WaitForPort`].
     PortChecked {
         task: TaskId,
+        /// What is wrong, or `None` if the container listens.
         remark: Option<String>,
+        /// See [`crate::readiness::must_listen`].
+        must_listen: bool,
     },
     /// This is the result of [`Action::WatchPorts`]. The watch is over if the ports are the same.
     PortsWatched {
@@ -91,12 +94,11 @@ pub enum Action {
     Report(TaskReport),
     /// Run a health check. A task has at most one at a time, in parallel to its operations.
     Probe(Probe),
-    /// Wait until the container listens: on these published ports, or else on those that
+    /// Wait for a while for the container to listen on the ports that
     /// [`crate::readiness::ExpectedPorts`] selects.
     WaitForPort {
         task: TaskId,
         id: ContainerId,
-        ports: Vec<u16>,
     },
     /// Wait for a while for the running container to listen on other ports than the known ones.
     WatchPorts {
@@ -171,9 +173,11 @@ impl Worker {
             Input::Finished { task, outcome } => {
                 self.update(task, |it| actions.extend(it.finished(outcome)))
             }
-            Input::PortChecked { task, remark } => {
-                self.update(task, |it| it.port = PortCheck::Done { remark })
-            }
+            Input::PortChecked {
+                task,
+                remark,
+                must_listen,
+            } => self.update(task, |it| it.port_checked(remark, must_listen)),
             Input::PortsWatched { task, ports } => self.update(task, |it| it.ports_watched(ports)),
             Input::Probed {
                 task,

@@ -14,6 +14,7 @@ use agent_core::container::{
     ContainerEvent, ContainerEventKind, ContainerId, Operation, OperationFailure,
 };
 use agent_core::foreign_data::mount_sources;
+use agent_core::readiness::PortWait;
 use agent_core::start_check::StartCheck;
 use agent_core::worker::{Input, Worker};
 use agent_core::{health::Probe, leased_state};
@@ -186,13 +187,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         });
     }
 
-    pub(super) fn wait_for_port(
-        &mut self,
-        task: TaskId,
-        id: ContainerId,
-        published: Vec<u16>,
-        of_other_tasks: ListeningPorts,
-    ) {
+    pub(super) fn wait_for_port(&mut self, task: TaskId, id: ContainerId, wait: PortWait) {
+        let PortWait {
+            published,
+            of_other_tasks,
+            must_listen,
+        } = wait;
         let docker = self.containers.docker().cloned();
 
         self.probes.push(async move {
@@ -200,7 +200,11 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 Some(docker) => docker.wait_for_port(&id, &published, of_other_tasks).await,
                 None => None,
             };
-            Input::PortChecked { task, remark }
+            Input::PortChecked {
+                task,
+                remark,
+                must_listen,
+            }
         });
     }
 

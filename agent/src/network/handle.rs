@@ -8,9 +8,9 @@ use agent_core::floating::ProxyHealth;
 use agent_core::network::LocalView;
 use agent_core::network::draining;
 use common::domains::traffic::TrafficReport;
+use common::network::Protocol;
 use common::network::map::{MapUpdate, NetworkMap};
-use common::network::{ListeningPorts, Protocol};
-use common::{NetworkId, NodeId, ServiceId, TaskId};
+use common::{NetworkId, NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -100,11 +100,6 @@ impl Networks {
 
     pub(crate) fn read_map<T>(&self, read: impl FnOnce(&NetworkMap) -> T) -> T {
         read(&self.map.borrow())
-    }
-
-    pub(crate) fn listening_ports(&self, service: ServiceId) -> Option<ListeningPorts> {
-        let map = self.map.borrow();
-        map.services.get(&service)?.listening_ports.clone()
     }
 
     /// Returns a handle, and the receiver of its requests for the controller. If there is no

@@ -118,6 +118,17 @@ pub struct MappedService {
     pub listening_ports: Option<ListeningPorts>,
 }
 
+impl MappedService {
+    /// Returns the TCP ports of the task to which published ports and domains lead.
+    pub fn target_ports(&self, task: TaskId) -> impl Iterator<Item = u16> {
+        let with_tcp = self.ports.iter().filter(|it| it.protocol == Protocol::Tcp);
+        let published = with_tcp.map(move |it| it.target_of(task));
+        let of_domains = self.routes.iter().map(move |it| it.port_of(task));
+
+        published.chain(of_domains)
+    }
+}
+
 /// The address and the names of a service on one network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Hash, Serialize, Deserialize)]
 pub struct MappedEndpoint {

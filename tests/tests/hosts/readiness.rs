@@ -2,6 +2,7 @@
 
 use tests::calls::{Calls, call_published_port, exec_in_service};
 use tests::cluster::{WAIT_LIMIT, boot, form, skep, wait_error};
+use tests::hosts::Host;
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
@@ -22,6 +23,34 @@ fn a_task_gets_connections_once_it_listens() {
     });
     assert_eq!(calls.failed, 0, "{}", calls.output);
     wait_error(&lab, "wrong", "port 81 was not open");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn an_update_stops_no_task_that_listens_for_one_that_does_not() {
+    let lab = boot("closed-port", 2);
+    form(&lab, 1);
+    let create = "service create -q --name web -p 8080:80 --update-order start-first \
+                  --update-monitor 1s --stop-grace-period 1s";
+    skep(&lab, &format!("{create} box:1 http 80")).ok();
+    lab.wait_for("all nodes know where the task listens", WAIT_LIMIT, || {
+        let knows = |it: &Host| it.shell("grep -F '[80]' /run/skep/network.json").is_ok();
+        lab.hosts().all(knows)
+    });
+
+    let calls = call_published_port(&lab, &[1], 8080, 1_000, || {
+        let update = ["service", "update", "-d", "--args=http 81", "web"];
+        lab.host(1).skep(&update).ok();
+        wait_error(&lab, "web", "the other tasks get the connections");
+    });
+    assert_eq!(calls.failed, 0, "{}", calls.output);
+
+    // The corrected port needs no new task, so the one that waits must notice it.
+    skep(
+        &lab,
+        "service update -q --publish-rm 80 --publish-add 8080:81 web",
+    )
+    .ok();
 }
 
 #[test]

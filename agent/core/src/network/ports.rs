@@ -3,7 +3,6 @@
 //! A task counts as running with one open port, but its domain may lead to another. And a listener
 //! can die in a container that goes on.
 
-use common::network::Protocol;
 use common::network::map::NetworkMap;
 use common::task::assignment::Assignment;
 use common::{TaskId, Timestamp};
@@ -41,10 +40,7 @@ pub fn needed_ports(map: &NetworkMap, assignment: &Assignment) -> BTreeSet<TaskP
     let mut ports = assignment.target_ports.clone();
 
     if let Some(service) = map.services.get(&assignment.service) {
-        let published = service.ports.iter();
-        let with_tcp = published.filter(|it| it.protocol == Protocol::Tcp);
-        ports.extend(with_tcp.map(|it| it.target_of(task)));
-        ports.extend(service.routes.iter().map(|it| it.port_of(task)));
+        ports.extend(service.target_ports(task));
     }
 
     ports.into_iter().map(|port| (task, port)).collect()

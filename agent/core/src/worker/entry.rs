@@ -52,7 +52,9 @@ pub(super) struct Entry {
     probing: Option<u64>,
     /// So many probes have begun.
     probes: u64,
-    pub(super) port: PortCheck,
+    port: PortCheck,
+    /// What the last wait for the port has found, unless the task listens.
+    port_remark: Option<String>,
     watch: PortWatch,
 
     /// The container was started again by [`Entry::restart`].
@@ -73,13 +75,11 @@ struct PortWatch {
 
 /// The progress of the wait for the task to listen. See [`crate::readiness`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) enum PortCheck {
+enum PortCheck {
     #[default]
     Due,
     Running,
-    Done {
-        remark: Option<String>,
-    },
+    Done,
 }
 
 impl Entry {
@@ -480,8 +480,8 @@ impl Entry {
             return None;
         }
 
-        if let PortCheck::Done { remark } = &self.port {
-            observation.message = remark.clone().unwrap_or_default();
+        observation.message = self.port_remark.clone().unwrap_or_default();
+        if self.port == PortCheck::Done {
             return None;
         }
 
@@ -495,11 +495,23 @@ impl Entry {
         Some(Action::WaitForPort {
             task: self.task,
             id: id.clone(),
-            ports: assignment.target_ports.clone(),
         })
     }
 
-    /// Adds the ports on which the task listens, if later tasks of its service need them.
+    pub(super) fn port_checked(&mut self, remark: Option<String>, must_listen: bool) {
+        match remark {
+            Some(remark) if must_listen => {
+                self.port = PortCheck::Due;
+                self.port_remark = Some(format!("{remark}; the other tasks get the connections"));
+            }
+            remark => {
+                self.port = PortCheck::Done;
+                self.port_remark = remark;
+            }
+        }
+    }
+
+    /// Adds the ports on which the task listens. Later tasks of its service wait for them.
     pub(super) fn watch_ports(&mut self, observation: &mut Observation) -> Option<Action> {
         let ContainerStatus::Running(id, Health::Unchecked) = &self.container else {
             return None;
@@ -508,8 +520,8 @@ impl Entry {
         let assignment = self.assignment.as_ref()?;
         let is_serving =
             observation.state == TaskState::Running && assignment.desired == DesiredState::Running;
-        let is_internal = assignment.target_ports.is_empty() && !assignment.addresses.is_empty();
-        if !is_serving || !is_internal {
+        // Without an address of its own, the task may share its sockets with the node.
+        if !is_serving || assignment.addresses.is_empty() {
             return None;
         }
 

@@ -327,6 +327,27 @@ fn a_task_on_a_network_reports_where_it_listens() {
 }
 
 #[test]
+fn a_task_that_does_not_listen_keeps_starting_while_others_serve() {
+    check(
+        "restart; listing; listed 1=running; all 1=run@; port-closed 1 beside-others;
+         port-closed 1 beside-others; port-checked 1",
+        expect![[r#"
+            all 1=run@: wait for port 1, report 1 Starting
+            port-closed 1 beside-others: wait for port 1, report 1 Starting "closed; the other tasks get the connections"
+            port-closed 1 beside-others: wait for port 1
+            port-checked 1: watch ports 1, report 1 Running"#]],
+    );
+    check(
+        "restart; listing; listed 1=running; all 1=run@; port-closed 1 beside-others;
+         port-closed 1 alone",
+        expect![[r#"
+            all 1=run@: wait for port 1, report 1 Starting
+            port-closed 1 beside-others: wait for port 1, report 1 Starting "closed; the other tasks get the connections"
+            port-closed 1 alone: watch ports 1, report 1 Running "closed""#]],
+    );
+}
+
+#[test]
 fn a_task_whose_ports_keep_changing_is_not_watched_for_ever() {
     let changes: String = (1..=8).map(|port| format!("listens 1 {port};")).collect();
     check(

@@ -260,9 +260,15 @@ pub(crate) fn event(world: &mut World, node: NodeId, life: u64, event: Event) {
         }
         Event::Images => watch::report_images(world, node),
 
-        Event::Listens { task } => {
-            decide(world, node, WorkerInput::PortChecked { task, remark: None })
-        }
+        Event::Listens { task } => decide(
+            world,
+            node,
+            WorkerInput::PortChecked {
+                task,
+                remark: None,
+                must_listen: false,
+            },
+        ),
         Event::Finished { task, outcome } => finished(world, node, task, outcome),
         Event::Attach => watch::attach(world, node),
         Event::EngineLost { watch } if machine.agent.watch() == Some(watch) => {

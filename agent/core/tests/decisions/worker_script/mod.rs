@@ -51,7 +51,10 @@ pub(crate) fn run(script: &str) -> String {
                 }
 
                 // The operation has begun again, so the same result would be a new one.
-                if matches!(words, ["fail", .., "networks"]) {
+                if matches!(
+                    words,
+                    ["fail", .., "networks"] | ["port-closed", _, "beside-others"]
+                ) {
                     continue;
                 }
                 let again = worker.handle(input);
@@ -111,6 +114,12 @@ fn read(words: &[&str]) -> Input {
         ["port-checked", name] => Input::PortChecked {
             task: task(name),
             remark: None,
+            must_listen: false,
+        },
+        ["port-closed", name, others @ ("alone" | "beside-others")] => Input::PortChecked {
+            task: task(name),
+            remark: Some("closed".to_owned()),
+            must_listen: *others == "beside-others",
         },
         ["listens", name, ports @ ..] => {
             let ports = ListeningPorts::new(ports.iter().map(|it| it.parse().unwrap()).collect());
