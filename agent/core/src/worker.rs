@@ -370,6 +370,7 @@ impl Worker {
 
         for entry in self.tasks.values_mut() {
             entry.is_uncertain = true;
+            entry.awaits_restart_event = false;
         }
     }
 

@@ -61,6 +61,8 @@ pub(super) struct Entry {
     pub(super) is_restarted: bool,
     /// While a restart is in progress, this is how the container had ended.
     end_before_restart: Option<EndReason>,
+    /// The engine's event about the restart has not arrived. Its answer can overtake the events.
+    pub(super) awaits_restart_event: bool,
     pub(super) restart_failure: Option<OperationFailure>,
 }
 
@@ -265,6 +267,7 @@ impl Entry {
             probes: self.probes,
             is_restarted: true,
             end_before_restart: Some(end),
+            awaits_restart_event: true,
             ..Entry::new(self.task, false)
         };
         Some(Action::Begin {
@@ -334,6 +337,10 @@ impl Entry {
             return;
         }
 
+        if matches!(kind, Started(_)) {
+            self.awaits_restart_event = false;
+        }
+
         self.container = match (&self.container, kind) {
             // The create request is still in progress: the next step detects the removal.
             (ContainerStatus::None, Removed) => return,
@@ -341,7 +348,7 @@ impl Entry {
             (ContainerStatus::Gone, _)
             | (ContainerStatus::Ended(..), Died(_) | KilledByWatchdog | Checked(_)) => return,
             // The event of a start precedes that of its end, so this end is of the previous run.
-            (_, Died(_)) if self.is_restarting() => return,
+            (_, Died(_)) if self.is_restarting() || self.awaits_restart_event => return,
             (_, Removed) => ContainerStatus::Gone,
             (_, Started(health) | Checked(health)) => self.running(id, health),
             (_, KilledByWatchdog) => ContainerStatus::Ended(id, EndReason::LeaseExpired),

@@ -91,6 +91,7 @@ impl Node {
             };
 
             let started = self.refusal.clone().map_or(Ok(Health::Unchecked), Err);
+            let has_restarted = matches!(operation, Operation::Restart(_)) && started.is_ok();
             let (verb, outcome) = match operation {
                 Operation::Restart(_) => ("restart", Outcome::Started(started)),
                 Operation::Stop(_) => ("stop", Outcome::Stopped(Ok(()))),
@@ -100,12 +101,18 @@ impl Node {
             self.operations
                 .push(format!("{verb} {} at {}", task.0, self.second));
             self.handle(Input::Finished { task, outcome });
+
+            if has_restarted {
+                self.event(task, ContainerEventKind::Started(Health::Unchecked));
+            }
         }
     }
 
     fn exit(&mut self, number: u64, code: i64) {
-        let task = TaskId(number);
-        let kind = ContainerEventKind::Died(exit(code));
+        self.event(TaskId(number), ContainerEventKind::Died(exit(code)));
+    }
+
+    fn event(&mut self, task: TaskId, kind: ContainerEventKind) {
         self.handle(Input::Container(ContainerEvent {
             task,
             id: container(task),
@@ -249,6 +256,14 @@ fn a_late_end_of_the_previous_run_does_not_end_a_restart() {
         outcome: Outcome::Started(Ok(Health::Unchecked)),
     });
     assert!(node.worker.is_running(task_id));
+
+    // The engine's answer has overtaken this event.
+    node.exit(1, 137);
+    assert!(node.worker.is_running(task_id));
+
+    node.event(task_id, ContainerEventKind::Started(Health::Unchecked));
+    node.exit(1, 1);
+    assert!(!node.worker.is_running(task_id));
 }
 
 #[test]
