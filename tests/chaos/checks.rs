@@ -318,8 +318,11 @@ pub(crate) fn nothing_is_left(lab: &Lab) {
         Ok(())
     });
     eventually(|| {
-        skep(lab, "volume prune --all --force");
+        // Unlike `volume prune`, this also gives up the copies that failovers have kept.
         let left = skep(lab, "volume ls -q --filter driver=local").ok();
+        for volume in left.lines() {
+            skep(lab, &format!("volume rm --yes {volume}"));
+        }
         ensure!(left.is_empty(), "there are still volumes: {left}");
         Ok(())
     });
