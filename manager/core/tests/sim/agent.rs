@@ -408,6 +408,7 @@ fn connect(world: &mut World, node: NodeId) {
     });
     agent.offline.leader_answered();
     agent.outbox.resync(agent.worker.task_reports());
+    agent.volumes_to_remove.clear();
 }
 
 fn heartbeat(world: &mut World, node: NodeId) {
