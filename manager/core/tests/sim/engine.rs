@@ -570,9 +570,13 @@ fn start(
     id: &ContainerId,
     is_restart: bool,
 ) -> Result<(), OperationFailure> {
-    let refuses = world.is_faulty() && world.one_in(40);
+    let (task, _) = world.machine_mut(node).engine.find(id)?;
+
+    // A task that fails before it runs leaves the old one of a start-first update in its slot.
+    let is_flaky = world.is_faulty() && world.one_in(40);
+    let refuses = is_flaky || has_bad_image(world, task) && world.one_in(2);
+
     let engine = &mut world.machine_mut(node).engine;
-    let (task, _) = engine.find(id)?;
     let was_slow = engine.locked_until.contains_key(&task);
     let (_, container) = engine.find(id)?;
     if refuses && container.phase == Phase::Created {
@@ -619,6 +623,12 @@ fn start(
     Ok(())
 }
 
+fn has_bad_image(world: &World, task: TaskId) -> bool {
+    let state = world.log.state();
+    let spec = state.task(task).and_then(|it| state.task_spec(it));
+    spec.is_some_and(|it| it.container.image == bootstrap::bad_image())
+}
+
 /// Tasks of jobs and tasks with the bad image exit by themselves.
 fn schedule_end(world: &mut World, node: NodeId, task: TaskId) {
     let state = world.log.state();
@@ -628,8 +638,7 @@ fn schedule_end(world: &mut World, node: NodeId, task: TaskId) {
     let is_job = state
         .service(known.service)
         .is_some_and(|it| it.spec.mode.is_job());
-    let spec = state.task_spec(known);
-    let is_bad = spec.is_some_and(|it| it.container.image == bootstrap::bad_image());
+    let is_bad = has_bad_image(world, task);
     if !is_job && !is_bad {
         return;
     }

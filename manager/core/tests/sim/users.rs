@@ -266,6 +266,9 @@ pub(crate) fn update_service(world: &mut World) {
                 FailureAction::Pause
             };
             spec.update.monitor = Duration::from_secs(3);
+            if world.one_in(2) {
+                spec.update.order = UpdateOrder::StartFirst;
+            }
         }
         _ => {
             task.container.image = bootstrap::any_image(world);

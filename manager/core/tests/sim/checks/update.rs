@@ -5,7 +5,7 @@ use crate::bootstrap;
 use crate::leader::LeaderProcess;
 use common::service::update::{UpdateOrder, UpdatePolicy, UpdateState};
 use common::service::{Mode, Service, TaskSpec};
-use common::task::{DesiredState, Slot, Task, TaskState};
+use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use common::volume::VolumePolicy;
 use common::{ServiceId, TaskId};
 use manager_core::state::State;
@@ -179,13 +179,31 @@ fn failed_version_again(before: &State, after: &State, service: &Service) -> Opt
     // The old version may be unable to read what the new one has written.
     let mut history = service.history.iter();
     let base = history.find(|it| Some(it.number) == update.base)?;
-    if base.has_failed || is_bad(&base.spec.task) || bootstrap::has_data(&base.spec.task) {
+    let has_data = bootstrap::has_data(&base.spec.task) || !service.image_volumes.is_empty();
+    if base.has_failed || is_bad(&base.spec.task) || has_data {
         return None;
     }
 
     let mut tasks = after.tasks_of(service.id);
     let created =
         tasks.find(|it| before.task(it.id).is_none() && is_bad(service.task_spec(it.template)))?;
+
+    // A task that has outlasted the monitoring period has passed, and so may return.
+    let has_failed_soon = |task: &Task| {
+        let lifetime = task.ran.map(|it| task.status.since.at.since(it));
+        let is_own_fault = matches!(
+            task.status.failure,
+            Some(Failure::Exited { .. } | Failure::EngineRefused { .. })
+        );
+        let is_new = task.template == service.template && task.created.at >= update.started.at;
+
+        is_new
+            && is_own_fault
+            && task.desired == DesiredState::Running
+            && lifetime.is_none_or(|it| it <= policy(service).monitor)
+    };
+    let mut tasks = after.tasks_of(service.id);
+    tasks.find(|it| it.slot == created.slot && has_failed_soon(it))?;
 
     let has_worked = before.tasks_of(service.id).any(|it| {
         let has_lasted = it.ran.is_some() && it.status.since.at >= update.started.at;
