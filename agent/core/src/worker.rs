@@ -143,7 +143,7 @@ impl Worker {
     pub fn handle(&mut self, input: Input) -> Vec<Action> {
         let mut actions = Vec::new();
 
-        let affected_tasks = match input {
+        let mut affected_tasks = match input {
             Input::Assignments(set) => self.assign(set),
             Input::Leases(leases) => self.set_leases(leases),
             Input::ListingBegun => {
@@ -185,6 +185,11 @@ impl Worker {
                 found,
             } => self.update(task, |it| it.probed(number, found)),
         };
+
+        // Another task may have waited for the end of a restarted one.
+        if affected_tasks.iter().any(|it| self.is_restarted(*it)) {
+            affected_tasks.extend(self.tasks.keys());
+        }
 
         for task in affected_tasks {
             self.reconcile(task, &mut actions);
@@ -408,11 +413,37 @@ impl Worker {
         }
     }
 
+    /// Whether the task must not start yet, because the one that it replaces is still stopping.
+    ///
+    /// Normally the leader waits for that. But it may have heard of that task's end, and not that
+    /// this node has restarted it since. Both tasks would then use the same devices and ports.
+    fn waits_for_restarted_task(&self, entry: &Entry) -> bool {
+        let (Some(own), ContainerStatus::Created(_)) = (&entry.assignment, &entry.container) else {
+            return false;
+        };
+        if own.desired != DesiredState::Running {
+            return false;
+        }
+
+        let may_have_same_slot = |other: &Entry| {
+            let assignment = other.assignment.as_ref();
+            assignment.is_none_or(|it| (it.service, it.slot) == (own.service, own.slot))
+        };
+        let restarted = self.tasks.values().filter(|it| it.is_restarted);
+        let mut unwanted = restarted.filter(|it| !is_desired(self.goal(it)));
+
+        unwanted.any(|it| may_have_same_slot(it) && (it.is_running() || it.is_starting()))
+    }
+
     /// Reports the state of the task and begins its next operation, or drops it if nothing is left.
     fn reconcile(&mut self, task: TaskId, actions: &mut Vec<Action>) {
         let Some(entry) = self.tasks.get(&task) else {
             return;
         };
+        if self.waits_for_restarted_task(entry) {
+            return;
+        }
+
         let goal = self.goal(entry);
         let is_certain = self.is_listed && !entry.is_uncertain;
 

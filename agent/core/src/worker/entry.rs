@@ -103,7 +103,7 @@ impl Entry {
         matches!(self.container, ContainerStatus::Running(..))
     }
 
-    fn is_starting(&self) -> bool {
+    pub(super) fn is_starting(&self) -> bool {
         matches!(self.container, ContainerStatus::Starting(_))
     }
 

@@ -267,6 +267,37 @@ fn a_late_end_of_the_previous_run_does_not_end_a_restart() {
 }
 
 #[test]
+fn a_replacement_waits_until_a_restarted_task_has_stopped() {
+    let (old, new) = (TaskId(1), TaskId(2));
+    let mut node = Node::boot(vec![task(1, |_| {})]);
+    assert_eq!(node.run_for(10), "restart 1 at 10");
+
+    let starts = |actions: Vec<Action>| {
+        let is_start = |it: &Action| {
+            matches!(
+                it,
+                Action::Begin {
+                    operation: Operation::Start(_),
+                    ..
+                }
+            )
+        };
+        actions.iter().any(is_start)
+    };
+    let finished = |task, outcome| Input::Finished { task, outcome };
+
+    let assignments = vec![assignment(old, DesiredState::Shutdown), task(2, |_| {})];
+    node.worker
+        .handle(Input::Assignments(AssignmentSet::Complete(assignments)));
+
+    let created = finished(new, Outcome::Created(Ok(container(new))));
+    assert!(!starts(node.worker.handle(created)));
+
+    let stopped = finished(old, Outcome::Stopped(Ok(())));
+    assert!(starts(node.worker.handle(stopped)));
+}
+
+#[test]
 fn a_node_with_outdated_keys_restarts_no_task_with_data() {
     let mut node = Node::boot(vec![database(), task(2, |_| {})]);
     node.restarts.manager_has_other_ca();
