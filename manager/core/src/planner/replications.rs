@@ -26,6 +26,7 @@ use common::volume::PathState;
 use common::volume::kept::KeptReason;
 use common::volume::replication::{Installation, Replication, ReplicationStep, Rescue};
 use common::{NodeId, ReplicationId, Timestamp, Version};
+use std::collections::BTreeSet;
 
 /// The part of the planner for moves, standbys and failovers. It stores when it is due, so that
 /// clusters without them spend no time on it.
@@ -143,9 +144,13 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
 
     // Rescues come first, because the end of a move changes the other standbys too.
     let mut others = Vec::new();
+    let mut changed = BTreeSet::new();
     for replication in state.replications() {
         match next_of_rescue(draft, replication).or_else(|| late_installation(draft, replication)) {
-            Some(change) => push(draft, change),
+            Some(change) => {
+                changed.insert(replication.id);
+                push(draft, change);
+            }
             None => others.push(replication),
         }
     }
@@ -161,6 +166,13 @@ fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
         }
 
         if let Some(decision) = decide(draft, &groups, replication) {
+            // Two moves can wait for one standby. A second change of it would have an outdated
+            // base, and the state would refuse the whole plan.
+            if let Decision::Sync { standby, .. } = decision
+                && !changed.insert(standby)
+            {
+                continue;
+            }
             times.extend(carry_out(draft, replication, decision));
         } else if replication.step == ReplicationStep::Removing
             && let Some(installation) = draft.reported.replication_result(replication)
