@@ -40,16 +40,6 @@ pub(crate) fn applies_to(service: &Service) -> bool {
 fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
     let state = draft.state;
 
-    // That node has the images, and its users may rely on its address.
-    if let Some(takeover) = state.takeover_of(service) {
-        return [takeover.project.node].into();
-    }
-
-    let of_localhost = nodes_reached_by_localhost(draft, service);
-    if !of_localhost.is_empty() {
-        return of_localhost;
-    }
-
     let members: Vec<_> = state
         .active_services()
         .filter(|it| it.spec.stack == service.spec.stack && is_single(it))
@@ -65,6 +55,20 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
             }
         }
     }
+
+    // That node has the images, and its users may rely on its address. But a user may have put the
+    // data elsewhere meanwhile.
+    if let Some(takeover) = state.takeover_of(service)
+        && (homes.is_empty() || homes.contains(&takeover.project.node))
+    {
+        return [takeover.project.node].into();
+    }
+
+    let of_localhost = nodes_reached_by_localhost(draft, service);
+    if !of_localhost.is_empty() {
+        return of_localhost;
+    }
+
     if with_data.is_empty() || !homes.is_empty() {
         return homes;
     }
