@@ -1,6 +1,6 @@
 //! Requests that use or remove a kept copy. Both ask first.
 
-use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
+use super::replications::{Proposal, check_not_moving, check_target, unleased_writer_risks};
 use super::{Answer, conflict};
 use crate::planner::draft::Draft;
 use crate::planner::replications::{failover, removal, target};
@@ -232,7 +232,9 @@ fn risks_for_group(
     let mut risks: Vec<String> = group.services.iter().map(restart).collect();
 
     let is_lost = |it| draft.volume_state(group.home, it) == Some(PathState::Missing);
-    let can_move = state.is_up(group.home) && !group.volumes.iter().any(is_lost);
+    let can_move = state.is_up(group.home)
+        && !group.volumes.iter().any(is_lost)
+        && check_target(draft, group, copy.node).is_ok();
 
     for missing in group.volumes.difference(&copy.volumes) {
         if group.home != copy.node && can_move {

@@ -6,7 +6,7 @@ use crate::planner::replications::failover;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::deployments::{DeploymentStep, StopReason};
-use crate::state::volume_groups;
+use crate::state::{homes, volume_groups};
 use crate::status::service::rollback_with_data;
 use crate::status::{ClusterView, data, kept_copies};
 use common::container::{ImageShare, MountSource};
@@ -450,6 +450,20 @@ impl Remedies<'_> {
             .collect()
     }
 
+    /// Whether the node has data of the service besides the volume for which it refuses the task.
+    /// A move to any other node would leave that data behind.
+    fn has_other_data(&self, node: &Node, refusal: &Refusal) -> bool {
+        let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
+            return false;
+        };
+
+        let mut others = homes::volumes_of_service(self.view.state, self.service);
+        others.retain(|it| it.name != *volume);
+        others
+            .iter()
+            .any(|it| self.view.volume_state(node.id, &it.name) == Some(PathState::Content))
+    }
+
     /// Returns the remedies for a task that all nodes refuse. Nodes that fulfill the constraints
     /// come first, because the user has excluded the others on purpose.
     pub(super) fn of_refusals(&self, refusals: &[(NodeId, Refusal)]) -> Vec<Remedy> {
@@ -467,8 +481,12 @@ impl Remedies<'_> {
         // Nothing helps on a node without the data.
         let other_home = candidates
             .iter()
-            .filter_map(|(node, it)| other_home(self.view, node, it))
-            .min_by_key(|it| it.action.is_none());
+            .filter_map(|(node, it)| {
+                let remedy = other_home(self.view, node, it)?;
+                Some((remedy, self.has_other_data(node, it)))
+            })
+            .min_by_key(|(remedy, has_other_data)| (remedy.action.is_none(), !has_other_data))
+            .map(|(remedy, _)| remedy);
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
         let is_home_excluded = candidates.is_empty();
         if is_home_excluded {
