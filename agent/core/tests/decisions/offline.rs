@@ -268,7 +268,8 @@ fn a_late_end_of_the_previous_run_does_not_end_a_restart() {
 
 #[test]
 fn a_replacement_waits_until_a_restarted_task_has_stopped() {
-    let (old, new) = (TaskId(1), TaskId(2));
+    let old = TaskId(1);
+    let new = TaskId(2);
     let mut node = Node::boot(vec![task(1, |_| {})]);
     assert_eq!(node.run_for(10), "restart 1 at 10");
 
