@@ -214,6 +214,16 @@ impl Life {
             return None;
         }
 
+        // Docker Compose on the target rightly holds up the installation of a copy.
+        let mut replications = state.replications_of(group.name());
+        let has_compose = |node| {
+            let writers = self.world.machine(node).engine.writers();
+            writers.iter().any(|it| it.task.is_none())
+        };
+        if replications.any(|it| it.step.installs() && has_compose(it.target)) {
+            return None;
+        }
+
         let complete = group.standbys(state).filter(|standby| {
             let copy = self.cards[&standby.target].copies.get(&standby.id);
             self.is_connected(standby.target) && copy.is_some_and(|it| it.point_at.is_some())

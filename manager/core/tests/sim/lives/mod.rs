@@ -54,6 +54,29 @@ struct Life {
     health: health::Observations,
 }
 
+/// Long runs have found bugs with these seeds.
+#[test]
+fn the_lives_that_have_found_bugs_pass() {
+    for seed in [1326, 1985, 2757, 3145] {
+        let life = Life::play(seed, &steps_of(seed));
+
+        if let Some(violation) = life.world.violations.first() {
+            panic!("seed {seed}: {violation}");
+        }
+    }
+}
+
+fn steps_of(seed: u64) -> Vec<Step> {
+    let mut steps = steps::generate(seed);
+    match seed % 4 {
+        1 => compose::add_to(&mut steps, seed),
+        2 => commits::add_to(&mut steps, seed),
+        3 => upgrades::add_to(&mut steps, seed),
+        _ => {}
+    }
+    steps
+}
+
 #[test]
 fn no_life_loses_a_confirmed_write() {
     let first = crate::number("SKEP_SIM_FROM").unwrap_or(0);
@@ -71,14 +94,7 @@ fn no_life_loses_a_confirmed_write() {
 
     for seed in seeds.clone() {
         let _running = crate::Running { seed };
-        let mut steps = steps::generate(seed);
-        match seed % 4 {
-            1 => compose::add_to(&mut steps, seed),
-            2 => commits::add_to(&mut steps, seed),
-            3 => upgrades::add_to(&mut steps, seed),
-            _ => {}
-        }
-
+        let steps = steps_of(seed);
         let life = Life::play(seed, &steps);
         has_expected_failover |= life.ledger.has_expected_failover;
         reasons.extend(
