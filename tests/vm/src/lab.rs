@@ -74,8 +74,8 @@ impl<'a> Lab<'a> {
     fn create_machine(&self, number: usize) -> Machine {
         let host_name = format!("rasp{number}");
         let system = match number {
-            1 => self.platform.first,
-            _ => self.platform.others,
+            2 => self.platform.second,
+            _ => self.platform.first,
         };
         let ethernet_port = self.remember("ethernet-port", free_udp_port);
         let ssh_port = self.remember(&format!("{host_name}-ssh-port"), free_tcp_port);

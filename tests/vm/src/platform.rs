@@ -36,14 +36,16 @@ pub(crate) struct System {
 pub(crate) struct Platform {
     pub(crate) name: &'static str,
     pub(crate) description: &'static str,
-    /// The system of `rasp1`.
+    /// The system of `rasp1`. `rasp3` has it too, because a standby needs a board with the same
+    /// kind of processor as its home.
     pub(crate) first: System,
-    pub(crate) others: System,
+    /// The system of `rasp2`.
+    pub(crate) second: System,
 }
 
 impl Platform {
     pub(crate) fn is_mixed(&self) -> bool {
-        self.first.architecture != self.others.architecture
+        self.first.architecture != self.second.architecture
     }
 
     /// A mixed cluster must build on both nodes, which skep does only if they have 1 GB.
@@ -65,24 +67,24 @@ pub(crate) const PLATFORMS: &[Platform] = &[
         name: "debian-13",
         description: "amd64, with Docker Engine 26",
         first: system("trixie", Architecture::Amd64),
-        others: system("trixie", Architecture::Amd64),
+        second: system("trixie", Architecture::Amd64),
     },
     Platform {
         name: "debian-12",
         description: "amd64, with Docker Engine 20.10",
         first: system("bookworm", Architecture::Amd64),
-        others: system("bookworm", Architecture::Amd64),
+        second: system("bookworm", Architecture::Amd64),
     },
     Platform {
         name: "newest-engine",
         description: "a manager with Debian 13, and a worker with Debian testing",
         first: system("trixie", Architecture::Amd64),
-        others: system("testing", Architecture::Amd64),
+        second: system("testing", Architecture::Amd64),
     },
     Platform {
         name: "arm",
         description: "an arm64 manager with Debian 13, and an armhf worker with Debian 12",
         first: system("trixie", Architecture::Arm64),
-        others: system("bookworm", Architecture::Armhf),
+        second: system("bookworm", Architecture::Armhf),
     },
 ];
