@@ -146,7 +146,10 @@ fn has_kvm(architecture: Architecture) -> bool {
         Architecture::Arm64 => cfg!(target_arch = "aarch64"),
         Architecture::Armhf => false,
     };
-    is_native && File::options().write(true).open("/dev/kvm").is_ok()
+    // Some clouds offer KVM through PVM, which runs only guests with a special kernel.
+    let is_paravirtual = Path::new("/sys/module/kvm_pvm").exists();
+
+    is_native && !is_paravirtual && File::options().write(true).open("/dev/kvm").is_ok()
 }
 
 pub(crate) fn is_running(folder: &Path) -> bool {
