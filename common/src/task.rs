@@ -7,7 +7,7 @@ use crate::id::{NetworkId, NodeId, ServiceId, TaskId, Version};
 use crate::network::ListeningPorts;
 use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -145,6 +145,10 @@ pub struct Observation {
     /// they are unknown. They are never stored.
     #[serde(skip)]
     pub listening_ports: Option<ListeningPorts>,
+    /// The paths at which the image declares a `VOLUME` that the service does not have yet. The
+    /// task waits until the managers have added them to the service.
+    #[serde(skip)]
+    pub image_volumes: BTreeSet<String>,
 }
 
 impl Observation {
@@ -154,6 +158,7 @@ impl Observation {
             failure: None,
             message: String::new(),
             listening_ports: None,
+            image_volumes: BTreeSet::new(),
         }
     }
 

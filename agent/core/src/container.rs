@@ -6,6 +6,7 @@ use common::container::ImageShare;
 use common::image::ImageRef;
 use common::image::platform::Platform;
 use common::task::assignment::Assignment;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -187,6 +188,10 @@ pub enum OperationFailure {
     /// The container was not started, and the start is repeated. See [`crate::start_check`].
     #[error("{detail}")]
     OtherWriter { detail: String },
+    /// The creation is repeated once the assignment has these paths. See
+    /// [`common::volume::anonymous`].
+    #[error("waiting until the managers have recorded the volumes of its image")]
+    UnrecordedVolumes { paths: BTreeSet<String> },
     #[error("a container with this name already exists")]
     NameTaken,
     /// An earlier request has started it.

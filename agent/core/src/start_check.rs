@@ -1,4 +1,4 @@
-//! No surprise second writer: the last look at a task's data, just before its container starts.
+//! The last look at a task's data, just before its container starts.
 //!
 //! The managers know which tasks share data, and have asked the user about that. They do not know
 //! what else runs on the node at this moment: a container of Docker Compose, or a task that they
@@ -11,6 +11,19 @@ use common::task::assignment::Assignment;
 use common::volume::VolumeName;
 use common::volume::writers::{Relation, RunningWriter, WritableMount};
 use std::collections::BTreeSet;
+
+/// Fails if the image declares a `VOLUME` that the managers must record before the task starts.
+pub fn check_image_volumes(
+    assignment: &Assignment,
+    of_image: &[String],
+) -> Result<(), OperationFailure> {
+    let paths = assignment.unrecorded_volumes(of_image);
+    if paths.is_empty() {
+        return Ok(());
+    }
+
+    Err(OperationFailure::UnrecordedVolumes { paths })
+}
 
 /// The check for other containers that write to a task's data, just before the task starts.
 #[derive(Debug, Clone)]

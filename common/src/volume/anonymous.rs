@@ -2,8 +2,11 @@
 //!
 //! A database without `volumes:` has all of its data in one. So those of a first replica or of a
 //! global service get a name, such as `shop_db-anonymous-var-lib-mysql`, and are named volumes from
-//! then on. The name follows from the service and the path: a node can give it without asking the
-//! managers, who learn of an image's `VOLUME` only once a node has the image.
+//! then on. The name follows from the service and the path.
+//!
+//! The managers cannot see an image. So the node reports each `VOLUME` that is new to the service,
+//! and creates the container only once they have recorded it. If it did not wait, and failed before
+//! the report arrived, the database would start again on another node, without its data.
 //!
 //! A volume that a service has taken over from Docker Compose keeps the name that Docker gave it.
 //!
@@ -25,6 +28,23 @@ pub const POLICY_KEY: &str = "anonymous volumes";
 /// The paths at which a service has an anonymous volume even if its spec has no mount there, each
 /// with the name of that volume in the first replica.
 pub type ImageVolumes = BTreeMap<String, String>;
+
+/// These limit what a hostile node can add to the state of a service.
+const PATHS_MAX: usize = 32;
+const PATH_BYTES_MAX: usize = 200;
+
+/// Returns those of the paths that may be added to a service which has `known` ones already.
+pub fn within_limits(
+    paths: impl IntoIterator<Item = impl AsRef<str>>,
+    known: usize,
+) -> BTreeSet<String> {
+    paths
+        .into_iter()
+        .map(|it| it.as_ref().to_owned())
+        .filter(|it| it.starts_with('/') && it.len() <= PATH_BYTES_MAX)
+        .take(PATHS_MAX.saturating_sub(known))
+        .collect()
+}
 
 /// Whether the anonymous volumes of the slot get a name. Further replicas must not have the same
 /// name, because they can run on the same node.
@@ -78,6 +98,21 @@ impl ContainerSpec {
             }
         }
         targets
+    }
+
+    /// Returns the paths at which only the image asks for a volume, and that the service lacks.
+    ///
+    /// The node waits for these paths, and the leader records them. Both must agree, or the node
+    /// would wait forever.
+    pub fn unrecorded_volumes<'a>(
+        &'a self,
+        of_image: impl IntoIterator<Item = &'a String>,
+        recorded: &'a ImageVolumes,
+    ) -> BTreeSet<String> {
+        let declared = self.anonymous_volumes(of_image);
+        let known = self.anonymous_volumes(recorded.keys());
+
+        within_limits(declared.difference(&known), recorded.len())
     }
 
     /// Whether something takes the place of an image's `VOLUME` at this path. That includes the
@@ -164,7 +199,20 @@ impl Assignment {
         !self.is_job && has_names(self.slot)
     }
 
-    /// Adds the paths that the task's image declares, which the managers may not know yet.
+    /// Returns those volumes of the image that the managers must record before the task starts.
+    pub fn unrecorded_volumes<'a>(
+        &'a self,
+        of_image: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeSet<String> {
+        if !self.names_anonymous_volumes() {
+            return BTreeSet::new();
+        }
+
+        let container = &self.spec.container;
+        container.unrecorded_volumes(of_image, &self.image_volumes)
+    }
+
+    /// Adds the paths that the task's image declares, also those that the managers do not record.
     pub fn add_image_volumes(&mut self, paths: impl IntoIterator<Item = String>) {
         for path in paths {
             let target = path.trim_end_matches('/');

@@ -348,7 +348,6 @@ impl Leader {
             Input::Images { session, images } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.reported.set_images(node, images);
-                    self.planner.on_images_reported(node);
                     self.plan_due = true;
                 }
             }
@@ -568,7 +567,6 @@ impl Leader {
             Some(images) => self.reported.set_images(id, images),
             None => self.reported.forget_node(id),
         }
-        self.planner.on_images_reported(id);
 
         self.reported
             .set_missed_milestones(&state, id, hello.milestone);

@@ -75,8 +75,6 @@ pub struct Planner {
     unused_due: bool,
     /// Nodes that reported their volumes, or whose tasks with volumes changed.
     volumes_due: BTreeSet<NodeId>,
-    /// Nodes that reported their images, which may declare volumes.
-    images_due: BTreeSet<NodeId>,
     /// Tasks may have to follow a volume to its home, or be free to leave a node that is down.
     homes_changed: bool,
     created_max: usize,
@@ -280,11 +278,6 @@ impl Planner {
         }
     }
 
-    /// Call this when a node has reported its images.
-    pub fn on_images_reported(&mut self, node: NodeId) {
-        self.images_due.insert(node);
-    }
-
     /// Call this when a node has reported its volumes.
     pub fn on_volumes_reported(&mut self, node: NodeId) {
         self.volumes_due.insert(node);
@@ -372,7 +365,6 @@ impl Planner {
             self.dirty.insert(*service);
         }
 
-        self.record_image_volumes(&mut draft);
         let unfinished = self.plan_services(&mut draft);
         self.autoscaler.plan(&mut draft);
 
@@ -419,18 +411,6 @@ impl Planner {
             inspected,
             unfinished,
             has_backlog,
-        }
-    }
-
-    /// Checks the services on the nodes with new images, except those that are reconciled anyway.
-    fn record_image_volumes(&mut self, draft: &mut Draft<'_>) {
-        let state = draft.state;
-        let nodes = std::mem::take(&mut self.images_due).into_iter();
-        let services: BTreeSet<ServiceId> = nodes.flat_map(|it| state.services_on(it)).collect();
-
-        let unmarked = services.difference(&self.dirty);
-        for service in unmarked.filter_map(|it| state.service(*it)) {
-            anonymous_volumes::record_those_of_image(draft, service);
         }
     }
 

@@ -459,6 +459,7 @@ fn tasks() {
             failure: None,
             message,
             listening_ports,
+            image_volumes: ["/data".to_owned()].into(),
         };
         round_trips::<v1::Observation, Observation>(&observation);
     }

@@ -19,6 +19,7 @@ use common::container::ContainerSpec;
 use common::network::ListeningPorts;
 use common::task::assignment::Assignment;
 use common::task::{DesiredState, Failure, Observation, TaskState};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The engine reserves a name when it begins to create a container, and lists the container only
@@ -40,6 +41,8 @@ pub(super) struct Entry {
     /// Why the last creation or start was put off.
     put_off: Option<String>,
     image: ImageStatus,
+    /// The volumes of the image that the assignment has lacked at the last creation.
+    image_volumes: BTreeSet<String>,
     /// This operation is in progress.
     pub(super) busy: Option<OperationKind>,
     /// This reason is reported once the container has stopped.
@@ -128,6 +131,14 @@ impl Entry {
         (is_created || self.is_starting()) && self.busy.is_none()
     }
 
+    /// The volumes of the image that the managers must record before the container is created.
+    fn unrecorded_volumes(&self) -> BTreeSet<String> {
+        match &self.assignment {
+            Some(assignment) => assignment.unrecorded_volumes(&self.image_volumes),
+            None => BTreeSet::new(),
+        }
+    }
+
     /// With the pull policy `always`, a local image counts as missing until it was pulled again.
     pub(super) fn image(&self) -> ImageStatus {
         let always_pulls = self
@@ -160,6 +171,7 @@ impl Entry {
             } else if self.container == ContainerStatus::None {
                 observation.state = TaskState::Preparing;
                 observation.message.clone_from(reason);
+                observation.image_volumes = self.unrecorded_volumes();
             }
         }
 
@@ -225,6 +237,7 @@ impl Entry {
                     share: container.missing_image_source()?,
                 })
             }
+            OperationKind::Create if !self.unrecorded_volumes().is_empty() => return None,
             OperationKind::Create => Operation::Create(Arc::clone(assignment?)),
             OperationKind::Start if self.is_restarting() => Operation::Restart(id?),
             OperationKind::Start => Operation::Start(id?),
@@ -591,6 +604,11 @@ impl Entry {
                 self.awaits_listing = true;
                 return Some(Action::ListLater);
             }
+            OperationFailure::UnrecordedVolumes { ref paths } => {
+                self.put_off = Some(failure.to_string());
+                self.image_volumes.clone_from(paths);
+                return None;
+            }
             OperationFailure::NoSuchContainer => {
                 self.container = ContainerStatus::Gone;
                 return None;
@@ -689,7 +707,8 @@ fn supersedes(new: &Observation, before: &Observation) -> bool {
     let has_new_message = !new.message.is_empty() && new.message != before.message;
     let has_new_ports =
         new.listening_ports.is_some() && new.listening_ports != before.listening_ports;
-    has_new_message || has_new_ports
+    let has_new_volumes = !new.image_volumes.is_subset(&before.image_volumes);
+    has_new_message || has_new_ports || has_new_volumes
 }
 
 fn operation_of(outcome: &Outcome) -> OperationKind {
@@ -738,6 +757,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
         | OperationFailure::Withdrawn
         | OperationFailure::NetworksPending { .. }
         | OperationFailure::OtherWriter { .. }
+        | OperationFailure::UnrecordedVolumes { .. }
         | OperationFailure::DiskNotMounted { .. }
         | OperationFailure::NoSuchContainer => Failure::EngineRefused {
             detail: failure.to_string(),

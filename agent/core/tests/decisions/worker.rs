@@ -39,6 +39,20 @@ fn a_task_waits_for_its_networks_until_it_is_stopped() {
 }
 
 #[test]
+fn a_container_is_created_only_when_the_managers_know_the_volumes_of_its_image() {
+    check(
+        "restart; listing; listed; all 1=run; fail 1 create new-volume; listing; listed;
+         all 1=run; reports; put 1=run+volume; done 1 created",
+        expect![[r#"
+            all 1=run: report 1 Accepted, create 1
+            fail 1 create new-volume: report 1 Preparing "waiting until the managers have recorded the volumes of its image" {"/data"}
+            reports: report 1 Preparing "waiting until the managers have recorded the volumes of its image" {"/data"}
+            put 1=run+volume: create 1
+            done 1 created: report 1 Starting, start 1"#]],
+    );
+}
+
+#[test]
 fn only_missing_images_are_pulled() {
     check(
         "restart; listing; listed; all 1=run; fail 1 create image-missing; progress 1 half;

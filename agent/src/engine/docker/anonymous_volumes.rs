@@ -15,6 +15,7 @@ use super::convert::NODE_LABEL;
 use super::error::{Context, operation_failure};
 use super::{Docker, allow_missing, volume_files};
 use crate::engine::{EngineResult, OperationResult};
+use agent_core::start_check::check_image_volumes;
 use archive::Digest;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
 use common::NodeId;
@@ -43,6 +44,7 @@ pub(super) async fn name_volumes(
         .config
         .and_then(|it| it.volumes)
         .unwrap_or_default();
+    check_image_volumes(assignment, &of_image)?;
     named.add_image_volumes(of_image);
 
     let mut spec = named.spec_with_named_volumes();

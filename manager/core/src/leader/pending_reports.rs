@@ -154,8 +154,8 @@ impl Leader {
                 continue;
             }
 
-            // The planner may start a task that has become ready.
-            if observed.state == TaskState::Ready {
+            // The planner may start a task that has become ready, and records an image's volumes.
+            if observed.state == TaskState::Ready || !observed.image_volumes.is_empty() {
                 self.planner.mark_dirty(known.service);
                 self.plan_due = true;
             }

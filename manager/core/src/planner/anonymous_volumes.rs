@@ -14,47 +14,40 @@ use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Slot, Task};
 use common::volume::{VolumeName, anonymous};
 use common::{NodeId, ServiceId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Limits what a hostile node can add to the state of a service.
-const PATHS_MAX: usize = 32;
-const PATH_BYTES_MAX: usize = 200;
-
-/// Records the volumes that the service's image declares, if the state lacks some.
+/// Records the volumes of the image for which a task waits, if the state lacks some.
 ///
 /// Only the node of a task counts, because another one may have another image under the same tag.
 pub(super) fn record_those_of_image(draft: &mut Draft<'_>, service: &Service) {
-    if service.spec.mode.is_job() || service.phase != ServicePhase::Active {
+    if service.phase != ServicePhase::Active {
         return;
     }
 
-    let container = &service.spec.task.container;
-    let with_image = |task: &Arc<Task>| {
-        let image = draft
-            .reported
-            .image_on(task.placement.node()?, &container.image)?;
-        Some((task.id, image))
+    let unrecorded = |task: &Arc<Task>| {
+        let (report, _) = draft.reported.newer_than(task.id, task.status.state)?;
+        if report.image_volumes.is_empty() {
+            return None;
+        }
+
+        let container = &service.task_spec(task.template).container;
+        let paths = container.unrecorded_volumes(&report.image_volumes, &service.image_volumes);
+
+        (!paths.is_empty()).then_some(Change::AddImageVolumes {
+            task: task.id,
+            paths,
+        })
     };
-    let mut current = draft
+
+    // The change marks the service again, so a task with further paths follows in the next plan.
+    let change = draft
         .state
         .tasks_of(service.id)
-        .filter(|it| it.is_live() && it.template == service.template);
-    let Some((task, image)) = current.find_map(with_image) else {
-        return;
-    };
-
-    let declared = container.anonymous_volumes(&image.volumes);
-    let room = PATHS_MAX.saturating_sub(service.image_volumes.len());
-    let paths: BTreeSet<String> = declared
-        .difference(&service.anonymous_volumes(&service.spec.task))
-        .filter(|it| it.starts_with('/') && it.len() <= PATH_BYTES_MAX)
-        .take(room)
-        .map(|it| (*it).to_owned())
-        .collect();
-
-    if !paths.is_empty() {
-        draft.push(Change::AddImageVolumes { task, paths });
+        .filter(|it| it.is_live() && service.names_anonymous_volumes(it.slot))
+        .find_map(unrecorded);
+    if let Some(change) = change {
+        draft.push(change);
     }
 }
 
@@ -79,8 +72,8 @@ pub(super) fn node_with_unrecorded(draft: &Draft<'_>, service: &Service) -> Opti
     draft.nodes().map(|it| it.id).find(has_some)
 }
 
-/// Returns the live tasks that have named volumes of their image, each with its node. They may have
-/// started before the state had these volumes.
+/// Returns the live tasks that have named volumes of their image, each with its node. They may
+/// wait for an assignment with these volumes.
 pub(crate) fn tasks_with_names(
     state: &State,
     service: ServiceId,

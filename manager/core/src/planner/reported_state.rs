@@ -305,11 +305,6 @@ impl ReportedState {
         found.map_or(&[], |it| &it.volumes)
     }
 
-    /// Returns the image that the node has under this name.
-    pub(crate) fn image_on(&self, node: NodeId, image: &ImageRef) -> Option<&NodeImage> {
-        self.finder(image)(node)
-    }
-
     /// Stores the latest report about a task. Reports of earlier states are ignored.
     pub fn observe(&mut self, task: TaskId, observed: Observation, now: Stamp) {
         let previous = self.latest.get(&task);

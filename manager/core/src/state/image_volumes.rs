@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl State {
-    /// The task may write to these volumes already, so its node becomes their home. An older task
+    /// The task is about to write to these volumes, so its node becomes their home. An older task
     /// of its slot may run on another node, without them.
     pub(super) fn add_image_volumes(&mut self, task: TaskId, paths: &BTreeSet<String>) -> Outcome {
         let task = self.task(task).cloned().ok_or(Conflict::Outdated)?;

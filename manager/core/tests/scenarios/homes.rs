@@ -824,7 +824,7 @@ fn a_name_for_an_anonymous_volume_asks() {
 const WITH_VOLUME_OF_IMAGE: &str = "node a
      node b
      service db replicas=1 image=db:1
-     settle
+     plan
      images a db:1=/rows
      volumes a db-anonymous-rows
      volumes b
@@ -846,6 +846,7 @@ fn the_volume_of_an_image_gets_a_home_like_a_named_one() {
             --
             db-anonymous-rows found on a
             the image of db.1 declares {"/rows"}
+            --
             --
             volume db-anonymous-rows: on a, where its first task was placed
             --
@@ -895,7 +896,7 @@ fn the_policy_of_a_path_on_the_node_does_not_apply_to_that_path_in_the_container
     let output = last_output(
         "node a
          service db replicas=1 image=db:1 volume=/rows:shared
-         settle
+         plan
          images a db:1=/rows
          settle
          locations db",
@@ -949,6 +950,7 @@ fn further_replicas_have_anonymous_volumes_of_their_own() {
             --
             db-anonymous-rows found on a
             the image of db.1 declares {"/rows"}
+            --
             --
             asks: db keeps its data in volume db-anonymous-rows on a. Only db.1 has it: each further replica starts with an empty volume of its own
             --

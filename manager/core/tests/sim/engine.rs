@@ -12,6 +12,7 @@ use agent_core::container::{
     Operation, OperationFailure, Outcome, Phase,
 };
 use agent_core::health::Health;
+use agent_core::start_check::check_image_volumes;
 use common::container::ImageShare;
 use common::service::TaskSpec;
 use common::task::assignment::Assignment;
@@ -264,6 +265,9 @@ impl Engine {
         if !self.images.contains(assignment.spec.container.image.full()) {
             return Err(OperationFailure::ImageMissing);
         }
+        let of_image = bootstrap::volumes_of_image(assignment.spec.container.image.full());
+        check_image_volumes(assignment, &of_image)?;
+
         for (name, instance) in &assignment.volume_instances {
             let found = self.volumes.get(name.as_str());
             if found.is_none_or(|it| it.is_empty_replacement(Some(*instance))) {

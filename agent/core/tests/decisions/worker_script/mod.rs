@@ -145,8 +145,14 @@ pub(crate) fn container(task: TaskId) -> ContainerId {
 }
 
 /// `1=run`, with the pull policy `1=run:never`, or also with the image share `1=run:never/only`.
-/// `1=run@` is on a network.
+/// `1=run@` is on a network, and `1=run+volume` has the volume of its image.
 fn assigned(text: &str) -> Assignment {
+    if let Some(text) = text.strip_suffix("+volume") {
+        let mut assignment = assigned(text);
+        assignment.add_image_volumes(["/data".to_owned()]);
+        return assignment;
+    }
+
     if let Some(text) = text.strip_suffix('@') {
         let addresses = [(NetworkId(1), [10, 0, 0, 2].into())].into();
         return Assignment {
@@ -326,6 +332,9 @@ fn failure(why: &str) -> OperationFailure {
         "bind" => OperationFailure::BindSourceMissing {
             path: "/data".to_owned(),
         },
+        "new-volume" => OperationFailure::UnrecordedVolumes {
+            paths: ["/data".to_owned()].into(),
+        },
         "name-taken" => OperationFailure::NameTaken,
         "no-lease" => OperationFailure::NoLease,
         "networks" => OperationFailure::NetworksPending { detail },
@@ -344,6 +353,9 @@ fn show(action: &Action) -> String {
             }
             if let Some(ports) = &observation.listening_ports {
                 text.push_str(&format!(" on {:?}", ports.tcp));
+            }
+            if !observation.image_volumes.is_empty() {
+                text.push_str(&format!(" {:?}", observation.image_volumes));
             }
             if let Some(failure) = &observation.failure {
                 text.push_str(&format!(" ({failure})"));

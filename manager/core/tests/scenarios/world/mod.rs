@@ -471,9 +471,36 @@ impl World {
             let Some((task, state)) = self.state.tasks().find_map(|it| self.next_step(it)) else {
                 return;
             };
-            self.report(task, &Observation::of(state));
+
+            let image_volumes = self.unrecorded_volumes(task);
+            if image_volumes.is_empty() {
+                self.report(task, &Observation::of(state));
+            } else {
+                let waiting = Observation {
+                    image_volumes,
+                    ..Observation::of(TaskState::Preparing)
+                };
+                self.report(task, &waiting);
+            }
         }
         panic!("the cluster does not settle");
+    }
+
+    /// The volumes of its image for which the node of a new task waits.
+    fn unrecorded_volumes(&self, task: TaskId) -> BTreeSet<String> {
+        let task = self.state.task(task).expect("the task exists");
+        let service = self.state.service(task.service).expect("it has a service");
+        if task.ran.is_some() || !task.is_live() || !service.names_anonymous_volumes(task.slot) {
+            return BTreeSet::new();
+        }
+
+        let container = &service.task_spec(task.template).container;
+        let node = task.placement.node().and_then(|it| self.state.node(it));
+        let node = node.into_iter().map(|it| &**it);
+
+        let images = self.reported.image_sources(node, &container.image);
+        let of_image = images.flat_map(|(_, it)| &it.volumes);
+        container.unrecorded_volumes(of_image, &service.image_volumes)
     }
 
     fn next_step(&self, task: &Task) -> Option<(TaskId, TaskState)> {
@@ -588,7 +615,6 @@ impl World {
         };
         self.reported
             .set_images(id, images.iter().map(image).collect());
-        self.planner.on_images_reported(id);
     }
 
     /// The node reports the volumes that the task has created.

@@ -11,6 +11,7 @@ use common::network::ListeningPorts;
 use common::network::map::MapDigests;
 use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
+use common::volume::anonymous;
 use common::volume::{NamedVolume, NamedVolumes, VolumeInstance};
 use common::{ConfigId, NodeId, TaskId, Timestamp, WallTime};
 use manager_core::leader::{
@@ -190,6 +191,7 @@ fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
     observed.listening_ports = observed
         .listening_ports
         .map(|it| ListeningPorts::new(it.tcp));
+    observed.image_volumes = anonymous::within_limits(&observed.image_volumes, 0);
 
     Ok((TaskId(report.task), observed))
 }
