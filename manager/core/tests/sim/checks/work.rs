@@ -19,9 +19,9 @@ pub(crate) fn violations(
     operation: &Operation,
 ) -> Option<Violation> {
     match operation {
-        Operation::Create(assignment) => {
-            creates_unlisted(world, node, task).or_else(|| has_wrong_image(world, assignment))
-        }
+        Operation::Create(assignment) => creates_unlisted(world, node, task)
+            .or_else(|| creates_again(node, assignment))
+            .or_else(|| has_wrong_image(world, assignment)),
         Operation::Remove(_) if is_from_before_restore(world, task) => None,
         Operation::Stop(_) | Operation::Remove(_) => stops_needed_task(world, node, task),
         Operation::StopQuickly(_) => kills_with_lease(world, node, task),
@@ -44,6 +44,15 @@ fn creates_unlisted(world: &World, node: NodeId, task: TaskId) -> Option<Violati
     Some(Violation {
         rule: Rule::ListBeforeCreate,
         detail,
+    })
+}
+
+/// An agent that has restarted knows from the assignment that a task has run, also if a user has
+/// removed its container meanwhile.
+fn creates_again(node: NodeId, assignment: &Assignment) -> Option<Violation> {
+    assignment.was_running.then(|| Violation {
+        rule: Rule::StartedOnce,
+        detail: format!("{node} creates {} again, which has run", assignment.task),
     })
 }
 
