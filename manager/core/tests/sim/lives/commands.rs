@@ -96,9 +96,10 @@ pub(super) fn request(
         return volumes::remove(state, &removal);
     }
 
-    let mut restore = |volume: &str, node: Option<&str>| {
+    let mut restore = |volume: &str, node: Option<&str>, snapshot: Option<&str>| {
         let given = VolumeRestore {
             volume: volume.to_owned(),
+            snapshot: snapshot.map(|it| it.parse().expect("it is the ID of a snapshot")),
             node: node.map(str::to_owned),
             ..VolumeRestore::default()
         };
@@ -177,8 +178,11 @@ pub(super) fn request(
         }
         ["volume", "kept", "use", id] => Ok(kept_copies::put_to_use(draft, id)?.changes),
         ["volume", "kept", "rm", id] => Ok(kept_copies::remove(draft, id)?.changes),
-        ["volume", "restore", volume] => restore(volume, None),
-        ["volume", "restore", "--node", node, volume] => restore(volume, Some(node)),
+        ["volume", "restore", volume] => restore(volume, None, None),
+        ["volume", "restore", "--node", node, volume] => restore(volume, Some(node), None),
+        ["volume", "restore", "--snapshot", snapshot, volume] => {
+            restore(volume, None, Some(snapshot))
+        }
         _ => Err(RequestError::Invalid(NOT_PLAYED.to_owned())),
     }
 }

@@ -83,10 +83,12 @@ impl Life {
             .active_services()
             .flat_map(|it| status::diagnose(view, it, None).findings);
         let mut remedies: Vec<Remedy> = findings.flat_map(|it| it.remedies).collect();
-        remedies.extend(problems.into_iter().flat_map(|it| it.remedies));
+        remedies.extend(problems.iter().flat_map(|it| it.remedies.clone()));
+
+        let mut commands = volume_actions(view);
+        commands.extend(problems.iter().filter_map(restore_in_reason));
 
         let mut faults = Vec::new();
-        let mut commands = volume_actions(view);
         for Remedy {
             command, purpose, ..
         } in remedies
@@ -278,6 +280,16 @@ fn is_change(remedy: &Remedy) -> bool {
         remedy.action,
         Some(AcceptLoss { .. } | ActivateNode { .. } | CancelMove { .. } | FailOver { .. })
     )
+}
+
+/// Returns the command that brings back the writes which a failover has lost.
+fn restore_in_reason(problem: &Problem) -> Option<String> {
+    if problem.kind != ProblemKind::WritesLost {
+        return None;
+    }
+
+    let command = problem.reason.as_ref()?.split('`').nth(1)?;
+    Some(command.to_owned())
 }
 
 /// Returns the commands behind the buttons of the volumes.
