@@ -29,8 +29,8 @@ const CREATE_FILES: &str = r#"mkdir -p /root/data/shared /root/data/many; cd /ro
     setfattr -n user.note -v kept random
     setfattr -n security.capability -v 0sAQAAAgAgAAAAAAAAAAAAAAAAAAA= program
     setfacl -m u:72:rx -m d:g:73:rwx shared
-    # An emulated ARM machine would need an hour for the larger number.
-    if [ "$(uname -m)" = x86_64 ]; then count=100000; else count=5000; fi
+    # An emulated machine would need up to an hour for the larger number.
+    if [ "$(systemd-detect-virt)" = kvm ]; then count=100000; else count=5000; fi
     cd many; seq $count | xargs touch"#;
 
 /// The blocks of `large` are rounded, because file systems differ in how they fill a hole's edge.
