@@ -232,7 +232,9 @@ impl Bench<'_> {
                     let is_healthy = skep(&self.lab, "status")
                         .stdout
                         .contains("Nothing needs attention");
-                    is_healthy && !skep(&self.lab, "volume ls").stdout.contains("incomplete")
+                    let volumes = skep(&self.lab, "volume ls").stdout;
+
+                    is_healthy && !volumes.contains("incomplete") && !volumes.contains("no report")
                 });
         }
         assert!(self.answers_within(RECOVERY_LIMIT), "it stays down");

@@ -98,6 +98,9 @@ pub struct CopyView {
     pub node_down: bool,
     pub state: CopyState,
     pub health: CopyHealth,
+    /// Its node has reported on it. Otherwise, as without a quorum, it may be complete although it
+    /// has no point.
+    pub is_reported: bool,
     /// The copy has all that was written before this time. An incomplete copy has no point.
     pub point: Option<PointTime>,
     /// The size of the whole group.

@@ -138,6 +138,9 @@ pub(super) fn remark(view: ClusterView<'_>, volume: &VolumeName) -> Option<Strin
         if !state.is_up(standby.target) {
             return format!("{node} (down)");
         }
+        if !view.reported.has_replication_report(standby.id) {
+            return format!("{node} (no report)");
+        }
         let Some(point) = view.reported.replication_point(standby.id) else {
             return format!("{node} (incomplete)");
         };
@@ -196,6 +199,7 @@ fn copy_view(
         node_down: !view.state.is_up(replication.target),
         state,
         health,
+        is_reported: view.reported.has_replication_report(replication.id),
         point: point.map(|it| PointTime {
             wall: it.wall,
             age: Some(it.age_at(view.now.at)),

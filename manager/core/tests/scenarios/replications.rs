@@ -48,6 +48,19 @@ fn the_copy_of_a_move_can_take_over_from_a_source_that_dies() {
     );
 }
 
+/// Without a quorum, no node has reported, and a complete standby must not look useless.
+#[test]
+fn only_its_node_can_say_that_a_standby_is_incomplete() {
+    let standby_after = |report| {
+        let commands = format!("standby data manual\nplan\n{report}\nlocations db");
+        output_after("", &commands)
+    };
+
+    assert!(standby_after("plan").contains("standby on b (no report)"));
+    assert!(standby_after("b too-busy").contains("standby on b (incomplete)"));
+    assert!(standby_after("b synced").contains(" old)"));
+}
+
 #[test]
 fn a_volume_is_not_lost_before_its_new_home_could_report_it() {
     let moved = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan";

@@ -74,7 +74,8 @@ fn copy(copy: &CopyView) -> String {
         (CopyState::Restoring, _) => "restoring".to_owned(),
         _ if copy.node_down => "down".to_owned(),
         (CopyState::Standby, Some(age)) => age,
-        (CopyState::Standby, None) => "incomplete".to_owned(),
+        (CopyState::Standby, None) if copy.is_reported => "incomplete".to_owned(),
+        (CopyState::Standby, None) => "no report".to_owned(),
     };
     format!("{} ({remark})", copy.node_name)
 }

@@ -136,6 +136,11 @@ impl ReportedState {
         (report.version == replication.version).then_some(report)
     }
 
+    /// Whether its node has reported on the replication to this leader, at whichever step.
+    pub(crate) fn has_replication_report(&self, id: ReplicationId) -> bool {
+        self.replications.contains_key(&id)
+    }
+
     pub(crate) fn replication_result(&self, replication: &Replication) -> Option<Installation> {
         self.replication_report(replication)?.result.clone()
     }
