@@ -5,11 +5,13 @@ use super::operations::Operation;
 use super::{ClusterView, causes, kept_copies};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::{self, Decision, failed_disks, target};
+use crate::requests::backups::{self, VolumeRestore};
 use crate::requests::replications::{
     check_movable, check_target, choose_standby, failover_loss, helps_to_cancel,
 };
 use crate::state::lookup::node_name;
 use crate::state::volume_groups::{self, VolumeGroup};
+use common::backup::SnapshotId;
 use common::formats::text::quoted;
 use common::formats::units::display_duration;
 use common::status::problem::{Problem, ProblemKind, Severity, Subject};
@@ -18,7 +20,7 @@ use common::time::calendar::rfc3339;
 use common::volume::home_report::DiskFailure;
 use common::volume::replication::Replication;
 use common::volume::{PathState, VolumeHolderPhase, VolumeName};
-use common::{NodeId, Timestamp};
+use common::{IdGen, NodeId, Timestamp};
 use std::time::Duration;
 
 /// A download reports no progress, so it gets the time that it needs on a slow line.
@@ -336,6 +338,29 @@ fn without_standby(
     }
 }
 
+/// Says how to restore the snapshot with the lost writes. Returns `None` while the managers would
+/// refuse that, such as during a move.
+fn explain_restore(
+    view: ClusterView<'_>,
+    volume: &VolumeName,
+    snapshot: &SnapshotId,
+) -> Option<String> {
+    let request = VolumeRestore {
+        volume: volume.to_string(),
+        snapshot: Some(snapshot.clone()),
+        ..VolumeRestore::default()
+    };
+    let mut ids = IdGen::from_seed(0);
+    let proposal = view.with_draft(|draft| backups::restore(draft, &request, &mut ids));
+    view.state.dry_run(proposal.ok()?.changes).ok()?;
+
+    Some(format!(
+        "`skep volume restore --snapshot {snapshot:.8} {}` uses it, and sets aside what was \
+         written since the failover",
+        quoted(volume)
+    ))
+}
+
 fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem> {
     let mut volumes = std::iter::once(group.name()).chain(&group.volumes);
     let (name, lost) =
@@ -357,12 +382,7 @@ fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem>
             "; the backup of {} has some of that",
             rfc3339(snapshot.time)
         );
-        reason = Some(format!(
-            "`skep volume restore --snapshot {:.8} {}` uses it, and sets aside what was written \
-             since the failover",
-            snapshot.id,
-            quoted(name)
-        ));
+        reason = explain_restore(view, name, &snapshot.id);
     }
 
     let volume = name.to_string();
