@@ -2,7 +2,7 @@
 
 use tests::calls::{call_published_port, wait_answering};
 use tests::cluster::{WAIT_LIMIT, boot, containers, form, reachable_managers, ready, skep, token};
-use tests::hosts::{Daemon, Host, Output, Signal, binary};
+use tests::hosts::{Daemon, Host, Lab, Output, Signal, binary};
 
 /// Finds the private keys in certificates and backups, and the 32 bytes of the database key.
 const CLEAR_KEYS: &str =
@@ -10,6 +10,13 @@ const CLEAR_KEYS: &str =
 
 fn clear_keys(host: &Host) -> usize {
     host.run(&["sh", "-c", CLEAR_KEYS]).lines().len()
+}
+
+/// The lock is removed after all keys are decrypted, so a restart before that still needs its key.
+fn wait_without_lock(lab: &Lab, host: &Host) {
+    lab.wait_for("the lock is removed", WAIT_LIMIT, || {
+        !host.run(&["test", "-e", "/var/lib/skep/autolock"]).is_ok()
+    });
 }
 
 fn unlock(host: &Host, key: &str) -> Output {
@@ -89,6 +96,7 @@ fn managers_start_only_with_the_unlock_key() {
         skep(&lab, "node demote rasp2").is_ok()
     });
     wait_clear_keys(second, 1);
+    wait_without_lock(&lab, second);
     restart(second);
     assert_eq!(unlock(second, "").ok(), "This node is not locked.");
 
@@ -105,6 +113,7 @@ fn managers_start_only_with_the_unlock_key() {
 
     skep(&lab, "swarm update --autolock=false").ok();
     wait_clear_keys(first, 3);
+    wait_without_lock(&lab, first);
     restart(first);
     lab.wait_for("both nodes are ready", WAIT_LIMIT, || ready(first) == 2);
 }
