@@ -93,6 +93,7 @@ fn belongs_to_installation(difference: &str, package_files: &str) -> bool {
     // The folder of the identity is empty, or else its files would be differences of their own.
     let of_daemon = [
         "/run/skep",
+        "/run/skep/docker.sock",
         "/run/skep/skep.sock",
         "/var/lib/skep",
         "/var/lib/skep/identity",
