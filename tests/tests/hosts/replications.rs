@@ -434,6 +434,34 @@ fn a_restored_cluster_finds_a_later_standby_whose_home_has_died() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_standby_of_several_volumes_is_deleted_with_the_last_of_them() {
+    let lab = cluster_with_counter("removal", "{every: 2s}");
+    wait_synced(&lab);
+    skep(&lab, "stack rm app").ok();
+    lab.wait_for("no service has the volume", WAIT_LIMIT, || {
+        column(&lab, "Services").is_empty()
+    });
+
+    let removal = skep(&lab, "volume rm app_rows");
+    assert!(
+        removal.stderr.contains("A copy of app_rows stays"),
+        "{}",
+        removal.stderr
+    );
+
+    // The copy now has the only data of the first volume, so skep may ask.
+    skep(
+        &lab,
+        "volume rm --yes /var/lib/app/files /var/lib/app/settings",
+    )
+    .ok();
+    lab.wait_for("no volume is listed", WAIT_LIMIT, || {
+        skep(&lab, "volume ls -q").ok().is_empty()
+    });
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_mount_leads_out_of_data_from_another_node() {
     const NESTED: &str = "
 services:

@@ -201,6 +201,10 @@ pub(super) async fn run(
                 .await?;
             if !detach && !forget {
                 wait_for_removal(client, &names).await?;
+
+                if removal.nodes.is_empty() {
+                    print_remaining_copies(client, &names).await?;
+                }
             }
 
             print_removed(&names)
@@ -327,7 +331,25 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
     removed?;
 
     wait_for_removal(client, &names).await?;
+    print_remaining_copies(client, &names).await?;
     out::lines(&names)
+}
+
+/// Prints the removed volumes of which a standby or a kept copy remains. Such a copy is only
+/// deleted as a whole, and may also have a volume that the user has not removed.
+async fn print_remaining_copies(client: &Client, removed: &[String]) -> Result<(), CliError> {
+    for volume in client.volumes(&[]).await? {
+        let is_listed_for_a_copy = volume.holders.is_empty() && volume.services.is_empty();
+
+        if is_listed_for_a_copy && removed.contains(&volume.name) {
+            out::note(&format!(
+                "A copy of {} stays, because it also has other volumes or folders. It is deleted \
+                 when you remove those too: see `skep volume ls`.",
+                volume.name
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Whether Docker Engine stores the volume, unlike a bind mount or a device.
