@@ -318,12 +318,15 @@ pub(crate) fn nothing_is_left(lab: &Lab) {
         Ok(())
     });
     eventually(|| {
-        // Unlike `volume prune`, this also gives up the copies that failovers have kept.
-        let left = skep(lab, "volume ls -q --filter driver=local").ok();
-        for volume in left.lines() {
-            skep(lab, &format!("volume rm --yes {volume}"));
-        }
-        ensure!(left.is_empty(), "there are still volumes: {left}");
+        // Unlike `volume prune`, this also gives up the copies that failovers have kept, and those
+        // that a volume shares with a bind mount.
+        let left = skep(lab, "volume ls -q").ok();
+        let answers: Vec<String> = left
+            .lines()
+            .map(|volume| skep(lab, &format!("volume rm --yes {volume}")).stderr)
+            .collect();
+
+        ensure!(left.is_empty(), "there are still {left}: {answers:?}");
         Ok(())
     });
     // The network's subnet begins with 10.192.
