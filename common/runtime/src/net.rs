@@ -12,6 +12,7 @@ pub mod quota;
 pub mod reconfigure;
 #[cfg(target_os = "linux")]
 pub mod relay;
+mod round_trip;
 mod send_buffer;
 mod users;
 
@@ -132,9 +133,8 @@ pub async fn connect_over(
     let failed = |error| tls_error(address, error, expect);
     let stream = PacedStream::new(stream).map_err(failed)?;
 
-    let started = Instant::now();
     let mut stream = connector.connect(name, stream).await.map_err(failed)?;
-    stream.get_mut().0.set_handshake_time(started.elapsed());
+    stream.get_mut().0.adapt_to_distance();
 
     // In TLS 1.3, the client's handshake completes before the server has verified the client's
     // certificate. The server sends its first bytes only after that. They stay in the buffer for

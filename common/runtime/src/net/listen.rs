@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::{Instant, Sleep};
+use tokio::time::Sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -202,10 +202,9 @@ async fn handshake(
     let address = stream.peer_addr()?.ip().to_canonical();
     let stream = PacedStream::new(stream)?;
 
-    let started = Instant::now();
     let mut stream = TlsAcceptor::from(server.config()).accept(stream).await?;
     let (tcp, session) = stream.get_mut();
-    tcp.set_handshake_time(started.elapsed());
+    tcp.adapt_to_distance();
 
     let certificates = session.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;

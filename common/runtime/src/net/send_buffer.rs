@@ -93,11 +93,16 @@ impl PacedStream {
         })
     }
 
-    /// A TLS handshake takes one round trip, so it shows how distant the other end is. A busy
-    /// machine looks more distant. Its queue may then get longer, but still not all at once.
-    pub(super) fn set_handshake_time(&mut self, time: Duration) {
-        if let Some(size) = &mut self.size {
-            size.set_round_trip(time);
+    /// Adapts the buffer to the distance of the other end. After the TLS handshake, the kernel has
+    /// measured some round trips.
+    pub(super) fn adapt_to_distance(&mut self) {
+        let Some(size) = &mut self.size else {
+            return;
+        };
+
+        match super::round_trip::shortest(&self.stream) {
+            Ok(round_trip) => size.set_round_trip(round_trip),
+            Err(error) => tracing::debug!(%error, "cannot read TCP_INFO"),
         }
     }
 
