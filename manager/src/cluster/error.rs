@@ -41,6 +41,7 @@ impl From<ProposeError> for ClusterError {
     fn from(error: ProposeError) -> ClusterError {
         match error {
             ProposeError::NotLeader => ClusterError::NotLeader,
+            ProposeError::OutcomeUnknown => ClusterError::Unconfirmed,
             ProposeError::Storage(reason) => ClusterError::Storage { reason },
         }
     }

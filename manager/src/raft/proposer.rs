@@ -5,7 +5,7 @@ use super::types::{Command, Raft};
 use common::Version;
 use manager_core::state::change::Batch;
 use manager_core::state::outcome::Conflict;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use runtime::supervisor::{OnFailure, Scope};
 use tokio::sync::{mpsc, oneshot};
 
@@ -30,6 +30,10 @@ pub struct Committed {
 pub enum ProposeError {
     #[error("this manager is no longer the leader; try again")]
     NotLeader,
+    /// The leadership has ended after the entry was appended. The next leader may have the entry
+    /// and commit it, so a repetition could make the change twice.
+    #[error("the leadership ended before the change was confirmed")]
+    OutcomeUnknown,
     #[error("this manager's storage failed: {0}")]
     Storage(String),
 }
@@ -124,6 +128,8 @@ async fn write_entry(
 fn propose_error(error: WriteError) -> ProposeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ProposeError::NotLeader,
+        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))
+        | RaftError::Fatal(Fatal::Stopped) => ProposeError::OutcomeUnknown,
         error => ProposeError::Storage(error.to_string()),
     }
 }
@@ -136,6 +142,7 @@ mod tests {
     use manager_core::requests::configs;
     use manager_core::state::State;
     use manager_core::state::change::Atomicity;
+    use openraft::errors::ForwardToLeader;
 
     fn proposal(bytes: usize) -> Proposal {
         let new = NewConfig {
@@ -151,6 +158,18 @@ mod tests {
         Proposal {
             batch,
             answer: oneshot::channel().0,
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_leadership_is_no_failure_of_the_storage() {
+        let discarded = ClientWriteError::LogEntryDiscarded(ForwardToLeader::empty());
+
+        for error in [
+            RaftError::APIError(discarded),
+            RaftError::Fatal(Fatal::Stopped),
+        ] {
+            assert_eq!(propose_error(error), ProposeError::OutcomeUnknown);
         }
     }
 

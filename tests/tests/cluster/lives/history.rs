@@ -67,12 +67,10 @@ impl History {
             confirmed: None,
         });
 
-        if manager
-            .put_label("n1", LABEL, &value.to_string())
-            .await
-            .is_ok()
-        {
-            self.calls.borrow_mut()[position].confirmed = Some(Instant::now());
+        match manager.put_label("n1", LABEL, &value.to_string()).await {
+            Ok(()) => self.calls.borrow_mut()[position].confirmed = Some(Instant::now()),
+            // No disk breaks in a life, and a user would replace a card for this message.
+            Err(error) => assert!(!error.message().contains("storage failed"), "{error}"),
         }
     }
 
