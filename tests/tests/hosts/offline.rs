@@ -159,7 +159,7 @@ fn a_former_home_gives_way_to_its_standby_without_a_manager() {
     form(&lab, 1);
     let [manager, former_home, new_home] = [1, 2, 3].map(|it| lab.host(it));
 
-    former_home.docker(&["volume", "create", "rows"]).ok();
+    skep(&lab, "volume create --node rasp2 rows").ok();
     skep(&lab, "node update -d --availability drain rasp1").ok();
     skep(
         &lab,
