@@ -176,7 +176,7 @@ fn either_of_two_boards_carries_on_and_one_command_takes_over() {
     form(&lab, 2);
     let [survivor, home] = [1, 2].map(|it| lab.host(it));
 
-    home.docker(&["volume", "create", "app_rows"]).ok();
+    skep(&lab, "volume create --node rasp2 app_rows").ok();
     let settings = Settings {
         standby: "{every: 1h, failover: auto, failover_after: 1s}",
         constraint: "node.platform.os == linux",
