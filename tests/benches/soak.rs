@@ -1,25 +1,30 @@
 //! Soak test: three managers deploy, sync and back up for hours, beside a busy Postgres. It fails
 //! if memory, file descriptors, disk usage or the writes for each round keep growing, or if a
-//! confirmed row is lost.
+//! confirmed row is missing in the database or in its last backup.
 //!
 //! `deploy/dev/bench soak` runs it. It needs Postgres and restic. `SKEP_BENCH_MINUTES` sets its
 //! length. In a short run, a history that has not reached its limit may look like a leak.
 
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tests::bench::cost::Counters;
 use tests::bench::growth::Series;
 use tests::bench::shop::{Journal, SELECT_ROWS};
-use tests::cluster::{WAIT_LIMIT, boot, form, skep};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, skep};
 use tests::database::Database;
 use tests::domains::visit;
 use tests::hosts::{Host, Lab};
 use tests::torture::number;
 
 const MINUTES: u64 = 120;
+/// A round that is done sooner waits for the rest of this time. The syncs go on all the while, so
+/// only rounds of the same length write the same amount.
+const ROUND: Duration = Duration::from_secs(20);
 const UPDATES_PER_ROUND: usize = 4;
 /// Each round also deploys a stack that it removes again.
 const DEPLOYMENTS_PER_ROUND: usize = UPDATES_PER_ROUND + 1;
 const HEALTHY_LIMIT: Duration = Duration::from_secs(180);
+const SELECT: [&str; 5] = ["exec", "shop_db", "/bin/sh", "-c", SELECT_ROWS];
 
 const SITE: &str = r#"
 services:
@@ -130,8 +135,11 @@ fn main() {
     let mut rounds = 0;
 
     while start.elapsed() < length {
+        let round_start = Instant::now();
         rounds += 1;
         play_round(lab, rounds);
+        sleep(ROUND.saturating_sub(round_start.elapsed()));
+
         nodes.iter_mut().for_each(Measurements::add);
         eprintln!("round {rounds} after {} s", start.elapsed().as_secs());
     }
@@ -144,6 +152,10 @@ fn main() {
     lab.wait_for("nothing needs attention", HEALTHY_LIMIT, || {
         skep(lab, "status --check").is_ok()
     });
+
+    let rows = check_last_backup(lab, &journal);
+    eprintln!("all {rows} rows are in the last backup");
+
     assert!(growing.is_empty(), "these keep growing: {growing:?}");
 }
 
@@ -265,9 +277,25 @@ fn check_rows(lab: &Lab, journal: &Journal) -> usize {
     let confirmed = journal.confirmed().len();
     assert!(confirmed > 0, "the application has written nothing");
 
-    let select = ["exec", "shop_db", "/bin/sh", "-c", SELECT_ROWS];
-    let lost = journal.lost(|| lab.host(1).skep(&select).lines());
+    let lost = journal.lost(|| lab.host(1).skep(&SELECT).lines());
     assert!(lost.is_empty(), "confirmed rows are lost: {lost:?}");
 
     confirmed
+}
+
+/// Replaces the database with a backup, and checks its rows. After an hour, most of its files are
+/// old, and restic reads them in place. Shorter tests only have databases that are copied whole.
+fn check_last_backup(lab: &Lab, journal: &Journal) -> usize {
+    skep(lab, "service rm shop_app").ok();
+    lab.wait_for("the application has stopped", WAIT_LIMIT, || {
+        lab.hosts().all(|it| containers(it, "shop_app").is_empty())
+    });
+
+    skep(lab, "backup run").ok();
+    skep(lab, "volume restore --yes shop_rows").ok();
+    lab.wait_for("Postgres answers", HEALTHY_LIMIT, || {
+        lab.host(1).skep(&SELECT).is_ok()
+    });
+
+    check_rows(lab, journal)
 }
