@@ -66,7 +66,9 @@ impl Proposer {
 
         let sent = self.queue.send(proposal).await;
         sent.map_err(|_| ProposeError::NotLeader)?;
-        answered.await.map_err(|_| ProposeError::NotLeader)?
+
+        // If the manager stops now, the entry may already be on its way to the followers.
+        answered.await.map_err(|_| ProposeError::OutcomeUnknown)?
     }
 }
 
@@ -171,6 +173,19 @@ mod tests {
         ] {
             assert_eq!(propose_error(error), ProposeError::OutcomeUnknown);
         }
+    }
+
+    #[tokio::test]
+    async fn only_a_proposal_that_was_not_accepted_may_simply_be_repeated() {
+        let (queue, mut proposals) = mpsc::channel(1);
+        let proposer = Proposer { queue };
+        let stop_while_writing = async move { drop(proposals.recv().await) };
+
+        let (accepted, ()) = tokio::join!(proposer.propose(proposal(1).batch), stop_while_writing);
+        assert_eq!(accepted, Err(ProposeError::OutcomeUnknown));
+
+        let too_late = proposer.propose(proposal(1).batch).await;
+        assert_eq!(too_late, Err(ProposeError::NotLeader));
     }
 
     #[test]
