@@ -5,25 +5,33 @@
 //! `deploy/dev/bench soak` runs it. It needs Postgres and restic. `SKEP_BENCH_MINUTES` sets its
 //! length. In a short run, a history that has not reached its limit may look like a leak.
 
+use common::node::load::HistoryPeriod;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tests::bench::cost::Counters;
 use tests::bench::growth::Series;
 use tests::bench::shop::{Journal, SELECT_ROWS};
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, skep};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form_started, skep};
 use tests::database::Database;
 use tests::domains::visit;
-use tests::hosts::{Host, Lab};
+use tests::hosts::{Daemon, Host, Lab, allocator_settings};
 use tests::torture::number;
 
 const MINUTES: u64 = 120;
 /// A round that is done sooner waits for the rest of this time. The syncs go on all the while, so
 /// only rounds of the same length write the same amount.
 const ROUND: Duration = Duration::from_secs(20);
+/// After so many rounds, the cluster rests before it is measured. The pools of tokio and sled keep
+/// the threads of their busiest moment, with their stacks, until these have been idle for 10 s.
+const ROUNDS_PER_REST: usize = 10;
+const REST: Duration = Duration::from_secs(30);
 const UPDATES_PER_ROUND: usize = 4;
 /// Each round also deploys a stack that it removes again.
 const DEPLOYMENTS_PER_ROUND: usize = UPDATES_PER_ROUND + 1;
 const HEALTHY_LIMIT: Duration = Duration::from_secs(180);
+/// A node keeps the load of this many services for a day, also after they have been removed.
+const LOAD_HISTORIES: usize = 128;
+const SERVICES_PER_FILLER: usize = 16;
 const SELECT: [&str; 5] = ["exec", "shop_db", "/bin/sh", "-c", SELECT_ROWS];
 
 const SITE: &str = r#"
@@ -37,6 +45,14 @@ services:
     deploy: {update_config: {order: start-first, monitor: 0s}}
 configs:
   settings: {content: "version VERSION"}
+"#;
+
+const FILLER_SERVICE: &str = r#"
+  NAME:
+    image: box:1
+    command: [http, "80"]
+    stop_signal: SIGKILL
+    deploy: {mode: global}
 "#;
 
 /// Something that must not grow without a bound.
@@ -64,7 +80,8 @@ const GAUGES: [Gauge; 12] = [
     Gauge {
         name: "threads",
         script: "for it in $processes; do ls $it/task | wc -l; done",
-        noise: 0,
+        // The syncs go on during a rest, and each starts and ends a few threads.
+        noise: 2,
     },
     Gauge {
         name: "bytes of the cluster state",
@@ -125,7 +142,9 @@ struct Measurements<'a> {
 
 fn main() {
     let lab = &boot("soak", 3);
-    form(lab, 3);
+    start_cluster(lab);
+    fill_load_histories(lab);
+
     let journal = start_shop(lab);
     start_site(lab);
 
@@ -139,6 +158,9 @@ fn main() {
         rounds += 1;
         play_round(lab, rounds);
         sleep(ROUND.saturating_sub(round_start.elapsed()));
+        if rounds % ROUNDS_PER_REST == 0 {
+            sleep(REST);
+        }
 
         nodes.iter_mut().for_each(Measurements::add);
         eprintln!("round {rounds} after {} s", start.elapsed().as_secs());
@@ -157,6 +179,37 @@ fn main() {
     eprintln!("all {rows} rows are in the last backup");
 
     assert!(growing.is_empty(), "these keep growing: {growing:?}");
+}
+
+/// Starts three managers without glibc's cache of freed memory for each thread (tcache). That cache
+/// has a limit, but it fills for hours, by 2 to 3 MiB. A leak of this size would look the same.
+fn start_cluster(lab: &Lab) {
+    let variable = format!("{}:glibc.malloc.tcache_count=0", allocator_settings());
+    for host in lab.hosts() {
+        host.start_daemon_through(&["env", &variable], Daemon::Full, &[]);
+    }
+
+    form_started(lab, 3, Daemon::Full);
+}
+
+/// Runs and removes services until each node has as many load histories as it keeps. The rounds
+/// alone would add them one by one until the end, and they need 1 MiB together.
+fn fill_load_histories(lab: &Lab) {
+    let services: String = (0..SERVICES_PER_FILLER)
+        .map(|index| FILLER_SERVICE.replace("NAME", &format!("service{index}")))
+        .collect();
+    let compose = format!("services:{services}");
+    lab.host(1)
+        .write_file("/root/filler.yml", compose.as_bytes());
+
+    for index in 0..LOAD_HISTORIES / SERVICES_PER_FILLER {
+        let stack = format!("filler{index}");
+        skep(lab, &format!("stack deploy -q -c /root/filler.yml {stack}")).ok();
+
+        // A history begins with the first step in which a task runs.
+        sleep(HistoryPeriod::Hour.step());
+        skep(lab, &format!("stack rm {stack}")).ok();
+    }
 }
 
 /// Starts Postgres with a standby and backups, and an application that inserts rows.
