@@ -21,8 +21,8 @@ const MINUTES: u64 = 120;
 /// A round that is done sooner waits for the rest of this time. The syncs go on all the while, so
 /// only rounds of the same length write the same amount.
 const ROUND: Duration = Duration::from_secs(20);
-/// After so many rounds, the cluster rests before it is measured. The pools of tokio and sled keep
-/// the threads of their busiest moment, with their stacks, until these have been idle for 10 s.
+/// After so many rounds, the cluster rests before it is measured. tokio's blocking pool keeps the
+/// threads of its busiest moment, with their stacks, until they have been idle for 10 s.
 const ROUNDS_PER_REST: usize = 10;
 const REST: Duration = Duration::from_secs(30);
 const UPDATES_PER_ROUND: usize = 4;
@@ -30,6 +30,7 @@ const UPDATES_PER_ROUND: usize = 4;
 const DEPLOYMENTS_PER_ROUND: usize = UPDATES_PER_ROUND + 1;
 const HEALTHY_LIMIT: Duration = Duration::from_secs(180);
 /// A node keeps the load of this many services for a day, also after they have been removed.
+/// This is `SERIES_MAX` in `agent_core::usage`.
 const LOAD_HISTORIES: usize = 128;
 const SERVICES_PER_FILLER: usize = 16;
 const SELECT: [&str; 5] = ["exec", "shop_db", "/bin/sh", "-c", SELECT_ROWS];
@@ -80,7 +81,7 @@ const GAUGES: [Gauge; 12] = [
     Gauge {
         name: "threads",
         script: "for it in $processes; do ls $it/task | wc -l; done",
-        // The syncs go on during a rest, and each starts and ends a few threads.
+        // The syncs go on during a rest, so some threads of the pools still come and go.
         noise: 2,
     },
     Gauge {
