@@ -187,7 +187,7 @@ mod tests {
     use std::collections::VecDeque;
 
     const TICK: Duration = Duration::from_millis(1);
-    const SECONDS: usize = 100;
+    const TICKS: u64 = 100_000;
 
     struct Outcome {
         /// The share of the link's speed that the transfer has reached.
@@ -205,9 +205,10 @@ mod tests {
         let mut travelling = VecDeque::from(vec![0; round_trip_millis]);
         let mut queued = 0;
         let mut queued_max = 0;
-        let mut delivered = 0;
+        // A fast link delivers more bytes than a `usize` of 32 bits can count.
+        let mut delivered: u64 = 0;
 
-        for _ in 0..SECONDS * 1_000 {
+        for _ in 0..TICKS {
             now += TICK;
             let unacknowledged = queued + travelling.iter().sum::<usize>();
             let written = size.bytes_at(now).saturating_sub(unacknowledged);
@@ -218,11 +219,12 @@ mod tests {
             let sent = queued.min(bytes_per_tick);
             queued -= sent;
             travelling.push_back(sent);
-            delivered += travelling.pop_front().unwrap_or_default();
+            delivered += travelling.pop_front().unwrap_or_default() as u64;
         }
 
+        let capacity = bytes_per_tick as u64 * TICKS;
         Outcome {
-            utilization: delivered as f64 / (bytes_per_tick * SECONDS * 1_000) as f64,
+            utilization: delivered as f64 / capacity as f64,
             longest_queue: Duration::from_millis((queued_max / bytes_per_tick) as u64),
         }
     }
