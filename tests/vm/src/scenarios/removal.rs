@@ -18,6 +18,10 @@ const KINDS: [&str; 7] = [
     "file",
 ];
 
+/// The folders in which a node keeps records about its volumes, such as after a move or a restore.
+/// They outlast `skep leave`, as the volumes do.
+const RECORDS_OF_DATA: [&str; 2] = ["/var/lib/skep/generations", "/var/lib/skep/foreign-data"];
+
 #[derive(Clone, Copy, Debug)]
 enum Removal {
     Leave,
@@ -63,6 +67,7 @@ fn remove_members(lab: &Lab<'_>, removal: Removal) {
             Removal::Leave => {
                 let package_files = machine.shell(&format!("dpkg --listfiles {package}")).ok();
                 left.retain(|line| !belongs_to_installation(line, &package_files));
+                left.retain(|line| !is_record_of_data(line));
             }
             Removal::Purge => {}
         }
@@ -101,6 +106,13 @@ fn belongs_to_installation(difference: &str, package_files: &str) -> bool {
     ];
     let is_bookkeeping = ["/systemd", "/dpkg/"].iter().any(|it| path.contains(it));
     package_files.lines().any(|it| it == path) || of_daemon.contains(&path) || is_bookkeeping
+}
+
+fn is_record_of_data(difference: &str) -> bool {
+    let Some(path) = difference.strip_prefix("+ file: ") else {
+        return false;
+    };
+    RECORDS_OF_DATA.iter().any(|it| path.starts_with(it))
 }
 
 fn assert_is_in_use(lab: &Lab<'_>, machine: &Machine) {
