@@ -33,19 +33,18 @@ const CREATE_FILES: &str = r#"mkdir -p /root/data/shared /root/data/many; cd /ro
     if [ "$(systemd-detect-virt)" = kvm ]; then count=100000; else count=5000; fi
     cd many; seq $count | xargs touch"#;
 
-/// The blocks of `large` are rounded, because file systems differ in how they fill a hole's edge.
 const DESCRIBE_FILES: &str = r#"cd /root/data; export LC_ALL=C
     find . -path ./many -prune -o -printf '%p %y %m %U %G %n %l %T@\n' | sort | cat -v
     find many -printf '%p %y %m %T@\n' | sort | cksum
     getfattr --dump --match=- --encoding=hex shared random program
-    cksum random; stat -c '%s' large; tail -c 4 large; stat -c %t:%T null
-    echo "$(($(stat -c %b large) / 20000)) times 10 MB in use""#;
+    cksum random; stat -c '%s' large; tail -c 4 large; stat -c %t:%T null"#;
 
 pub(super) fn move_and_restore(lab: &Lab<'_>) {
     let manager = manager(lab);
     let worker = worker(lab);
     worker.shell(CREATE_FILES).ok();
     let files = worker.shell(DESCRIBE_FILES).ok();
+    assert_has_hole(worker);
 
     manager.write_file("files/compose.yml", COMPOSE);
     manager.write_file("files/page", "sent along");
@@ -59,6 +58,7 @@ pub(super) fn move_and_restore(lab: &Lab<'_>) {
         .ok();
     wait_for_copy(manager);
     assert_eq!(manager.shell(DESCRIBE_FILES).ok(), files);
+    assert_has_hole(manager);
 
     manager.write_file("passphrase", &random_text());
     // During the pause, the copier checks each file, which is slow with emulation.
@@ -77,7 +77,21 @@ pub(super) fn move_and_restore(lab: &Lab<'_>) {
     wait_for_copy(manager);
     assert_eq!(manager.shell(DESCRIBE_FILES).ok(), files);
 
+    // restic 0.14, which Debian 12 has, cannot restore holes.
+    let options = manager.shell("restic restore --help").ok();
+    if options.contains("--sparse") {
+        assert_has_hole(manager);
+    }
+
     manager.shell("skep stack rm files").ok();
+}
+
+/// The sparse file `large` may use some space, because file systems differ in how they fill a hole's
+/// edge.
+fn assert_has_hole(machine: &Machine) {
+    let used = machine.shell("du -m /root/data/large | cut -f 1").ok();
+    let used_mebibytes: u64 = used.parse().expect("it is a number");
+    assert!(used_mebibytes < 10, "the file uses {used_mebibytes} MiB");
 }
 
 fn wait_for_copy(manager: &Machine) {
