@@ -3,6 +3,7 @@
 use super::packages;
 use crate::cluster::{manager, wait_working, worker};
 use crate::lab::{Lab, wait_for};
+use crate::machine::Machine;
 
 const ADDRESS: &str = "192.168.1.50";
 const CREATE: &str = "skep service create -q --name site --mode global \
@@ -38,10 +39,7 @@ pub(super) fn upgrade_and_drain(lab: &Lab<'_>) {
 
     // The rule of the hand-over may be gone before the test looks: it is removed when the previous
     // holder misses heartbeats, as an emulated machine does during a drain.
-    let monitor = "-p StandardOutput=truncate:/run/rules stdbuf -oL nft monitor new rules";
-    worker
-        .shell(&format!("systemd-run --unit rules {monitor}"))
-        .ok();
+    record_new_rules(worker);
     manager
         .shell("skep node update --yes --availability drain rasp1")
         .ok();
@@ -70,4 +68,18 @@ pub(super) fn upgrade_and_drain(lab: &Lab<'_>) {
         .shell(&format!("skep service rm site; skep address rm {ADDRESS}"))
         .ok();
     wait_working(lab);
+}
+
+/// Starts the unit `rules`, which writes each new rule of nftables to `/run/rules`.
+fn record_new_rules(machine: &Machine) {
+    let monitor = "-p StandardOutput=truncate:/run/rules stdbuf -oL nft monitor new rules";
+    machine
+        .shell(&format!("systemd-run --unit rules {monitor}"))
+        .ok();
+
+    // The monitor misses the rules that come while it starts.
+    let probe = "nft 'add table probe; add chain probe probe; add rule probe probe counter'
+        nft delete table probe
+        grep probe /run/rules";
+    wait_for("the monitor records rules", || machine.shell(probe).is_ok());
 }
