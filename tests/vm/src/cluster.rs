@@ -11,6 +11,7 @@ pub(crate) const LAYOUT: Layout = Layout {
     machines: 2,
     engine: Engine::Installed,
     is_shared: true,
+    needs_same_processor: false,
 };
 
 /// Each platform gets the busybox of the node that has its architecture.

@@ -26,6 +26,9 @@ pub(crate) struct Layout {
     pub(crate) engine: Engine,
     /// Whether a scenario can use the machines after another one.
     pub(crate) is_shared: bool,
+    /// Whether `rasp2` must have the same kind of processor as `rasp1`, as for a standby. On a mixed
+    /// platform, it then gets the system of `rasp1`.
+    pub(crate) needs_same_processor: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +77,9 @@ impl<'a> Lab<'a> {
     fn create_machine(&self, number: usize) -> Machine {
         let host_name = format!("rasp{number}");
         let system = match number {
+            2 if self.layout.needs_same_processor && self.platform.is_mixed() => {
+                self.platform.first
+            }
             2 => self.platform.second,
             _ => self.platform.first,
         };

@@ -17,6 +17,7 @@ pub(super) const LAYOUT: Layout = Layout {
     machines: 3,
     engine: Engine::Missing,
     is_shared: false,
+    needs_same_processor: false,
 };
 
 /// The machines cannot reach a registry, so this makes images that stand in for the guide's.

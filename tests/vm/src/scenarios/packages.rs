@@ -14,6 +14,7 @@ pub(super) const NEW_MACHINE: Layout = Layout {
     machines: 1,
     engine: Engine::Installed,
     is_shared: false,
+    needs_same_processor: false,
 };
 
 pub(super) fn tampering(lab: &Lab<'_>) {

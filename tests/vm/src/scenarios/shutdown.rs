@@ -13,6 +13,7 @@ pub(super) const LAYOUT: Layout = Layout {
     machines: 2,
     engine: Engine::Installed,
     is_shared: false,
+    needs_same_processor: true,
 };
 
 const IMPORT_IMAGE: &str = "mkdir -p box/bin /srv/confirmed; cp /bin/busybox box/bin
