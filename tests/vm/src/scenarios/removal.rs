@@ -20,7 +20,11 @@ const KINDS: [&str; 7] = [
 
 /// The folders in which a node keeps records about its volumes, such as after a move or a restore.
 /// They outlast `skep leave`, as the volumes do.
-const RECORDS_OF_DATA: [&str; 2] = ["/var/lib/skep/generations", "/var/lib/skep/foreign-data"];
+const RECORDS_OF_DATA: [&str; 3] = [
+    "/var/lib/skep/copies",
+    "/var/lib/skep/foreign-data",
+    "/var/lib/skep/generations",
+];
 
 #[derive(Clone, Copy, Debug)]
 enum Removal {
@@ -95,9 +99,11 @@ fn belongs_to_installation(difference: &str, package_files: &str) -> bool {
         );
     };
 
-    // The folder of the identity is empty, or else its files would be differences of their own.
+    // The folders `backup` and `identity` are empty, or else their files would be differences of
+    // their own.
     let of_daemon = [
         "/run/skep",
+        "/run/skep/backup",
         "/run/skep/docker.sock",
         "/run/skep/skep.sock",
         "/var/lib/skep",
