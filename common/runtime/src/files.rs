@@ -73,6 +73,25 @@ pub fn erase(path: &Path) -> io::Result<()> {
     })
 }
 
+/// Returns the paths of everything in a folder, and nothing if the folder does not exist.
+pub fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = if_exists(std::fs::read_dir(folder))?.into_iter().flatten();
+    entries.map(|it| Ok(it?.path())).collect()
+}
+
+/// Removes a directory unless it has files or is a mount point: a user may have chosen such a one.
+pub fn remove_if_empty(directory: &Path) -> io::Result<()> {
+    use ErrorKind::{DirectoryNotEmpty, NotADirectory, NotFound, ResourceBusy};
+
+    match std::fs::remove_dir(directory) {
+        Ok(()) => Ok(()),
+        Err(error) => match error.kind() {
+            DirectoryNotEmpty | NotADirectory | NotFound | ResourceBusy => Ok(()),
+            _ => Err(error),
+        },
+    }
+}
+
 fn temporary(path: &Path) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(".new");
