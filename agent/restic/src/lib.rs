@@ -6,6 +6,7 @@
 use common::backup::{BackupRepository, S3_VARIABLES, SftpServer, SnapshotId};
 use common::formats::text::one_line;
 use common::secret::Secret;
+use runtime::files;
 use serde::Deserialize;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -33,6 +34,8 @@ const SIGNS_OF_DAMAGE: [&str; 6] = [
     "not found in index",
     "not found in repository",
 ];
+/// The name of each private folder is this, followed by a random number in hexadecimal.
+const FOLDER_PREFIX: &str = "restic-";
 const ERROR_BYTES_MAX: u64 = 16 << 10;
 const ERROR_LINES_MAX: usize = 3;
 
@@ -112,7 +115,7 @@ impl ListedSnapshot {
 impl Restic {
     /// `run_dir` should be on a tmpfs.
     pub fn new(repository: BackupRepository, run_dir: &Path, spawn: Spawn) -> io::Result<Restic> {
-        let folder = run_dir.join(format!("restic-{:016x}", runtime::clock::seed()));
+        let folder = run_dir.join(format!("{FOLDER_PREFIX}{:016x}", runtime::clock::seed()));
         fs::DirBuilder::new().mode(0o700).create(&folder)?;
         let restic = Restic {
             repository,
@@ -434,6 +437,22 @@ impl Drop for Restic {
     fn drop(&mut self) {
         drop(fs::remove_dir_all(&self.folder));
     }
+}
+
+/// Erases the private folders that a killed process has left, with their keys for SSH.
+pub fn erase_leftovers(run_dir: &Path) -> io::Result<()> {
+    let is_private_folder = |name: &str| {
+        let number = name.strip_prefix(FOLDER_PREFIX);
+        number.is_some_and(|it| it.len() == 16 && u64::from_str_radix(it, 16).is_ok())
+    };
+
+    for path in files::list(run_dir)? {
+        let name = path.file_name().and_then(OsStr::to_str);
+        if name.is_some_and(is_private_folder) {
+            files::if_exists(fs::remove_dir_all(&path))?;
+        }
+    }
+    Ok(())
 }
 
 /// Keeps only the beginning, because restic may print an error for each file.

@@ -108,6 +108,7 @@ impl Cleanup {
         let removals = [
             ("the configs and secrets", configs::erase_all(run_dir)),
             ("the keys of the networks", network::erase_files(run_dir)),
+            ("the key for backups", restic::erase_leftovers(run_dir)),
             ("the list of processes", task_io::erase_files(run_dir)),
             ("the Docker sockets", docker_sockets::erase_all(run_dir)),
             ("the boot mark", host::erase_boot_mark(run_dir)),
