@@ -15,7 +15,7 @@ use std::fs::{self, Permissions};
 use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
@@ -41,6 +41,19 @@ pub(crate) fn serve_users(
     let serving = serve(listener, settings, || {});
     scope.spawn_until_cancelled("docker socket", OnFailure::Log, serving);
     Ok(())
+}
+
+/// Erases the socket for the users of the node, after the daemon has ended. A socket that accepts
+/// connections stays: if the run directory is `/run`, it is that of Docker Engine.
+pub(crate) fn erase_socket_for_users(run_dir: &Path) -> io::Result<()> {
+    let path = run_dir.join(NODE_SOCKET);
+
+    match UnixStream::connect(&path) {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            runtime::files::erase(&path)
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// The socket gets its name only after its permissions, and replaces an old one without a gap.

@@ -8,6 +8,7 @@
 mod backups;
 mod disks;
 mod last_sync;
+mod records;
 mod source;
 pub(crate) mod stale_mounts;
 mod target;
@@ -16,6 +17,7 @@ mod unmount_order;
 
 pub(crate) use backups::Backup;
 pub(crate) use last_sync::LastSync;
+pub(crate) use records::erase_records;
 pub(crate) use source::run_if_requested;
 pub(crate) use source::thaw_after_crash;
 

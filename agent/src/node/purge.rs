@@ -8,12 +8,13 @@ use super::manager_lifecycle::ManagerLifecycle;
 use super::{LocalNode, NodeOptions, stop};
 use crate::engine::resolv_conf::ResolvConfFiles;
 use crate::engine::{docker::Docker, foreign_data::ForeignData, own_images::OwnImages};
+use crate::{docker_sockets, replication};
 use anyhow::{Context as _, bail};
 use command_line::DaemonOptions;
 use proto::v1;
 use runtime::{files, supervisor::Scope};
-use std::io::{self, ErrorKind, Write as _};
-use std::{path::Path, time::Duration};
+use std::io::{self, Write as _};
+use std::time::Duration;
 
 /// The node leaves without a leader after this time. It is enough for an election on a slow board.
 const SESSION_LIMIT: Duration = Duration::from_secs(15);
@@ -69,24 +70,13 @@ fn remove_directories(options: &DaemonOptions) -> io::Result<()> {
     OwnImages::at(&options.data_dir).erase()?;
     ResolvConfFiles::at(&options.data_dir).erase()?;
     ForeignData::at(&options.data_dir).erase()?;
+    replication::erase_records(&options.data_dir, &options.run_dir)?;
+    docker_sockets::erase_socket_for_users(&options.run_dir)?;
     files::erase(&options.socket())?;
 
-    remove_if_empty(&super::identity_folder(&options.data_dir))?;
-    remove_if_empty(&options.data_dir)?;
-    remove_if_empty(&options.run_dir)
-}
-
-/// A user may have chosen a mount point, or a directory that contains other files.
-fn remove_if_empty(directory: &Path) -> io::Result<()> {
-    use ErrorKind::{DirectoryNotEmpty, NotADirectory, NotFound, ResourceBusy};
-
-    match std::fs::remove_dir(directory) {
-        Ok(()) => Ok(()),
-        Err(error) => match error.kind() {
-            DirectoryNotEmpty | NotADirectory | NotFound | ResourceBusy => Ok(()),
-            _ => Err(error),
-        },
-    }
+    files::remove_if_empty(&super::identity_folder(&options.data_dir))?;
+    files::remove_if_empty(&options.data_dir)?;
+    files::remove_if_empty(&options.run_dir)
 }
 
 /// Prints what stays on the machine after it has left.

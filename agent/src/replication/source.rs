@@ -13,6 +13,7 @@ pub(super) use local::{LocalCopy, copy_locally};
 pub(crate) use process::run_if_requested;
 pub(crate) use process::thaw_after_crash;
 
+use super::records::{COUNTER_EXTENSION, GENERATIONS};
 use super::{COPIES, Context, Orders, on_host_thread};
 use crate::engine::EngineError;
 use crate::engine::docker::{RunningMount, Writer, look_into};
@@ -45,8 +46,6 @@ use tonic::{Request, Response, Status, Streaming};
 const ORDER_WAIT: Duration = Duration::from_secs(10);
 const CONTENT_BYTES_MAX: usize = 64 << 10;
 const MESSAGES_MAX: usize = 4;
-/// In the node's data directory, this folder has the counts for bind mounts on the same disk.
-const GENERATIONS: &str = "generations";
 
 type ToTarget = mpsc::Sender<Result<v1::FromVolumeSource, Status>>;
 
@@ -508,7 +507,7 @@ async fn generation_files(
     let data_root = Box::pin(context.docker.free_space()).await?.folder;
     let data_dir = context.data_dir.clone();
     let volumes = order.volumes.clone();
-    let file_name = format!("{}.generation", order.id);
+    let file_name = format!("{}.{COUNTER_EXTENSION}", order.id);
 
     let find = move || {
         let mut files = BTreeSet::new();

@@ -1,5 +1,6 @@
 //! Volumes move to other nodes, and standbys take over from them.
 
+use crate::backups::start_sftp_server;
 use tests::cluster::{
     WAIT_LIMIT, boot, containers, form, ready, rows, skep, status, text, token, wait_running,
 };
@@ -327,6 +328,54 @@ fn a_standby_becomes_plain_files_without_a_cluster() {
         ))
         .ok();
     }
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_purge_deletes_the_files_of_standbys_and_backups_but_no_data() {
+    let lab = cluster_with_counter("purge-copies", "{every: 2s}");
+    let home = lab.host(2);
+    let standby = lab.host(3);
+    let files = home.shell(LIST_FILES).ok();
+    wait_synced(&lab);
+
+    let manager = lab.host(1);
+    let passphrase = runtime::clock::seed().to_string();
+    manager.write_file("/root/passphrase", passphrase.as_bytes());
+    let target = start_sftp_server(&lab, manager, manager);
+    let setup = format!("backup setup --passphrase-file /root/passphrase {target}");
+    skep(&lab, &setup).ok();
+
+    // The home's daemon crashes during the next backup, which waits for the server.
+    home.shell("iptables -A OUTPUT -p tcp --dport 2222 -j DROP")
+        .ok();
+    skep(&lab, "backup run --detach").ok();
+    lab.wait_for("restic has the key for SSH", WAIT_LIMIT, || {
+        home.shell("test -s /run/skep/restic-*/key").is_ok()
+    });
+    home.kill_daemon(Signal::SIGKILL);
+    standby.kill_daemon(Signal::SIGTERM);
+
+    // A user may have chosen a data directory that already had a folder with this name. The
+    // name of the file is a valid ID by chance.
+    standby.write_file("/var/lib/skep/copies/databases2024", b"precious");
+
+    home.skep(&["purge", "--yes"]).ok();
+    standby.skep(&["purge", "--yes"]).ok();
+
+    let left = "find /var/lib/skep /run/skep -mindepth 1";
+    assert_eq!(home.shell(left).stdout, "");
+    assert_eq!(
+        standby.shell(left).stdout.trim_end(),
+        "/var/lib/skep/copies\n/var/lib/skep/copies/databases2024"
+    );
+
+    assert_eq!(home.shell(LIST_FILES).ok(), files);
+    let copies = "$(docker info -f '{{.DockerRootDir}}')/.skep-copies";
+    let export = format!("skep volume export --from {copies} app_rows /root/rescued");
+    standby.shell(&export).ok();
+    let listing = LIST_FILES.replace("cd /var", "cd /root/rescued/var");
+    assert_eq!(standby.shell(&listing).ok(), files);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use super::staging::StagedVolume;
 use crate::engine::mount_namespace::{in_namespace, private_namespace};
+use crate::replication::records::VIEW_MOUNT_POINT;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, XattrFlags};
 use rustix::mount::{MountFlags, mount, mount_bind};
 use std::ffi::CString;
@@ -11,9 +12,6 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::{Path, PathBuf};
 use tokio::process::{Child, Command};
 
-/// This folder in the run directory is empty for all other programs.
-const MOUNT_POINT: &str = "backup";
-
 pub(super) struct View {
     namespace: File,
     /// It has the volumes under the paths that they have in the snapshot.
@@ -22,7 +20,7 @@ pub(super) struct View {
 
 impl View {
     pub(super) fn mount(volumes: &[StagedVolume], run_dir: &Path) -> io::Result<View> {
-        let top = fs::canonicalize(run_dir)?.join(MOUNT_POINT);
+        let top = fs::canonicalize(run_dir)?.join(VIEW_MOUNT_POINT);
         let folder = top.join("snapshot");
 
         let namespace = private_namespace(|| {

@@ -3,6 +3,7 @@
 use super::TargetError;
 use super::storage::{Content, Storage, create_folder_of, disk, is_occupied, on_host};
 use crate::engine::ContainerEngine as _;
+use crate::replication::records::SWAP_MARK_EXTENSION;
 use common::WallTime;
 use common::volume::replication::{Installation, ReplicatedVolume, ReplicationOrder};
 use common::volume::{VolumeKind, VolumeName, bound_folder, options_to_bind};
@@ -154,7 +155,7 @@ impl Storage {
     }
 
     pub(super) fn swap_mark(&self) -> PathBuf {
-        self.link.with_extension("swapping")
+        self.link.with_extension(SWAP_MARK_EXTENSION)
     }
 }
 

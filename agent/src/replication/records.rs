@@ -1,0 +1,47 @@
+//! The files about copies that a node has in its own directories, and how a purge erases them.
+//!
+//! None of them holds data of a volume. That is in the folders [`COPIES`] on the disks, and stays.
+
+use super::COPIES;
+use command_line::COPY_LINKS;
+use common::ReplicationId;
+use runtime::files;
+use std::ffi::OsStr;
+use std::io;
+use std::path::Path;
+
+/// In the data directory, this folder has the counters of syncs for bind mounts on the same disk.
+pub(super) const GENERATIONS: &str = "generations";
+/// The name of a counter is the ID of its copy, with this extension.
+pub(super) const COUNTER_EXTENSION: &str = "generation";
+/// The ID of a copy with this extension, in [`COPY_LINKS`], marks a swap that is in progress.
+pub(super) const SWAP_MARK_EXTENSION: &str = "swapping";
+/// A backup mounts its view on this folder of the run directory. For other programs it is empty.
+pub(super) const VIEW_MOUNT_POINT: &str = "backup";
+
+/// Erases only skep's own files, because a user may have chosen directories with others.
+pub(crate) fn erase_records(data_dir: &Path, run_dir: &Path) -> io::Result<()> {
+    for folder in [data_dir.join(COPY_LINKS), data_dir.join(GENERATIONS)] {
+        for path in files::list(&folder)? {
+            if is_record(&path) {
+                files::erase(&path)?;
+            }
+        }
+        files::remove_if_empty(&folder)?;
+    }
+
+    files::remove_if_empty(&run_dir.join(VIEW_MOUNT_POINT))?;
+    files::remove_if_empty(&run_dir.join(COPIES))
+}
+
+/// Whether this is the link to a copy, its counter or its mark.
+fn is_record(path: &Path) -> bool {
+    let stem = path.file_stem().and_then(OsStr::to_str);
+    let is_named_after_copy = stem.is_some_and(|it| it.parse::<ReplicationId>().is_ok());
+
+    let is_known_kind = match path.extension() {
+        Some(extension) => extension == COUNTER_EXTENSION || extension == SWAP_MARK_EXTENSION,
+        None => path.is_symlink(),
+    };
+    is_named_after_copy && is_known_kind
+}
