@@ -192,10 +192,10 @@ fn hosts_are_protected(lab: &Lab) {
             bridge_name(NetworkId(network))
         )
     };
-    lab.run("m1", &format!("nft add element ip skep-9 {}", peer(1)));
-    lab.run("m1", &format!("nft add element ip skep-9 {}", peer(4)));
+    lab.run("m1", &format!("nft add element ip skep-10 {}", peer(1)));
+    lab.run("m1", &format!("nft add element ip skep-10 {}", peer(4)));
     lab.check("client", Tcp, "10.61.1.10:80", &["timeout"]);
-    lab.run("m1", "nft add element ip skep-9 node_ips { 10.98.0.9 }");
+    lab.run("m1", "nft add element ip skep-10 node_ips { 10.98.0.9 }");
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
     // Encrypted networks reject unencrypted packets even from cluster nodes.
     lab.run(
@@ -206,13 +206,13 @@ fn hosts_are_protected(lab: &Lab) {
     lab.check("client", Tcp, "10.64.1.18:80", &["timeout"]);
     lab.run(
         "m1",
-        "nft delete element ip skep-9 encrypted_subnets { 10.64.0.0/20 }",
+        "nft delete element ip skep-10 encrypted_subnets { 10.64.0.0/20 }",
     );
     lab.check("client", Tcp, "10.64.1.18:80", &["safe1 sees m9 tunnel"]);
     // With another address inside the tunnel, only published ports are reachable.
     lab.serve("web1", "0.0.0.0:91");
     lab.check("client", Tcp, "10.61.1.10:91", &["web1 sees m9 tunnel"]);
-    lab.run("m1", &format!("nft delete element ip skep-9 {}", peer(1)));
+    lab.run("m1", &format!("nft delete element ip skep-10 {}", peer(1)));
     lab.check("client", Tcp, "10.61.1.10:91", &["timeout"]);
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
 }
@@ -327,6 +327,28 @@ fn published_ports_can_be_limited_to_source_networks() {
         lab.allow_only(everything);
         lab.check("client", Tcp, "10.98.0.3:8080", &by_client);
     }
+}
+
+#[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
+fn a_node_serves_its_own_clients_at_a_floating_address() {
+    let mut lab = Lab::new("floating", BridgeNetfilter::On);
+    let by_m1 = [
+        "web1 sees gateway",
+        "web2 sees gateway",
+        "web3 sees m1 tunnel",
+    ];
+
+    lab.add_floating_address("10.98.0.50");
+    for protocol in [Tcp, Udp] {
+        for from in ["m1", "data2"] {
+            lab.check(from, protocol, "10.98.0.50:8080", &by_m1);
+        }
+    }
+
+    // The allowed sources apply as at the node's own address.
+    lab.allow_only(&["10.98.0.9/32"]);
+    lab.check("data2", Tcp, "10.98.0.50:8080", &["timeout"]);
 }
 
 #[test]
@@ -604,8 +626,8 @@ fn restart_keeps_and_clear_removes_the_configuration() {
         machine.program();
         assert_same(&programmed, &machine.dump());
         for loss in [
-            "nft flush chain ip skep-9 filter_forward",
-            "nft delete table ip skep-9; ip link del vxskep; iptables -F DOCKER-USER",
+            "nft flush chain ip skep-10 filter_forward",
+            "nft delete table ip skep-10; ip link del vxskep; iptables -F DOCKER-USER",
         ] {
             lab.run("m1", loss);
             lab.machine(1).repair();

@@ -13,6 +13,12 @@ const AS_USER: &str = "setpriv --reuid 1234 --regid 1234 --clear-groups";
 const PAGE: &str = r#"#!/bin/sh
 printf 'Content-Type: text/plain\r\n\r\n%s %s' "$REMOTE_ADDR" "$HTTP_X_REAL_IP"
 "#;
+/// Notes the request in `/waiting`, and answers when the file `/answer` exists.
+const WAITING_PAGE: &str = r#"#!/bin/sh
+echo request >>/waiting
+until [ -e /answer ]; do busybox sleep 0.1; done
+printf 'Content-Type: text/plain\r\n\r\nanswer'
+"#;
 
 const HUB: &str = r#"
 x-site: &site
@@ -112,6 +118,7 @@ impl House<'_> {
             .installed("/bin/busybox")
             .link("/bin/sh", "busybox")
             .file("/cgi-bin/index.cgi", PAGE)
+            .file("/cgi-bin/waiting.cgi", WAITING_PAGE)
             .entrypoint(&["/bin/busybox"])
             .command(&["httpd", "-f", "-p", "0.0.0.0:80"]);
         lab.load_image(&image.archive());
@@ -245,6 +252,68 @@ fn all_backends_answer_before_and_after_the_address_leaves_a_hung_proxy() {
     house.wait_for_problem(":5002 accepts no connection");
 }
 
+/// The hand-over cannot save these: a node sends no packet away to an address that it holds.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_drain_breaks_no_request_from_the_next_holder_of_the_address() {
+    let lab = boot("next-holder", 3);
+    let house = House::new(&lab);
+    let next_holder = lab.host(2);
+
+    house.deploy(SITES);
+    house.visit("http://shared.internal");
+    lab.wait_for("the worker serves too", WAIT_LIMIT, || {
+        get(next_holder, "", "127.0.0.1", "shared.internal", "").is_ok()
+    });
+
+    let web = containers(next_holder, "house_web").remove(0);
+    let task = containers(next_holder, "house_neighbor").remove(0);
+    let other_container = next_holder.docker(&["run", "-d", "box:1"]).ok();
+    let clients = [
+        ("visitor", house.visitor, String::new()),
+        ("user", next_holder, AS_USER.to_owned()),
+        ("task", next_holder, in_container(next_holder, &task)),
+        (
+            "docker run",
+            next_holder,
+            in_container(next_holder, &other_container),
+        ),
+    ];
+
+    let failures: Vec<String> = std::thread::scope(|scope| {
+        let mut requests = Vec::new();
+        for (kind, host, client) in &clients {
+            for site in ["shared.internal", "published:8080"] {
+                let url = format!("{site}/cgi-bin/waiting.cgi");
+                let floating = &house.floating;
+
+                requests.push(scope.spawn(move || {
+                    let answer = get(host, client, floating, &url, "-m 100");
+                    let has_failed = answer.stdout != "answer";
+                    has_failed.then(|| format!("{kind} to {site}: {}", answer.stderr))
+                }));
+            }
+        }
+        lab.wait_for("all requests have arrived", WAIT_LIMIT, || {
+            let waiting = next_holder.docker(&["exec", &web, "busybox", "cat", "/waiting"]);
+            waiting.stdout.lines().count() == requests.len()
+        });
+
+        skep(&lab, "node update --yes --availability drain rasp1").ok();
+        lab.wait_for("the address moves", WAIT_LIMIT, || {
+            next_holder.holds_address(&house.floating)
+                && !lab.host(1).holds_address(&house.floating)
+        });
+
+        next_holder
+            .docker(&["exec", &web, "busybox", "touch", "/answer"])
+            .ok();
+        let results = requests.into_iter().map(|it| it.join().expect("no panic"));
+        results.flatten().collect()
+    });
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_client_is_local_or_trusted_only_if_the_owner_says_so() {
@@ -354,7 +423,7 @@ fn no_other_address_of_a_node_is_local(house: &House<'_>) {
 fn the_rules_need_neither_the_agent_nor_its_firewall(house: &House<'_>) {
     let worker = house.lab.host(2);
     worker.kill_daemon(Signal::SIGKILL);
-    worker.shell("nft delete table ip skep-9").ok();
+    worker.shell("nft delete table ip skep-10").ok();
 
     for client in [AS_USER, &on_new_bridge(worker, "skep-apps")] {
         for node in [house.lab.host(1), worker] {

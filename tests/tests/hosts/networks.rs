@@ -256,7 +256,7 @@ fn check_doctor(lab: &Lab) {
             && output.stdout.contains(&format!("On {},", second.name()))
     });
 
-    let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-9");
+    let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-10");
     second.shell(&undo).ok();
     let testbox = binary("testbox").display().to_string();
     let port = format!("{}:8080", second.address());

@@ -74,6 +74,7 @@ impl DesiredNetworkState {
         };
 
         plan.add_node_addresses();
+        plan.add_floating_addresses();
         plan.add_external_containers();
         plan.add_tunnels();
         plan.add_networks();
@@ -180,6 +181,12 @@ impl Plan<'_> {
             for device in &self.host.uplinks {
                 self.add_element(Element::Uplink(*device));
             }
+        }
+    }
+
+    fn add_floating_addresses(&mut self) {
+        for mapped in &self.view.map.floating.all {
+            self.add_element(Element::FloatingAddress(mapped.floating.address));
         }
     }
 

@@ -295,6 +295,11 @@ impl RuleBuilder {
             .not_in_set(&[DESTINATION], VIRTUAL_IPS)
     }
 
+    /// Matches no matter which node holds the address.
+    fn goes_to_floating_address(self) -> RuleBuilder {
+        self.in_set(&[DESTINATION], FLOATING_IPS)
+    }
+
     /// The local network may use the rest of the proxies' subnet.
     fn comes_from_proxy_address(self) -> RuleBuilder {
         let first = proxies::FIRST_ADDRESS.to_bits();
@@ -443,7 +448,7 @@ fn nat_prerouting() -> Vec<RuleBuilder> {
         .not_in_set(&[SOURCE], CLUSTER_SUBNETS)
         .mark_connection_by(SOURCE_MAC, INGRESS_NODE_MARKS);
     let from_internal_network = rule().in_set(&[INPUT], INTERNAL_BRIDGES);
-    let to_limited_port = rule().in_set(&PORT, LIMITED_PORTS).goes_to_this_node();
+    let to_limited_port = to_served_address(rule().in_set(&PORT, LIMITED_PORTS));
 
     let mut rules = vec![
         remember_ingress_node,
@@ -456,22 +461,32 @@ fn nat_prerouting() -> Vec<RuleBuilder> {
 
     // Internal networks leave the chain here, so they do not reach published ports.
     rules.push(from_internal_network.accept());
-    rules.push(to_limited_port.jump("check_allowed_sources"));
+    rules.extend(to_limited_port.map(|it| it.jump("check_allowed_sources")));
     rules.extend(to_published_ports());
     rules.push(to_own_proxy());
     rules
 }
 
-/// A node that routes a client to a floating address, as for a VPN, serves it with its own proxy.
-/// The holder would see the client with this node's address, and take it for a container.
+/// Matches the `connections` that this node serves: those to its own addresses, and those to a
+/// floating address.
 ///
-/// Tasks are left out, because the holder is right about them.
+/// So its programs and containers do not depend on the holder. A connection to the holder would
+/// break when this node takes the address, because its packets would then stay here.
+fn to_served_address(connections: RuleBuilder) -> [RuleBuilder; 2] {
+    [
+        connections.clone().goes_to_this_node(),
+        connections.goes_to_floating_address(),
+    ]
+}
+
+/// Leads the connections to a floating address to this node's proxy, as [`to_served_address`]
+/// explains. The proxy then also sees the address of a client that this node routes, as for a VPN.
+/// The holder would see this node's address, and take the client for a container.
 fn to_own_proxy() -> RuleBuilder {
     rule()
         .in_set(&PORT, PROXY_PORTS)
-        .in_set(&[DESTINATION], FLOATING_IPS)
+        .goes_to_floating_address()
         .not(DESTINATION_TYPE, &LOCAL)
-        .not(INPUT, BRIDGES)
         .masked(TCP_FLAGS, SYN, SYN | ACK)
         .redirect_to_same_port()
 }
@@ -512,11 +527,12 @@ fn check_allowed_sources() -> Vec<RuleBuilder> {
     ]
 }
 
-/// Routes the connections of the node's own programs to tasks.
+/// Routes the connections of the node's own programs to tasks, or to its proxy.
 fn nat_output() -> Vec<RuleBuilder> {
     let mut rules = Vec::from(to_virtual_ips(rule()));
     rules.push(loopback_ports());
     rules.extend(to_published_ports());
+    rules.push(to_own_proxy());
     rules
 }
 
@@ -546,19 +562,20 @@ fn to_virtual_ips(clients: RuleBuilder) -> [RuleBuilder; 2] {
 
 /// Balances the connections to published ports. Other ports are not in the map, so the rules have
 /// no effect on them.
-fn to_published_ports() -> [RuleBuilder; 2] {
+fn to_published_ports() -> Vec<RuleBuilder> {
     let balance = |rule: RuleBuilder, selection| {
         rule.select_target(&PORT, selection, PUBLISHED_PORT_ENDPOINTS)
             .mark_connection(LOCAL_INGRESS_MARK)
             .dnat_to_address_and_port()
     };
 
-    let to_sticky = rule().in_set(&PORT, STICKY_PORTS).goes_to_this_node();
-    let to_any = rule().goes_to_this_node();
-    [
-        balance(to_sticky, SlotSelection::BySource),
-        balance(to_any, SlotSelection::Random),
-    ]
+    let to_sticky = to_served_address(rule().in_set(&PORT, STICKY_PORTS));
+    let to_any = to_served_address(rule());
+
+    let mut rules = Vec::new();
+    rules.extend(to_sticky.map(|it| balance(it, SlotSelection::BySource)));
+    rules.extend(to_any.map(|it| balance(it, SlotSelection::Random)));
+    rules
 }
 
 /// Filters forwarded packets. Encrypted networks are checked before the connection state, because a

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// The name has the version of the rules: a new version is loaded beside the old one and then
 /// replaces it.
-pub(crate) const TABLE: &str = "skep-9";
+pub(crate) const TABLE: &str = "skep-10";
 
 /// How long a client's first refused attempt is remembered. TCP retries after 1 and 3 seconds.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);

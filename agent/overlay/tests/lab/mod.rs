@@ -6,6 +6,7 @@ mod servers;
 mod sniffer;
 
 use agent_core::network::{DNS_PORT, LocalView, bridge_name};
+use common::network::floating::{FloatingAddress, MappedAddress};
 use common::network::map::{
     MappedEndpoint, MappedService, MappedTask, NetworkMap, Peer, PublishedPort, Segment,
 };
@@ -245,6 +246,22 @@ impl Lab {
             for port in services.flat_map(|it| &mut Arc::make_mut(it).ports) {
                 port.allowed_sources.clone_from(&sources);
             }
+            machine.program();
+        }
+    }
+
+    /// Tells all machines of a floating address, which none of them holds.
+    pub(crate) fn add_floating_address(&mut self, address: &str) {
+        let mapped = MappedAddress {
+            floating: FloatingAddress {
+                address: address.parse().expect("an address"),
+                uses_node_mac: false,
+            },
+            candidates: Vec::new(),
+            substitutes: Vec::new(),
+        };
+        for machine in &mut self.machines {
+            machine.view.map.floating.all.push(mapped.clone());
             machine.program();
         }
     }

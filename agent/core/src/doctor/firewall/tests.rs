@@ -256,7 +256,7 @@ fn the_tables_of_iptables_docker_and_skep_are_not_read_with_nft() {
     };
     let listing = serde_json::json!({ "nftables": [
         chain("ip", "filter", "INPUT", "input"),
-        chain("ip", "skep-9", "filter_input", "input"),
+        chain("ip", "skep-10", "filter_input", "input"),
         chain("ip", "docker-bridges", "filter-FORWARD", "forward"),
         chain("ip6", "own", "input", "input"),
         chain("ip", "own", "output", "output"),

@@ -17,7 +17,7 @@ impl Plan<'_> {
 
         self.add_own_proxy();
         self.add_other_proxies();
-        self.add_routed_clients();
+        self.add_proxy_ports();
 
         for service in map.services.values() {
             for route in &service.routes {
@@ -61,17 +61,15 @@ impl Plan<'_> {
         self.add_element(Element::ClusterSubnet(subnet));
     }
 
-    /// Adds what the firewall needs to lead the clients of a VPN on this node to its own proxy.
-    fn add_routed_clients(&mut self) {
+    /// Adds the ports at which this node answers for a floating address itself. Without them, the
+    /// clients on this node go to the holder.
+    fn add_proxy_ports(&mut self) {
         if !self.view.has_working_proxy {
             return;
         }
 
         for port in self.view.map.proxy.settings.ports() {
             self.add_element(Element::ProxyPort(Protocol::Tcp, port));
-        }
-        for mapped in &self.view.map.floating.all {
-            self.add_element(Element::FloatingAddress(mapped.floating.address));
         }
     }
 
