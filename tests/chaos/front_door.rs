@@ -2,8 +2,9 @@
 
 use crate::checks::eventually;
 use anyhow::ensure;
+use common::network::ports;
 use tests::cluster::skep;
-use tests::hosts::{Host, Lab};
+use tests::hosts::{Host, Lab, binary};
 
 /// No host gets this number as a new address.
 const HOST_NUMBER: u8 = 200;
@@ -27,7 +28,7 @@ impl FrontDoor {
         FrontDoor { address }
     }
 
-    /// Exactly one node holds the address, and every host reaches the sites there.
+    /// Exactly one node holds the address, and every host reaches that node and the sites there.
     pub(crate) fn wait_converged(&self, lab: &Lab) {
         let address = &self.address;
         let holds = |it: &&Host| {
@@ -37,8 +38,13 @@ impl FrontDoor {
                 .lines();
             devices.iter().any(|it| !it.starts_with("lo "))
         };
+
+        // Each node answers its own requests for the sites, so only another port leads to the holder.
         let request = format!(
-            "curl -sSfk -m 10 --fail-early --connect-to ::{address}: https://site.local https://lazy.local"
+            "{testbox} reach {address}:{port}
+             curl -sSfk -m 10 --fail-early --connect-to ::{address}: https://site.local https://lazy.local",
+            testbox = binary("testbox").display(),
+            port = ports::TRANSFER,
         );
 
         eventually(|| {

@@ -17,9 +17,15 @@ pub(super) fn upgrade_and_drain(lab: &Lab<'_>) {
         .shell(&format!("skep address add {ADDRESS}; {CREATE}"))
         .ok();
 
-    let request = format!("curl -sSfk -m 60 --resolve site.local:443:{ADDRESS} https://site.local");
-    wait_for("the site answers", || worker.shell(&request).is_ok());
-    let visits = format!("for _ in $(seq 5000); do {request} || echo failed; sleep 0.2; done");
+    // The worker's own proxy answers it at the floating address, so it also visits the manager.
+    let addresses = format!("{ADDRESS} {}", manager.address());
+    let request = "curl -sSfk -m 60 --resolve site.local:443:$it https://site.local";
+    let round = format!("for it in {addresses}; do {request} || echo failed; sleep 0.2; done");
+    wait_for("the site answers", || {
+        worker.shell(&round).stdout.lines().eq(["site", "site"])
+    });
+
+    let visits = format!("for _ in $(seq 2500); do {round}; done");
     worker.write_file("/run/visits", &visits);
     worker
         .shell("rm -f /run/pages; systemd-run --unit visits -p StandardOutput=append:/run/pages bash /run/visits")

@@ -197,7 +197,16 @@ fn unplug_holder(lab: &Lab<'_>, guide: &mut Guide) {
     holder.cut_power();
     client.shell("sleep 3; truncate -s 0 /run/pages").ok();
     wait_for("they answer without the holder", three_replicas_answer);
-    assert_eq!(others.iter().filter(|it| holds(it)).count(), 1);
+
+    // The client's own proxy has answered it, so the address must be checked by itself.
+    wait_for("one of the others holds the address", || {
+        others.iter().filter(|it| holds(it)).count() == 1
+    });
+    for machine in others {
+        wait_for("the new holder is reachable", || {
+            machine.shell("busybox ping -c 1 192.168.1.50").is_ok()
+        });
+    }
 }
 
 /// The names of the replicas in answers such as `Name: web.2 on rasp3`.
