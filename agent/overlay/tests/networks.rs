@@ -346,9 +346,16 @@ fn a_node_serves_its_own_clients_at_a_floating_address() {
         }
     }
 
-    // The allowed sources apply as at the node's own address.
+    // A client that may not use the port here goes on to the holder, which decides for itself.
     lab.allow_only(&["10.98.0.9/32"]);
+    lab.run("m3", "ip addr add 10.98.0.50/32 dev eth0");
     lab.check("data2", Tcp, "10.98.0.50:8080", &["timeout"]);
+
+    lab.run("m3", "ip addr del 10.98.0.50/32 dev eth0");
+    lab.run("m1", "ip neigh flush 10.98.0.50");
+    lab.run("client", "ip addr add 10.98.0.50/32 dev eth0");
+    lab.serve("client", "0.0.0.0:8080");
+    lab.check("data2", Tcp, "10.98.0.50:8080", &["client sees m1"]);
 }
 
 #[test]

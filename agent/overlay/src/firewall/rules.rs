@@ -221,6 +221,7 @@ fn chains(has_zones: bool) -> Vec<Chain> {
         // These choose where it goes.
         Chain::hooked("mangle_prerouting", mangle_in, mangle_prerouting()),
         Chain::regular("check_allowed_sources", check_allowed_sources()),
+        Chain::regular("leave_others_to_holder", leave_others_to_holder()),
         Chain::hooked("nat_prerouting", dnat_in, nat_prerouting()),
         Chain::hooked("nat_output", dnat_out, nat_output()),
         // These filter the packets that the node forwards.
@@ -448,7 +449,9 @@ fn nat_prerouting() -> Vec<RuleBuilder> {
         .not_in_set(&[SOURCE], CLUSTER_SUBNETS)
         .mark_connection_by(SOURCE_MAC, INGRESS_NODE_MARKS);
     let from_internal_network = rule().in_set(&[INPUT], INTERNAL_BRIDGES);
-    let to_limited_port = to_served_address(rule().in_set(&PORT, LIMITED_PORTS));
+    let to_limited_port = || rule().in_set(&PORT, LIMITED_PORTS);
+    let limited_here = to_limited_port().goes_to_this_node();
+    let limited_at_holder = to_limited_port().goes_to_floating_address();
 
     let mut rules = vec![
         remember_ingress_node,
@@ -461,7 +464,8 @@ fn nat_prerouting() -> Vec<RuleBuilder> {
 
     // Internal networks leave the chain here, so they do not reach published ports.
     rules.push(from_internal_network.accept());
-    rules.extend(to_limited_port.map(|it| it.jump("check_allowed_sources")));
+    rules.push(limited_here.jump("check_allowed_sources"));
+    rules.push(limited_at_holder.jump("leave_others_to_holder"));
     rules.extend(to_published_ports());
     rules.push(to_own_proxy());
     rules
@@ -515,15 +519,24 @@ fn redirect_external_dns(protocol: u8) -> RuleBuilder {
 /// Checks the clients of published ports with allowed sources. The programs of the node itself do
 /// not pass this chain.
 fn check_allowed_sources() -> Vec<RuleBuilder> {
+    Vec::from(from_other_sources().map(RuleBuilder::drop))
+}
+
+/// A client that this node would refuse goes on to the holder of the floating address, which checks
+/// it again. There, a container of `docker run` has this node's address, which may be allowed.
+fn leave_others_to_holder() -> Vec<RuleBuilder> {
+    Vec::from(from_other_sources().map(RuleBuilder::accept))
+}
+
+/// Matches the clients that are not among the allowed sources of a port.
+fn from_other_sources() -> [RuleBuilder; 2] {
     const PORT_AND_CLIENT: [Field; 3] = [PROTOCOL, DESTINATION_PORT, SOURCE];
 
     let container = from(BRIDGES);
     let other_client = rule().not(INPUT, BRIDGES);
-    vec![
-        container.not_in_set(&PORT, OPEN_TO_CONTAINERS).drop(),
-        other_client
-            .not_in_set(&PORT_AND_CLIENT, ALLOWED_SOURCES)
-            .drop(),
+    [
+        container.not_in_set(&PORT, OPEN_TO_CONTAINERS),
+        other_client.not_in_set(&PORT_AND_CLIENT, ALLOWED_SOURCES),
     ]
 }
 
