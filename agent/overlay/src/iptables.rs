@@ -78,6 +78,8 @@ fn input_rules() -> Vec<String> {
         // Containers ask port 53, and the nftables rules redirect them.
         format!("-m conntrack --ctstate DNAT -p udp --dport {DNS_PORT}"),
         format!("-m conntrack --ctstate DNAT -p tcp --dport {DNS_PORT}"),
+        // Tasks connect to a floating address, and the nftables rules redirect them to the proxy.
+        format!("-i {BRIDGE_PREFIX}+ -m conntrack --ctstate DNAT -p tcp"),
         // `skep doctor` pings other nodes through the tunnels.
         format!("-i {}+ -p icmp", plain.device()),
         // The proxies of this node and of others connect to the tasks on the host's network.

@@ -257,9 +257,14 @@ fn all_backends_answer_before_and_after_the_address_leaves_a_hung_proxy() {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_drain_breaks_no_request_from_the_next_holder_of_the_address() {
     let lab = boot("next-holder", 3);
-    let house = House::new(&lab);
     let next_holder = lab.host(2);
 
+    // An owner may have opened the proxy's port for the local network only.
+    next_holder
+        .shell("iptables -A INPUT -i sk+ -p tcp --dport 80 -m conntrack --ctstate NEW -j DROP")
+        .ok();
+
+    let house = House::new(&lab);
     house.deploy(SITES);
     house.visit("http://shared.internal");
     lab.wait_for("the worker serves too", WAIT_LIMIT, || {
