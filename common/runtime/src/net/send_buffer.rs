@@ -9,11 +9,13 @@
 //! milliseconds. On a slow one, all connections together queue about that time, or the smallest
 //! buffer each. Behind a long queue of other programs, a transfer slows down.
 
+use socket2::SockRef;
+use std::ffi::c_int;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -31,6 +33,13 @@ const BYTES_STEP: usize = 4 << 10;
 /// The speed is an average over so many times the time that the buffer holds. Bytes that have only
 /// filled the buffer count as sent, and must be too few to make it grow further.
 const AVERAGED_OVER: u32 = 3;
+
+/// Each write ends a block ("end of record"), and a closed connection causes no signal.
+#[cfg(target_os = "linux")]
+const SEND_FLAGS: c_int = nix::libc::MSG_EOR | nix::libc::MSG_NOSIGNAL;
+/// Other systems run only the command line, which sends no heartbeats.
+#[cfg(not(target_os = "linux"))]
+const SEND_FLAGS: c_int = 0;
 
 /// Decides how large the buffer is.
 #[derive(Debug)]
@@ -115,7 +124,7 @@ impl PacedStream {
         let bytes = size.bytes_at(Instant::now());
         if self.kernel_bytes.replace(bytes) != Some(bytes) {
             // Linux doubles the value.
-            let set = socket2::SockRef::from(&self.stream).set_send_buffer_size(bytes / 2);
+            let set = SockRef::from(&self.stream).set_send_buffer_size(bytes / 2);
             if let Err(error) = set {
                 tracing::debug!(%error, "cannot set SO_SNDBUF");
             }
@@ -123,6 +132,28 @@ impl PacedStream {
 
         // While the buffer has any room, the kernel takes up to 64 KiB more.
         bytes / 2
+    }
+
+    /// Writes the slices, so that the kernel does not append the next write to them.
+    ///
+    /// Linux checks the size of the buffer only when it begins a new block. As long as the last
+    /// block waits to be sent, it would take further writes until that has 64 KiB.
+    fn poll_write_block(
+        &self,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let socket = SockRef::from(&self.stream);
+        let send = || socket.send_vectored_with_flags(slices, SEND_FLAGS);
+
+        loop {
+            ready!(self.stream.poll_write_ready(context))?;
+
+            match self.stream.try_io(Interest::WRITABLE, send) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                result => return Poll::Ready(result),
+            }
+        }
     }
 }
 
@@ -143,13 +174,12 @@ impl AsyncWrite for PacedStream {
         let bytes_max = self.prepare_write();
         let total: usize = slices.iter().map(|it| it.len()).sum();
 
-        let stream = Pin::new(&mut self.stream);
         let count = match slices.iter().find(|it| !it.is_empty()) {
             Some(first) if total > bytes_max => {
                 let part = &first[..first.len().min(bytes_max)];
-                ready!(stream.poll_write(context, part))?
+                ready!(self.poll_write_block(context, &[IoSlice::new(part)]))?
             }
-            Some(_) | None => ready!(stream.poll_write_vectored(context, slices))?,
+            Some(_) | None => ready!(self.poll_write_block(context, slices))?,
         };
 
         if let Some(size) = &mut self.size {
@@ -242,6 +272,38 @@ mod tests {
             assert!(outcome.utilization > 0.85, "{link}");
             assert!(outcome.longest_queue <= queue_max, "{link}");
         }
+    }
+
+    /// The receiver reads nothing, so its window closes, and the next bytes wait to be sent.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn the_kernel_takes_little_more_than_the_size_of_the_buffer() {
+        use tokio::io::AsyncWriteExt as _;
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let stream = TcpStream::connect(address).await.unwrap();
+        let (receiver, _) = listener.accept().await.unwrap();
+
+        // This buffer keeps its smallest size.
+        let mut size = BufferSize::new(Instant::now());
+        size.holds = Duration::from_nanos(1);
+        let mut sender = PacedStream {
+            stream,
+            size: Some(size),
+            kernel_bytes: None,
+        };
+
+        let mut bytes = vec![0; 16 << 20];
+        let mut written = 0;
+        let full_after = Duration::from_millis(300);
+        while let Ok(count) = tokio::time::timeout(full_after, sender.write(&bytes)).await {
+            written += count.unwrap();
+        }
+
+        let received = receiver.peek(&mut bytes).await.unwrap();
+        let buffered = written - received;
+        assert!(buffered <= BYTES_MIN * 3 / 2, "{buffered} bytes");
     }
 
     #[test]
