@@ -63,13 +63,17 @@ impl FullNode {
         unresponsive_peers: UnresponsivePeers,
         snapshot_threshold: SnapshotThreshold,
     ) -> FullNode {
+        let git_paths = GitPaths {
+            socket: options.socket(),
+            on_disk: options.data_dir.join("git-checkout"),
+            in_memory: options.run_dir.join("git-keys"),
+        };
+        // The last daemon may have been killed while it read a repository.
+        git_paths.erase_files();
+
         FullNode {
             data_dir,
-            git_paths: GitPaths {
-                socket: options.socket(),
-                on_disk: options.data_dir.join("git-checkout"),
-                in_memory: options.run_dir.join("git-keys"),
-            },
+            git_paths,
             local_role,
             unresponsive_peers,
             snapshot_threshold,

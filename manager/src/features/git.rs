@@ -35,6 +35,17 @@ pub struct GitPaths {
     pub in_memory: PathBuf,
 }
 
+impl GitPaths {
+    /// Erases the checkout and the keys of a look.
+    pub fn erase_files(&self) {
+        for folder in [&self.on_disk, &self.in_memory] {
+            if let Err(error) = run_blocking(|| if_exists(std::fs::remove_dir_all(folder))) {
+                tracing::warn!(%error, folder = %folder.display(), "cannot remove a checkout");
+            }
+        }
+    }
+}
+
 pub(crate) async fn follow(
     cluster: &ClusterHandle,
     source: GitSource,
@@ -156,10 +167,6 @@ struct Cleanup<'a>(&'a GitPaths);
 
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        for folder in [&self.0.on_disk, &self.0.in_memory] {
-            if let Err(error) = run_blocking(|| if_exists(std::fs::remove_dir_all(folder))) {
-                tracing::warn!(%error, folder = %folder.display(), "cannot remove a checkout");
-            }
-        }
+        self.0.erase_files();
     }
 }

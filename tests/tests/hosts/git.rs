@@ -251,6 +251,32 @@ fn neither_an_election_nor_an_unrelated_commit_repeats_a_migration() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_keys_are_erased_after_a_crash_during_a_look() {
+    let lab = boot("gitcrash", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    let files_with_keys = || host.shell("grep -rl AGE-SECRET-KEY /run/skep").stdout;
+
+    // The server never answers, so the look does not end.
+    serve_over_http(&lab, host);
+    host.write_file("/srv/www/cgi-bin/git", b"#!/bin/sh\nsleep 9999\n");
+
+    host.shell("age-keygen -o keys").ok();
+    let follow = format!("skep stack follow {OVER_HTTP} --age-key keys");
+    host.shell(&format!("{follow} >follow.log 2>&1 &")).ok();
+    lab.wait_for("the leader looks", WAIT_LIMIT, || {
+        !files_with_keys().is_empty()
+    });
+
+    host.kill_daemon(Signal::SIGKILL);
+    host.skep(&["purge", "--yes"]).ok();
+
+    assert_eq!(files_with_keys(), "");
+    assert_eq!(host.shell("find /var/lib/skep /run/skep").stdout, "");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_image_is_built_from_a_repository() {
     let lab = boot("gitbuild", 1);
     form(&lab, 1);
