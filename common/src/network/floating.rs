@@ -3,6 +3,11 @@
 use crate::id::NodeId;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// How long the nodes may need to elect a holder. They first listen for one, and then ask whether
+/// another device has the address.
+pub const ELECTED_WITHIN: Duration = Duration::from_secs(15);
 
 /// An IP address on the local network that one node holds, and that moves to another if that node
 /// fails.

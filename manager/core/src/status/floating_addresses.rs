@@ -3,17 +3,13 @@
 use super::ClusterView;
 use crate::state::State;
 use common::cluster::event::ObjectKind;
-use common::network::floating::FloatingAddress;
+use common::network::floating::{ELECTED_WITHIN, FloatingAddress};
 use common::node::Node;
 use common::status::network::AddressView;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::{Timestamp, Version};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::time::Duration;
-
-/// The nodes first listen for a holder, and then ask whether another device has the address.
-const ELECTED_WITHIN: Duration = Duration::from_secs(15);
 
 /// `undelivered` are the addresses that have not answered a probe.
 pub fn addresses(cluster: ClusterView<'_>, undelivered: &BTreeSet<Ipv4Addr>) -> Vec<AddressView> {

@@ -7,12 +7,11 @@ use crate::terminal::out;
 use clap::Subcommand;
 use client::Client;
 use common::formats::text::joined;
-use common::network::floating::FloatingAddress;
+use common::network::floating::{ELECTED_WITHIN, FloatingAddress};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const HOLDER_LIMIT: Duration = Duration::from_secs(10);
 /// If the network passes no ARP, a second node takes the address a moment after the first one.
 const STABLE_FOR: Duration = Duration::from_secs(1);
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -71,7 +70,7 @@ pub(super) async fn add(client: &Client, floating: FloatingAddress) -> Result<()
 }
 
 async fn wait_for_holder(client: &Client, address: Ipv4Addr) -> Result<(), CliError> {
-    let deadline = Instant::now() + HOLDER_LIMIT;
+    let deadline = Instant::now() + ELECTED_WITHIN;
     let mut ready_since = None;
 
     loop {
