@@ -201,6 +201,7 @@ fn run(lab: &Lab, seed: u64, duration: Duration, kinds: &[Kind], rounds: &mut Ve
     }
     checks::rolling_update(lab, &mut chaos.workload, &mut chaos.history);
     data::schedule_runs(lab);
+    workload::create_anonymous_volumes(lab);
     checks::nothing_is_left(lab);
 }
 

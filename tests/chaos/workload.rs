@@ -120,6 +120,15 @@ impl Workload {
     }
 }
 
+/// Starts two replicas with an anonymous volume. The managers know only that of the first replica,
+/// so the agent must remove the other one with its container.
+///
+/// This comes after the faults, because a node that is removed would keep the volume.
+pub(crate) fn create_anonymous_volumes(lab: &Lab) {
+    let service = "service create --name caches --replicas 2 --mount dst=/cache box:1";
+    skep(lab, service).ok();
+}
+
 /// Whether the command was acknowledged. It may take effect even if not.
 pub(crate) fn try_command(host: &Host, line: &str) -> bool {
     let program = binary("skep").display().to_string();
