@@ -31,7 +31,7 @@ fn pair(number: u64) -> Vec<Write> {
 async fn write_until_killed(folder: &Path) {
     let (store, _thread) = Store::open(folder, &KeyFiles::default()).unwrap();
     let mut out = std::io::stdout().lock();
-    for number in count(&store).. {
+    for number in count(&store)..u64::MAX {
         store.write(pair(number)).await.unwrap();
         writeln!(out, "acknowledged {number}").unwrap();
     }

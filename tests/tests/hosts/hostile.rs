@@ -115,7 +115,7 @@ async fn flood_joins(manager: &str, token: &JoinToken) {
 }
 
 async fn flood_sessions(manager: &str, worker: &Credentials) {
-    for round in 0.. {
+    for round in 0..u64::MAX {
         sleep(PAUSE).await;
         let Ok(channel) = connect(manager, Expect::Manager, Some(worker), WAIT_LIMIT).await else {
             continue;

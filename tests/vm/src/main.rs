@@ -4,8 +4,6 @@
 //! It publishes a release on a web server of its own, and runs the scenarios one after another.
 //! Most of them share one cluster. After a failure, the next scenario gets new machines.
 
-#![expect(clippy::print_stdout, reason = "it reports to a terminal")]
-
 mod cluster;
 mod command;
 mod disk;

@@ -198,21 +198,19 @@ pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Pro
     let name = &node.name;
     let read_journal = format!("ssh {name} journalctl -u 'skep*' --grep proxy");
 
-    let summary;
-    let command;
-    if failures >= PROXY_FAILURES_MIN {
+    let (what, command) = if failures >= PROXY_FAILURES_MIN {
         let period = display_age(PROXY_FAILURES_PERIOD);
-        summary = format!("the proxy of node {name} has failed {failures} times within {period}");
-        command = read_journal;
+        let what = format!("has failed {failures} times within {period}");
+        (what, read_journal)
     } else if network.is_some_and(|it| it.is_proxy_down) {
-        summary = format!("the proxy of node {name} does not answer");
-        command = read_journal;
+        ("does not answer".to_owned(), read_journal)
     } else if load?.was_proxy_full {
-        summary = format!("the proxy of node {name} closes connections for lack of memory");
-        command = "skep domain logs".to_owned();
+        let what = "closes connections for lack of memory".to_owned();
+        (what, "skep domain logs".to_owned())
     } else {
         return None;
-    }
+    };
+    let summary = format!("the proxy of node {name} {what}");
 
     Some(Problem::new(
         ProblemKind::Proxy,

@@ -271,12 +271,12 @@ async fn hide_lost(client: &Client, status: &mut BackupStatus) -> Option<String>
 pub(super) async fn with_progress<T>(what: &str, work: impl Future<Output = T>) -> T {
     let line = crate::terminal::progress::status_line();
     let count_seconds = async {
-        for seconds in 1.. {
+        let mut elapsed = Duration::ZERO;
+        loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            let elapsed = display_duration(Duration::from_secs(seconds));
-            line.set_message(format!("{what} ({elapsed})"));
+            elapsed += Duration::from_secs(1);
+            line.set_message(format!("{what} ({})", display_duration(elapsed)));
         }
-        std::future::pending().await
     };
 
     let result = tokio::select! {

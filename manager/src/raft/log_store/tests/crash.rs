@@ -44,6 +44,7 @@ struct PowerCut;
 impl SimulatedNode {
     /// Opens the disk and compares it with the expected state. From now on, its content is the
     /// expected state.
+    #[expect(clippy::result_large_err, reason = "the node is larger still")]
     async fn start(
         store: Store,
         seed: u64,
