@@ -60,7 +60,8 @@ impl<'a> Registry<'a> {
 
     /// Earlier logins become invalid, as when an access token expires.
     pub fn change_password(&mut self) {
-        self.password = format!("{:x}", runtime::clock::seed());
+        // `???` and `>>>` differ between the two alphabets of base64. Docker accepts only one.
+        self.password = format!("???>>>{:x}", runtime::clock::seed());
         let host = self.lab.host(1);
         let bcrypt = "print crypt(<>, '$2b$04$' . '.' x 22)";
         let hash = host

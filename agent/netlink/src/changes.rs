@@ -1,10 +1,10 @@
 //! Notifications about changes of the machine's addresses, routes and devices.
 
 use crate::socket::Result;
-use netlink_sys::protocols::NETLINK_ROUTE;
 use netlink_sys::{Socket, SocketAddr};
 use nix::libc::{
-    RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, RTMGRP_IPV6_IFADDR, RTMGRP_IPV6_ROUTE, RTMGRP_LINK,
+    NETLINK_ROUTE, RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, RTMGRP_IPV6_IFADDR, RTMGRP_IPV6_ROUTE,
+    RTMGRP_LINK,
 };
 use std::io;
 use tokio::io::unix::AsyncFd;
@@ -55,8 +55,8 @@ impl RouteChanges {
 }
 
 fn subscribe(groups: i32) -> Result<Socket> {
-    let mut socket = Socket::new(NETLINK_ROUTE)?;
-    socket.set_non_blocking(true)?;
+    let socket = Socket::new(NETLINK_ROUTE)?;
+    socket.set_nonblocking(true)?;
     // If the queue is full, the notifications in it are enough.
     socket.set_no_enobufs(true)?;
     socket.bind(&SocketAddr::new(0, groups.cast_unsigned()))?;
@@ -64,5 +64,5 @@ fn subscribe(groups: i32) -> Result<Socket> {
 }
 
 fn discard_one(socket: &Socket) -> io::Result<usize> {
-    socket.recv(&mut Vec::with_capacity(1), 0)
+    socket.recv(&mut [0], 0)
 }

@@ -2,8 +2,8 @@
 
 use crate::message::{Attributes, array, find, ipv4};
 use crate::socket::{Result, Socket};
-use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::errno::Errno;
+use nix::libc::NETLINK_NETFILTER;
 use std::net::Ipv4Addr;
 
 const GET: u16 = 1 << 8 | 1;

@@ -2,9 +2,10 @@
 
 use crate::message::{ACK, Attributes, Message, array};
 use crate::socket::{Result, Socket};
-use netlink_sys::protocols::NETLINK_GENERIC;
 use nix::errno::Errno;
-use nix::libc::{CTRL_ATTR_FAMILY_ID, CTRL_ATTR_FAMILY_NAME, CTRL_CMD_GETFAMILY, GENL_ID_CTRL};
+use nix::libc::{
+    CTRL_ATTR_FAMILY_ID, CTRL_ATTR_FAMILY_NAME, CTRL_CMD_GETFAMILY, GENL_ID_CTRL, NETLINK_GENERIC,
+};
 
 #[derive(Debug)]
 pub(crate) struct Subsystem {

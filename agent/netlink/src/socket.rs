@@ -11,8 +11,6 @@ use runtime::threads::run_blocking;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Larger than every datagram from the kernel.
-const DATAGRAM_BYTES_MAX: usize = 65_536;
 const HEADER_BYTES: usize = 16;
 /// How often a table is read if it changes in the meantime.
 const DUMPS_MAX: usize = 10;
@@ -56,9 +54,9 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(crate) fn open(protocol: isize) -> Result<Socket> {
+    pub(crate) fn open(protocol: i32) -> Result<Socket> {
         let socket = run_blocking(|| NetlinkSocket::new(protocol))?;
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         // Errors contain an explanation, but not the whole request.
         socket.set_ext_ack(true)?;
         socket.set_cap_ack(true)?;
@@ -126,10 +124,8 @@ impl Socket {
     fn receive(&self, sequence: u32) -> Result<Vec<Vec<u8>>> {
         let mut replies = Vec::new();
         let mut is_interrupted = false;
-        let mut datagram = Vec::with_capacity(DATAGRAM_BYTES_MAX);
         loop {
-            datagram.clear();
-            self.socket.recv(&mut datagram, 0)?;
+            let (datagram, _sender) = self.socket.recv_from_full()?;
 
             let mut rest = &datagram[..];
             while let Some((header, after)) = rest.split_first_chunk::<HEADER_BYTES>() {

@@ -56,7 +56,6 @@ pub(crate) struct Forwarding<'a> {
     held_since: Option<Instant>,
 }
 
-#[expect(clippy::large_enum_variant, reason = "the large one is the usual one")]
 enum Tried {
     Answered(Response<Body>),
     Failed,

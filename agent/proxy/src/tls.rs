@@ -2,7 +2,7 @@
 
 use crate::routing::Routing;
 use common::domains::name::find_covering;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{CipherSuite, ServerConfig};
@@ -99,7 +99,7 @@ fn is_challenge(hello: &ClientHello<'_>) -> bool {
 
 /// ChaCha20 is several times faster than AES on a Raspberry Pi before the model 5.
 pub(crate) fn provider() -> CryptoProvider {
-    let mut provider = ring::default_provider();
+    let mut provider = runtime::tls::crypto_provider();
     if !has_aes_instructions() {
         provider
             .cipher_suites

@@ -79,7 +79,7 @@ pub fn compress(encoded: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
 
-    let compressed = lz4_flex::compress_prepend_size(encoded);
+    let compressed = lz4_flex::block::compress_prepend_size(encoded);
     Some([&[COMPRESSED], &compressed[..]].concat())
 }
 
@@ -88,7 +88,7 @@ pub fn decompress(stored: Vec<u8>) -> Result<Vec<u8>, CodecError> {
     let Some(compressed) = stored.strip_prefix(&[COMPRESSED]) else {
         return Ok(stored);
     };
-    lz4_flex::decompress_size_prepended(compressed).map_err(|it| damaged(&it.to_string()))
+    lz4_flex::block::decompress_size_prepended(compressed).map_err(|it| damaged(&it.to_string()))
 }
 
 /// The database tree and key of an encrypted value. It cannot be decrypted for another key.

@@ -262,8 +262,17 @@ pub(crate) fn client_config(
     Ok((config, name))
 }
 
+/// The cryptography for all TLS connections of skep.
+///
+/// rustls recommends AWS-LC, which has post-quantum key exchange. skep uses ring, which is much
+/// smaller and quicker to build on a board.
+pub fn crypto_provider() -> CryptoProvider {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
+    rustls::crypto::ring::default_provider()
+}
+
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(crypto_provider())
 }
 
 fn tls13<Side: rustls::ConfigSide>(

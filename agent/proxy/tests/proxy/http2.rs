@@ -33,7 +33,10 @@ pub(crate) async fn connect_with_tls(world: &mut World) -> Box<dyn Stream> {
     roots
         .add(add_certificate(world))
         .expect("it is a certificate");
-    let mut config = ClientConfig::builder()
+    let provider = runtime::tls::crypto_provider();
+    let mut config = ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports them")
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];

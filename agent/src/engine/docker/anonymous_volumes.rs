@@ -17,7 +17,9 @@ use super::{Docker, allow_missing, volume_files};
 use crate::engine::{EngineResult, OperationResult};
 use agent_core::start_check::check_image_volumes;
 use archive::Digest;
-use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use bollard::query_parameters::{
+    InspectImageOptions, ListVolumesOptionsBuilder, RemoveVolumeOptions,
+};
 use common::NodeId;
 use common::task::assignment::Assignment;
 use std::collections::HashMap;
@@ -38,7 +40,9 @@ pub(super) async fn name_volumes(
         return Ok(named);
     }
 
-    let inspected = client.inspect_image(image).await;
+    let inspected = client
+        .inspect_image(image, None::<InspectImageOptions>)
+        .await;
     let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
     let of_image = inspected
         .config

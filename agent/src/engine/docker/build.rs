@@ -2,9 +2,10 @@
 
 mod output;
 
+use super::Docker;
 use super::images::has_containerd_store;
-use super::{Docker, convert};
 use crate::engine::EngineError;
+use bollard::query_parameters::ExportImageOptions;
 use bollard::{BollardRequest, ClientVersion, body_full, body_try_stream};
 use bytes::Bytes;
 use common::image::platform::Platform;
@@ -57,10 +58,11 @@ impl Docker {
         let has_buildkit =
             !has_containerd_store(&info) || client.client_version() >= BUILDKIT_WITH_CONTAINERD;
 
-        let path = format!("/build?{}", query(options, has_buildkit)?);
+        let version = client.client_version();
+        let path = format!("/v{version}/build?{}", query(options, has_buildkit)?);
         let path = path.parse().map_err(|_| BuilderError::QueryTooLong)?;
         let client = with_export_as_build(client, path, context);
-        let response = client.export_image("build");
+        let response = client.export_image("build", None::<ExportImageOptions>);
         tokio::pin!(response);
 
         // The response has one message per line, but its pieces may end anywhere.
@@ -91,7 +93,6 @@ fn with_export_as_build(
     path: PathAndQuery,
     context: mpsc::Receiver<io::Result<Bytes>>,
 ) -> bollard::Docker {
-    let version = client.client_version();
     let body = Mutex::new(Some(body_try_stream(ReceiverStream::new(context))));
 
     client.with_request_modifier(move |export| {
@@ -106,7 +107,7 @@ fn with_export_as_build(
 
         let body = body.lock().unwrap_or_else(PoisonError::into_inner).take();
         let body = body.unwrap_or_else(|| body_full(Bytes::new()));
-        convert::with_version(BollardRequest::from_parts(parts, body), version)
+        BollardRequest::from_parts(parts, body)
     })
 }
 

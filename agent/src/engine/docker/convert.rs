@@ -10,7 +10,6 @@ use super::health_checks::health_from_status;
 use crate::engine::Owner;
 use agent_core::container::{ContainerId, Exit, ListedContainer, Phase};
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as State};
-use bollard::{BollardRequest, ClientVersion};
 use common::TaskId;
 use std::collections::HashMap;
 
@@ -19,44 +18,6 @@ pub(super) const NODE_LABEL: &str = "skep.node.id";
 const CLUSTER_LABEL: &str = "skep.cluster.id";
 
 pub(super) const EXIT_CODE_UNKNOWN: i64 = -1;
-
-pub(super) fn api_version(text: &str) -> Option<ClientVersion> {
-    let (major, minor) = text.split_once('.')?;
-    Some(ClientVersion {
-        major_version: major.parse().ok()?,
-        minor_version: minor.parse().ok()?,
-    })
-}
-
-/// Puts the API version in front of the request's path.
-pub(super) fn with_version(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
-    let mut parts = request.uri().clone().into_parts();
-    let path = parts.path_and_query.as_ref().map_or("/", |it| it.as_str());
-    parts.path_and_query = format!("/v{version}{path}").parse().ok();
-    if let Ok(uri) = http::Uri::from_parts(parts) {
-        *request.uri_mut() = uri;
-    }
-    request
-}
-
-/// bollard encodes credentials in the standard alphabet of base64. The engine expects the alphabet
-/// for URLs, and ignores credentials with other characters.
-pub(super) fn with_readable_login(mut request: BollardRequest) -> BollardRequest {
-    let Some(login) = request.headers_mut().get_mut("x-registry-auth") else {
-        return request;
-    };
-
-    let for_urls = |byte: &u8| match byte {
-        b'+' => b'-',
-        b'/' => b'_',
-        other => *other,
-    };
-    let encoded: Vec<u8> = login.as_bytes().iter().map(for_urls).collect();
-    if let Ok(encoded) = http::HeaderValue::from_bytes(&encoded) {
-        *login = encoded;
-    }
-    request
-}
 
 pub(super) fn owner_labels(owner: Owner) -> [(&'static str, String); 2] {
     [
@@ -93,7 +54,7 @@ pub(super) fn listed_container(summary: &ContainerSummary) -> Option<ListedConta
         State::RUNNING | State::PAUSED | State::RESTARTING | State::STOPPING => {
             Phase::Running(health_from_status(status))
         }
-        State::EXITED | State::DEAD => Phase::Exited(Exit {
+        State::EXITED | State::STOPPED | State::DEAD => Phase::Exited(Exit {
             code: exit_code(status).unwrap_or(EXIT_CODE_UNKNOWN),
             out_of_memory: false,
         }),

@@ -7,7 +7,7 @@ use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::{NetworkAttachments, OperationResult, Owner, resolv_conf};
 use agent_core::container::{ContainerId, OperationFailure};
 use bollard::models::HostConfig;
-use bollard::query_parameters::CreateContainerOptionsBuilder;
+use bollard::query_parameters::{CreateContainerOptionsBuilder, InspectImageOptions};
 use common::container::{ContainerSpec, MountSource};
 use common::task::assignment::Assignment;
 use common::volume::bound_folder;
@@ -179,7 +179,9 @@ async fn entrypoint(
         return Ok(none);
     }
 
-    let inspected = client.inspect_image(image).await;
+    let inspected = client
+        .inspect_image(image, None::<InspectImageOptions>)
+        .await;
     let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
     let own = inspected.config.and_then(|it| it.entrypoint);
     Ok(own.filter(|it| !it.is_empty()).unwrap_or(none))

@@ -11,7 +11,7 @@ use crate::engine::{EngineError, EngineResult};
 use agent_core::container::OperationFailure;
 use bollard::errors::Error;
 use bollard::models::ImageInspect;
-use bollard::query_parameters::TagImageOptionsBuilder;
+use bollard::query_parameters::{InspectImageOptions, TagImageOptionsBuilder};
 use common::image::registry::{Registry, RegistryCredentials};
 use common::image::{ImageRef, NodeImage};
 use std::time::Duration;
@@ -130,7 +130,7 @@ pub(super) async fn inspect(
     client: &bollard::Docker,
     name: &str,
 ) -> Result<Option<ImageInspect>, Error> {
-    match Box::pin(client.inspect_image(name)).await {
+    match Box::pin(client.inspect_image(name, None::<InspectImageOptions>)).await {
         Err(Error::DockerResponseServerError {
             status_code: 404, ..
         }) => Ok(None),

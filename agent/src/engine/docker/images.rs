@@ -7,7 +7,10 @@ use crate::engine::{EngineError, EngineResult};
 use archive::Digest;
 use bollard::errors::Error;
 use bollard::models::SystemInfo;
-use bollard::query_parameters::{ImportImageOptionsBuilder, ListImagesOptions, RemoveImageOptions};
+use bollard::query_parameters::{
+    ExportImageOptions, ImportImageOptionsBuilder, InspectImageOptions, ListImagesOptions,
+    RemoveImageOptions,
+};
 use bytes::Bytes;
 use common::image::ImageRef;
 use proto::v1;
@@ -51,7 +54,10 @@ impl Docker {
         let mut stored = Vec::new();
         for image in images {
             // An image may have been removed since.
-            let Ok(image) = self.quickly(client.inspect_image(&image.id)).await else {
+            let Ok(image) = self
+                .quickly(client.inspect_image(&image.id, None::<InspectImageOptions>))
+                .await
+            else {
                 continue;
             };
             let layers = image.root_fs.and_then(|it| it.layers).unwrap_or_default();
@@ -63,7 +69,7 @@ impl Docker {
     /// Sends the engine's export of an image. Returns early if the receiver is dropped.
     pub(crate) async fn export_image(&self, id: &str, pieces: mpsc::Sender<Bytes>) -> EngineResult {
         let client = self.client().await?;
-        let exported = client.export_image(id);
+        let exported = client.export_image(id, None::<ExportImageOptions>);
         tokio::pin!(exported);
 
         while let Some(piece) = exported.next().await {
@@ -204,7 +210,7 @@ async fn load(
 
 /// Removes an image unless it has a name. The engine may have had an equal image before.
 async fn remove_unnamed(client: &bollard::Docker, id: &str) {
-    let Ok(image) = client.inspect_image(id).await else {
+    let Ok(image) = client.inspect_image(id, None::<InspectImageOptions>).await else {
         return;
     };
     if image.repo_tags.unwrap_or_default().is_empty() {

@@ -149,35 +149,24 @@ impl Docker {
             });
         }
 
-        let client_of = |version: &ClientVersion| {
-            bollard::Docker::connect_with_unix(&self.address, CALL_LIMIT_SECONDS, version)
-                .map_err(|error| self.error(error))
-        };
-        let client = client_of(API_DEFAULT_VERSION)?;
-        let version = client.version().await.map_err(|error| self.error(error))?;
+        let client = bollard::Docker::connect_with_unix(
+            &self.address,
+            CALL_LIMIT_SECONDS,
+            API_DEFAULT_VERSION,
+        )
+        .map_err(|error| self.error(error))?;
+        let negotiated = client.negotiate_version().await;
+        let client = negotiated.map_err(|error| self.error(error))?;
 
-        let api = version
-            .api_version
-            .as_deref()
-            .and_then(convert::api_version);
-        let Some(api) = api.filter(|it| *it >= API_VERSION_MIN) else {
-            let version = version
+        if client.client_version() < API_VERSION_MIN {
+            let engine = client.version().await.map_err(|error| self.error(error))?;
+            let version = engine
                 .version
                 .unwrap_or_else(|| "of an unknown version".to_owned());
             return Err(EngineError::TooOld { version });
-        };
+        }
 
-        // bollard sends paths without an API version. A newer engine would then use its own newest
-        // version.
-        let agreed = if api < *API_DEFAULT_VERSION {
-            api
-        } else {
-            *API_DEFAULT_VERSION
-        };
-        let client = client_of(&agreed)?;
-        Ok(client.with_request_modifier(move |request| {
-            convert::with_readable_login(convert::with_version(request, agreed))
-        }))
+        Ok(client)
     }
 
     fn error(&self, error: Error) -> EngineError {
@@ -267,13 +256,13 @@ fn engine_unreachable(error: &EngineError) -> OperationFailure {
     }
 }
 
-/// Succeeds if there is nothing to remove.
-fn allow_missing(removed: Result<(), Error>) -> Result<(), Error> {
-    match removed {
+/// Succeeds if there is nothing to stop or remove.
+fn allow_missing<T>(result: Result<T, Error>) -> Result<(), Error> {
+    match result {
         Err(Error::DockerResponseServerError {
             status_code: 404, ..
         }) => Ok(()),
-        removed => removed,
+        result => result.map(drop),
     }
 }
 
@@ -437,7 +426,7 @@ impl ContainerEngine for Docker {
             StopContainerOptionsBuilder::new().t(seconds).build()
         });
         let stopped = client.stop_container(&container.0, options).await;
-        stopped.map_err(self.failure(Context::Other))
+        stopped.map(drop).map_err(self.failure(Context::Other))
     }
 
     async fn remove(&self, container: &ContainerId) -> OperationResult {

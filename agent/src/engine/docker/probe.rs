@@ -60,7 +60,9 @@ async fn run(client: &Docker, id: &str, check: Check) -> Result<CheckResult, Err
     };
     let exec = client.create_exec(id, options).await?;
 
-    let output = match client.start_exec(&exec.id, None::<StartExecOptions>).await {
+    // Without options, bollard would send another request to look them up.
+    let options = StartExecOptions::default();
+    let output = match client.start_exec(&exec.id, Some(options)).await {
         Ok(StartExecResults::Attached { output, .. }) => collect(output).await?,
         Ok(StartExecResults::Detached) => String::new(),
         // For example, the image does not contain the command.

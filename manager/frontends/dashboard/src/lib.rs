@@ -82,7 +82,7 @@ impl ResolvesServerCert for Certificates {
 }
 
 fn acceptor(manager: Arc<dyn Manager>) -> TlsAcceptor {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(runtime::tls::crypto_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("ring supports them")

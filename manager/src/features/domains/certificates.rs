@@ -146,7 +146,7 @@ pub(super) fn read(
     let (_, first) = first.ok_or(BadCertificate::NoCertificate)?;
 
     let key = PrivateKeyDer::from_pem_slice(key_pem.reveal()).map_err(|_| BadCertificate::NoKey)?;
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = runtime::tls::crypto_provider();
     rustls::sign::CertifiedKey::from_der(chain.clone(), key, &provider)
         .map_err(|_| BadCertificate::OtherKey)?;
 

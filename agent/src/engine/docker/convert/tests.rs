@@ -5,6 +5,7 @@ use super::mount::mounts;
 use super::*;
 use agent_core::container::Exit;
 use agent_core::health::Health;
+use bollard::ClientVersion;
 use bollard::models::ContainerSummary;
 use common::container::{
     Access, BindMount, CgroupNamespace, ContainerNetwork, ContainerSpec, Device, DeviceChoice,
@@ -345,14 +346,18 @@ fn options_that_old_engines_ignore_are_refused() {
     };
     let below = with(MountSource::Bind(below));
     let cases = [
-        ("1.41", spec(), true),
-        ("1.44", part.clone(), false),
-        ("1.45", part, true),
-        ("1.43", below.clone(), false),
-        ("1.44", below, true),
+        (41, spec(), true),
+        (44, part.clone(), false),
+        (45, part, true),
+        (43, below.clone(), false),
+        (44, below, true),
     ];
-    for (version, spec, is_taken) in cases {
-        let refusal = unsupported_by(api_version(version).unwrap(), &spec);
+    for (minor_version, spec, is_taken) in cases {
+        let version = ClientVersion {
+            major_version: 1,
+            minor_version,
+        };
+        let refusal = unsupported_by(version, &spec);
         assert_eq!(refusal.is_none(), is_taken, "{version} {refusal:?}");
     }
 }
@@ -577,14 +582,4 @@ fn only_containers_of_tasks_are_listed() {
         let phase = listed_container(&summary(name, state, status)).map(|it| it.phase);
         assert_eq!(phase, expected, "{name} {status}");
     }
-}
-
-#[test]
-fn requests_contain_the_api_version() {
-    let request = http::Request::get("unix://2f76/containers/json?all=true");
-    let body = bollard::body_full(Vec::new().into());
-    let version = api_version("1.41").unwrap();
-    let request = with_version(request.body(body).unwrap(), version);
-    assert_eq!(request.uri(), "unix://2f76/v1.41/containers/json?all=true");
-    assert_eq!(api_version("latest").map(|it| it.to_string()), None);
 }
