@@ -3,7 +3,6 @@
 use super::error::shortened;
 use crate::engine::EngineError;
 use bollard::errors::Error;
-use std::io;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AccessError {
@@ -14,8 +13,6 @@ pub(crate) enum AccessError {
     Refused { message: String },
     #[error("Docker Engine does not respond: {0}")]
     Unresponsive(Box<Error>),
-    #[error("cannot attach to the container: {0}")]
-    Attach(io::Error),
     #[error("the command did not start")]
     CommandNotStarted,
     #[error("the command is still starting")]

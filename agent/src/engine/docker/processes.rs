@@ -14,10 +14,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
 use proto::v1::task_frame::Of;
 use proto::v1::task_request::Exec;
-use std::{io, path::Path, pin::Pin};
-use tokio::io::{AsyncBufReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
-use tokio::net::UnixStream;
-use tokio_util::io::ReaderStream;
+use std::pin::Pin;
+use tokio::io::AsyncWrite;
 
 /// Docker cannot turn detach keys off, and its default swallows Ctrl-P.
 const UNUSED_DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-^,ctrl-_";
@@ -38,8 +36,7 @@ pub(crate) struct Attached {
 }
 
 impl Attached {
-    /// Wraps streams whose output the engine has split into stdout and stderr.
-    fn multiplexed(
+    fn new(
         output: impl Stream<Item = Result<LogOutput, Error>> + Send + 'static,
         input: Pin<Box<dyn AsyncWrite + Send>>,
     ) -> Attached {
@@ -57,38 +54,8 @@ fn frame(piece: LogOutput) -> Of {
     }
 }
 
-/// Attaches to a container with a terminal. This does not use bollard, which would mistake raw
-/// output that begins with a control character for a frame.
-async fn attach_terminal(socket: &Path, id: &ContainerId) -> io::Result<Attached> {
-    let (output, mut input) = UnixStream::connect(socket).await?.into_split();
-
-    let keys = UNUSED_DETACH_KEYS.replace('^', "%5E");
-    let request = format!(
-        "POST /containers/{id}/attach?stream=1&stdin=1&stdout=1&stderr=1&detachKeys={keys} \
-         HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
-    );
-    input.write_all(request.as_bytes()).await?;
-
-    // The head of the response ends with an empty line.
-    let mut output = BufReader::new(output);
-    let mut head = String::new();
-    while output.read_line(&mut head).await? > "\r\n".len() {}
-    if !head.starts_with("HTTP/1.1 101") {
-        return Err(io::Error::other(head.lines().next().unwrap_or_default()));
-    }
-
-    let output = ReaderStream::with_capacity(output, READ_BYTES)
-        .map_ok(|data| Of::Data(data.into()))
-        .map_err(AccessError::Attach);
-    Ok(Attached {
-        output: output.boxed(),
-        input: Box::pin(input),
-    })
-}
-
 async fn start_exec(client: &bollard::Docker, id: &str) -> Result<Attached, AccessError> {
-    // Without `tty`, the output of a terminal has frames too. bollard would mistake raw output that
-    // begins with a control character for a frame.
+    // Without `tty`, the output has frames, whether or not the process has a terminal.
     let options = StartExecOptions {
         detach: false,
         tty: false,
@@ -96,23 +63,12 @@ async fn start_exec(client: &bollard::Docker, id: &str) -> Result<Attached, Acce
     };
 
     match client.start_exec(id, Some(options)).await? {
-        StartExecResults::Attached { output, input } => Ok(Attached::multiplexed(output, input)),
+        StartExecResults::Attached { output, input } => Ok(Attached::new(output, input)),
         StartExecResults::Detached => unreachable!("the request does not detach"),
     }
 }
 
-async fn attach_main(
-    client: &bollard::Docker,
-    socket: &Path,
-    id: &ContainerId,
-) -> Result<Attached, AccessError> {
-    let config = health_checks::inspect(client, &id.0).await?.config;
-    if config.is_some_and(|it| it.tty == Some(true)) {
-        return attach_terminal(socket, id)
-            .await
-            .map_err(AccessError::Attach);
-    }
-
+async fn attach_main(client: &bollard::Docker, id: &ContainerId) -> Result<Attached, AccessError> {
     let options = AttachContainerOptionsBuilder::new()
         .stream(true)
         .stdin(true)
@@ -121,7 +77,7 @@ async fn attach_main(
         .detach_keys(UNUSED_DETACH_KEYS)
         .build();
     let attached = client.attach_container(&id.0, Some(options)).await?;
-    Ok(Attached::multiplexed(attached.output, attached.input))
+    Ok(Attached::new(attached.output, attached.input))
 }
 
 impl Docker {
@@ -153,7 +109,7 @@ impl Docker {
         let client = self.client().await?;
         match process {
             Process::Exec(id) => start_exec(&client, id).await,
-            Process::Main(id) => attach_main(&client, self.socket(), id).await,
+            Process::Main(id) => attach_main(&client, id).await,
         }
     }
 
