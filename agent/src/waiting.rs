@@ -2,7 +2,7 @@
 
 use common::Timestamp;
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -62,7 +62,7 @@ pub(crate) async fn sleep_until(time: Option<Instant>) {
 /// Sends a request that contains a one-shot sender, and waits until the receiver has dropped it.
 pub(crate) async fn send_and_wait<T>(
     requests: &mpsc::Sender<T>,
-    request: impl FnOnce(oneshot::Sender<Infallible>) -> T,
+    request: impl FnOnce(oneshot::Sender<!>) -> T,
 ) {
     let (done, is_done) = oneshot::channel();
     if requests.send(request(done)).await.is_ok() {

@@ -6,6 +6,7 @@
 //! confirmed. Only a failover may lose commits, and only those after the time that skep has stated.
 
 use common::WallTime;
+use std::assert_matches;
 use std::time::Duration;
 use tests::cluster::{WAIT_LIMIT, form, ready, skep, text};
 use tests::hosts::{Daemon, Host, Lab, Signal};
@@ -166,7 +167,7 @@ impl<'a> Cluster<'a> {
 
         let home = self.ledger.home().expect("the volume has a home");
         let ballast = self.in_volume(home, "[ ! -e ballast ] || stat -c %s ballast");
-        assert!(matches!(&*ballast, "" | "12582912"), "{ballast} bytes");
+        assert_matches!(&*ballast, "" | "12582912", "{ballast} bytes");
         eprintln!("  on {}; {} commits lost", home.name(), lost.len());
     }
 

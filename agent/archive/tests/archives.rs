@@ -3,6 +3,7 @@
 use archive::{ArchiveError, Digest, Export, Verifier, common_layers};
 use bytes::Bytes;
 use serde_json::json;
+use std::assert_matches;
 
 const LAYERS: [&str; 4] = ["base", "shared", "base", "top"];
 
@@ -158,10 +159,7 @@ fn damage_is_found_before_a_file_is_complete() {
     let output = convert(&new_format(), 0, 1 << 16).unwrap();
     let mut damaged = output.clone();
     damaged[512 + 100] ^= 1;
-    assert!(matches!(
-        verify(&damaged, 512),
-        Err(ArchiveError::WrongDigest { .. })
-    ));
+    assert_matches!(verify(&damaged, 512), Err(ArchiveError::WrongDigest { .. }));
     let end_of_layer = 512 + layer("base").len();
     let mut verifier = Verifier::default();
     let all_but_last = Bytes::copy_from_slice(&damaged[..end_of_layer - 1]);

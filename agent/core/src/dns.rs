@@ -68,7 +68,7 @@ impl NameIndex {
             return Answer::Refused;
         };
 
-        let without_dot = question.name.strip_suffix('.').unwrap_or(question.name);
+        let without_dot = question.name.trim_suffix('.');
         let name = without_dot.to_ascii_lowercase();
 
         let answer = if question.kind == QueryType::Ptr

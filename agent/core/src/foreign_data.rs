@@ -126,20 +126,19 @@ impl fmt::Display for ForeignSymlink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::convert::Infallible;
 
     /// Symlinks with their targets. `/srv/app` has come from another node.
     struct Symlinks<'a>(&'a [(&'a str, &'a str)]);
 
     impl Files for Symlinks<'_> {
-        type Error = Infallible;
+        type Error = !;
 
-        fn symlink_target(&self, path: &Path) -> Result<Option<PathBuf>, Infallible> {
+        fn symlink_target(&self, path: &Path) -> Result<Option<PathBuf>, !> {
             let found = self.0.iter().find(|(it, _)| Path::new(it) == path);
             Ok(found.map(|(_, target)| target.into()))
         }
 
-        fn is_foreign(&self, path: &Path) -> Result<bool, Infallible> {
+        fn is_foreign(&self, path: &Path) -> Result<bool, !> {
             Ok(path == Path::new("/srv/app"))
         }
     }

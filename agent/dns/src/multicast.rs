@@ -6,7 +6,6 @@ use domain::base::{Message, MessageBuilder, Rtype};
 use domain::rdata::A;
 use socket2::{Domain, Socket, Type};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use tokio::net::UdpSocket;
@@ -30,7 +29,7 @@ pub struct LocalNames {
     pub answer: Ipv4Addr,
 }
 
-pub async fn serve(names: &LocalNames) -> io::Result<Infallible> {
+pub async fn serve(names: &LocalNames) -> io::Result<!> {
     let socket = open(names.own)?;
     let mut query = vec![0; QUERY_BYTES_MAX];
 

@@ -6,7 +6,6 @@ use common::IdGen;
 use runtime::clock;
 use runtime::net::quota::Quota;
 use runtime::supervisor::OnFailure;
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -24,10 +23,7 @@ const IDLE_LIMIT: Duration = Duration::from_secs(5);
 /// `accept` mostly fails because of too many open files, which is temporary.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-pub(crate) async fn serve(
-    resolver: Arc<Resolver>,
-    listener: TcpListener,
-) -> Result<(), Infallible> {
+pub(crate) async fn serve(resolver: Arc<Resolver>, listener: TcpListener) -> Result<(), !> {
     let token = resolver.scope.token();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let clients = Quota::new(CONNECTIONS_PER_CLIENT_MAX);
@@ -55,7 +51,7 @@ pub(crate) async fn serve(
                     tracing::debug!(%client, %error, "DNS connection closed");
                 }
                 drop((permit, share));
-                Ok::<(), Infallible>(())
+                Ok::<(), !>(())
             });
     }
 }

@@ -5,7 +5,6 @@ use crate::resolver::Resolver;
 use common::IdGen;
 use runtime::clock;
 use runtime::supervisor::OnFailure;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -60,7 +59,7 @@ fn forward(resolver: &Arc<Resolver>, socket: &Arc<UdpSocket>, query: &[u8], clie
             let answer = resolver.forward(client.ip(), &query, Transport::Udp).await;
             send(&socket, &answer, client);
             drop(permit);
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         }
     };
     resolver

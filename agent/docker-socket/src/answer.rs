@@ -7,7 +7,6 @@ use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
 use runtime::net::http::Body;
 use serde_json::Value;
-use std::convert::Infallible;
 use std::io;
 
 const JSON: &str = "application/json";
@@ -98,7 +97,7 @@ pub fn stream(
     content_type: &'static str,
     parts: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Response<Body> {
-    let frames = parts.map(|it| Ok::<_, Infallible>(Frame::data(it)));
+    let frames = parts.map(|it| Ok::<_, !>(Frame::data(it)));
     with_type(Body::new(StreamBody::new(frames)), content_type)
 }
 

@@ -13,7 +13,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use runtime::net::http::Body;
 use runtime::net::quota::{Permit, Quota};
 use runtime::supervisor::{OnFailure, Scope};
-use std::convert::Infallible;
 use std::io;
 use std::os::unix::process::parent_id;
 use std::sync::Arc;
@@ -106,7 +105,7 @@ impl Server {
     async fn serve_connection(self: Arc<Self>, stream: UnixStream, connection: Arc<Connection>) {
         let service = hyper::service::service_fn(|request| {
             let responding = Arc::clone(&self).respond(request, Arc::clone(&connection));
-            Box::pin(async { Ok::<_, Infallible>(responding.await) })
+            Box::pin(async { Ok::<_, !>(responding.await) })
         });
 
         let served = http1::Builder::new()

@@ -322,7 +322,7 @@ impl<'a> Forwarding<'a> {
             .as_str()
             .strip_prefix(route.path.as_str())
             .unwrap_or_default();
-        let rest = rest.strip_prefix('/').unwrap_or(rest);
+        let rest = rest.trim_prefix('/');
         format!("/{rest}")
             .try_into()
             .map_err(|_| ErrorPage::Malformed)

@@ -12,7 +12,6 @@ use common::domains::TLS_CHALLENGE_HEADER;
 use common::domains::traffic::LoggedRequest;
 use common::{ServiceId, WallTime};
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
-use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -30,7 +29,7 @@ struct Record {
 pub(crate) async fn answer(
     open: Arc<OpenRequest>,
     request: Request<Option<Upload>>,
-) -> Result<Response<Body>, Infallible> {
+) -> Result<Response<Body>, !> {
     let client = &open.client;
     let is_http_1 = request.version() < Version::HTTP_2;
     let mut record = Record::new(client, &request);

@@ -25,7 +25,6 @@ use runtime::net::relay::Relay;
 use runtime::supervisor::{OnFailure, Scope};
 use socket2::SockRef;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -111,7 +110,7 @@ impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for Execut
     fn execute(&self, future: F) {
         self.0.spawn("http/2", OnFailure::Log, async {
             future.await;
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
     }
 }
@@ -375,7 +374,7 @@ impl Acceptor {
             if account.run(connection).await.is_none() {
                 of_task.traffic.record_full();
             }
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
     }
 }

@@ -462,7 +462,7 @@ async fn read_errors(mut stderr: impl AsyncRead + Unpin) -> io::Result<String> {
     beginning.read_to_end(&mut errors).await?;
 
     tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await?;
-    Ok(String::from_utf8_lossy(&errors).into_owned())
+    Ok(String::from_utf8_lossy_owned(errors))
 }
 
 fn snapshot_id(output: &[u8]) -> Result<SnapshotId, ResticError> {

@@ -7,12 +7,12 @@ use crate::{agent::session::Disconnect, waiting::send_and_wait};
 use common::volume::home_report::HomeReport;
 pub use proto::v1::disconnect::Reason as DisconnectReason;
 use std::sync::Arc;
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// The agent drops this sender when no container is left.
-pub(super) type Done = oneshot::Sender<Infallible>;
+pub(super) type Done = oneshot::Sender<!>;
 
 /// The handle with which the daemon controls and observes a running agent.
 #[derive(Debug)]

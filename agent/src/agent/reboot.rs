@@ -16,7 +16,7 @@ pub(super) async fn begin() -> frame::Of {
     ];
     match Command::new("systemctl").args(arguments).output().await {
         Ok(output) if output.status.success() => frame::Of::Complete(v1::Empty {}),
-        Ok(output) => frame::Of::Failure(String::from_utf8_lossy(&output.stderr).into_owned()),
+        Ok(output) => frame::Of::Failure(String::from_utf8_lossy_owned(output.stderr)),
         Err(error) => frame::Of::Failure(format!("cannot run systemctl: {error}")),
     }
 }

@@ -36,7 +36,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::{Credentials, Expect};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 use stream::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -99,7 +99,7 @@ pub(crate) enum RefusalCause {
 pub(crate) struct Disconnect {
     pub(crate) reason: DisconnectReason,
     /// This is dropped when the leader has received it, or when there is no session.
-    pub(crate) sent: oneshot::Sender<Infallible>,
+    pub(crate) sent: oneshot::Sender<!>,
 }
 
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use proto::{metadata::STREAM, v1, v1::dispatcher_client::DispatcherClient};
 use runtime::net::ConnectError;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::{Credentials, Expect};
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming, transport::Channel};
@@ -85,7 +85,7 @@ impl Streams {
             if let Err(error) = answered {
                 tracing::info!(%manager, %error, "cannot open a stream to the manager");
             }
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
     }
 

@@ -23,7 +23,7 @@ pub(super) async fn output(program: &str, arguments: &[&str]) -> Option<String> 
 
     let ended = tokio::time::timeout(LIMIT, command.output()).await.ok()?;
     let output = ended.ok().filter(|it| it.status.success())?;
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    Some(String::from_utf8_lossy_owned(output.stdout))
 }
 
 fn find(program: &str) -> Option<PathBuf> {

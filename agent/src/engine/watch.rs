@@ -25,7 +25,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -232,7 +232,7 @@ fn first_queries(now: Instant) -> Schedule<EngineQuery> {
 }
 
 impl<C: ContainerEngine> EngineWatch<C> {
-    async fn run(mut self) -> Result<Infallible, AgentStopped> {
+    async fn run(mut self) -> Result<!, AgentStopped> {
         let mut attempt = 0;
         loop {
             let ping = self.begin_ping();

@@ -165,6 +165,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn peer(node: u64) -> Option<ImagePeer> {
         Some(ImagePeer {
@@ -194,13 +195,13 @@ mod tests {
         }
         drop((first, second));
         assert_eq!(transfer.send(&Bytes::from_static(b"c")).await, 0);
-        assert!(matches!(transfer.join(peer(3), false), Joined::Pieces(_)));
+        assert_matches!(transfer.join(peer(3), false), Joined::Pieces(_));
     }
 
     #[tokio::test]
     async fn nobody_joins_late() {
         let transfer = Transfer::default();
         transfer.send(&vec![0; KEPT_BYTES_MAX + 1].into()).await;
-        assert!(matches!(transfer.join(None, true), Joined::TooLate));
+        assert_matches!(transfer.join(None, true), Joined::TooLate);
     }
 }

@@ -231,6 +231,7 @@ fn list(addresses: &BTreeSet<IpAddr>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn the_default_port_is_added() {
@@ -295,9 +296,9 @@ mod tests {
 
     #[test]
     fn addresses_are_parsed() {
-        assert!(matches!(parse(""), Ok(None)));
-        assert!(matches!(parse("10.0.0.1"), Ok(Some(it)) if it.port() == PORT));
-        assert!(matches!(parse("[::1]:80"), Ok(Some(it)) if it.port() == 80));
+        assert_matches!(parse(""), Ok(None));
+        assert_matches!(parse("10.0.0.1"), Ok(Some(it)) if it.port() == PORT);
+        assert_matches!(parse("[::1]:80"), Ok(Some(it)) if it.port() == 80);
         for bad in ["x", "10.0.0.256", "10.0.0.1:99999"] {
             assert!(parse(bad).is_err(), "{bad}");
         }

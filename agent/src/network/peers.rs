@@ -15,7 +15,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::next_timer_tick;
 use socket::PeerSocket;
 use std::net::{IpAddr, SocketAddr};
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -40,7 +40,7 @@ pub(crate) struct Peers {
 #[derive(Debug)]
 struct EndedTasks {
     tasks: Vec<TaskId>,
-    _withdrawn: oneshot::Sender<Infallible>,
+    _withdrawn: oneshot::Sender<!>,
 }
 
 /// Starts the monitor. When the scope is stopped, it announces the restart to the other nodes.
@@ -78,7 +78,7 @@ pub(crate) fn start(
     scope.spawn("peers", OnFailure::Log, async move {
         token.run_until_cancelled(monitor.run()).await;
         monitor.announce_restart();
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
     peers
 }

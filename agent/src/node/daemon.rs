@@ -8,7 +8,7 @@ use crate::{
 };
 use runtime::supervisor::{OnFailure, Scope};
 use std::path::{Path, PathBuf};
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -65,7 +65,7 @@ where
     node_scope.spawn("node", OnFailure::StopScope, async move {
         node.run(received, shutdown).await;
         ended.cancel();
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
 
     let failed = tokio::select! {

@@ -121,7 +121,7 @@ where
     L::Service: tower::Service<
             http::Request<tonic::body::Body>,
             Response = http::Response<tonic::body::Body>,
-            Error = std::convert::Infallible,
+            Error = !,
         > + Clone
         + Send
         + 'static,

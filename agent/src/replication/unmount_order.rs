@@ -46,9 +46,9 @@ async fn add_unit(path: PathBuf) -> io::Result<()> {
 async fn run(command: &mut Command) -> io::Result<String> {
     let output = command.output().await?;
     if !output.status.success() {
-        return Err(io::Error::other(
-            String::from_utf8_lossy(&output.stderr).into_owned(),
-        ));
+        return Err(io::Error::other(String::from_utf8_lossy_owned(
+            output.stderr,
+        )));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

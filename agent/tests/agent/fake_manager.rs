@@ -21,7 +21,6 @@ use runtime::sealing::{SecretsKey, new_secrets_key};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -345,7 +344,7 @@ impl Dispatcher for Service {
                 }
             }
             drop(sender.send(Received::Closed).await);
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
         Ok(Response::new(ReceiverStream::new(messages)))
     }

@@ -233,6 +233,7 @@ fn is_sealed(set_aside_key: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn only_the_current_unlock_key_opens_the_files() {
@@ -249,7 +250,7 @@ mod tests {
 
         let keys = restart();
         assert!(keys.is_locked() && keys.read(&path).is_err() && keys.write(&path, b"").is_err());
-        assert!(matches!(keys.unlock(first), Err(UnlockError::WrongKey)));
+        assert_matches!(keys.unlock(first), Err(UnlockError::WrongKey));
         keys.unlock(second).unwrap();
         assert_eq!(keys.read(&path).unwrap(), b"clear");
 

@@ -112,7 +112,7 @@ pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 
 /// Makes a new or renamed entry of a directory durable.
 pub fn sync_folder_of(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = path.parent().filter(|it| !it.is_empty());
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 

@@ -5,7 +5,6 @@
 
 use futures_util::FutureExt as _;
 use std::any::Any;
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -163,7 +162,7 @@ impl Scope {
         let token = self.token();
         self.spawn(name, on_failure, async move {
             token.run_until_cancelled(task).await;
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
     }
 

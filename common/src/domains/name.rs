@@ -73,9 +73,9 @@ impl FromStr for DomainName {
     type Err = BadDomainName;
 
     fn from_str(given: &str) -> Result<DomainName, BadDomainName> {
-        let name = given.strip_suffix('.').unwrap_or(given);
+        let name = given.trim_suffix('.');
 
-        match fault(name.strip_prefix(WILDCARD).unwrap_or(name)) {
+        match fault(name.trim_prefix(WILDCARD)) {
             None => Ok(DomainName(name.to_ascii_lowercase())),
             Some(reason) => Err(BadDomainName {
                 given: given.to_owned(),

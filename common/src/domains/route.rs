@@ -175,7 +175,7 @@ impl Route {
 
     /// Returns the target for a request's path, which may end with a slash.
     pub fn redirect_of(&self, path: &str) -> Option<&RedirectTarget> {
-        let trimmed = path.strip_suffix('/').unwrap_or(path);
+        let trimmed = path.trim_suffix('/');
         let (_, target) = self
             .redirects
             .iter()
@@ -237,7 +237,7 @@ impl FromStr for RoutePath {
     type Err = BadRoute;
 
     fn from_str(text: &str) -> Result<RoutePath, BadRoute> {
-        let path = text.strip_suffix('/').unwrap_or(text);
+        let path = text.trim_suffix('/');
         let is_segment = |segment: &str| {
             let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-._~%@+=:,".contains(it);
             !matches!(segment, "" | "." | "..") && segment.chars().all(is_allowed)

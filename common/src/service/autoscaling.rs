@@ -59,12 +59,12 @@ impl AutoscalingState {
 
 /// Parses `60%` or `60`.
 pub fn parse_percent(text: &str) -> Result<u32, InvalidTarget> {
-    let number = text.strip_suffix('%').unwrap_or(text).trim().parse();
+    let number = text.trim_suffix('%').trim().parse();
     number.map_err(|_| InvalidTarget::NotAPercentage(text.to_owned()))
 }
 
 /// Parses `50/s` or `50`.
 pub fn parse_rate(text: &str) -> Result<u32, InvalidTarget> {
-    let number = text.strip_suffix("/s").unwrap_or(text).trim().parse();
+    let number = text.trim_suffix("/s").trim().parse();
     number.map_err(|_| InvalidTarget::NotARate(text.to_owned()))
 }

@@ -347,7 +347,7 @@ fn parts(mut text: &str) -> Result<Vec<Part<'_>>, BadPlaceholder> {
             .or_else(|| Branch::parse(inner).map(Part::Branch))
             .or_else(|| FileFunction::parse(inner).map(Part::Function));
         let Some(part) = part else {
-            let given = at_open.strip_suffix(rest).unwrap_or(at_open);
+            let given = at_open.trim_suffix(rest);
             return Err(BadPlaceholder::Unknown {
                 given: given.to_owned(),
             });
@@ -378,8 +378,8 @@ enum Word<'a> {
 const TRIM_MARK: Word<'static> = Word::Bare("-");
 
 fn without_trim_marks<'a, 'b>(words: &'b [Word<'a>]) -> &'b [Word<'a>] {
-    let words = words.strip_prefix(&[TRIM_MARK]).unwrap_or(words);
-    words.strip_suffix(&[TRIM_MARK]).unwrap_or(words)
+    let words = words.trim_prefix(&[TRIM_MARK]);
+    words.trim_suffix(&[TRIM_MARK])
 }
 
 /// Returns the words up to the closing braces, and the text after them. Returns `None` if the

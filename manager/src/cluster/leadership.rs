@@ -7,7 +7,6 @@ use crate::raft::{Leadership, RaftNode};
 use common::{IdGen, NodeId};
 use manager_core::state::change::{Atomicity, Batch};
 use runtime::supervisor::{OnFailure, Scope};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -33,7 +32,7 @@ pub(super) fn start(scope: &Scope, raft_node: RaftNode, me: NodeId, ids: IdGen) 
             () = token.cancelled() => {}
         }
         handle.send_replace(None);
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
 
     leader_watch

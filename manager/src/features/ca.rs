@@ -154,6 +154,7 @@ mod tests {
     use super::*;
     use common::{NodeId, node::Role};
     use runtime::identity::{request_certificate, validity};
+    use std::assert_matches;
 
     const CLUSTER: ClusterId = ClusterId(7);
     const NOW: WallTime = WallTime(1_800_000_000_000);
@@ -222,17 +223,14 @@ mod tests {
         };
         for bytes in [forged, cut, Vec::new(), other_kind] {
             let signed = sign(&authority, &bytes, subject(), NOW);
-            assert!(matches!(signed, Err(CaError::Request(_))), "{signed:?}");
+            assert_matches!(signed, Err(CaError::Request(_)));
         }
     }
 
     #[test]
     fn no_authority_is_created_before_the_clock_is_set() {
         for now in [WallTime(0), WallTime(WallTime::PLAUSIBLE.0 - 1)] {
-            assert!(matches!(
-                make_authority(CLUSTER, now),
-                Err(CaError::ClockNotSet)
-            ));
+            assert_matches!(make_authority(CLUSTER, now), Err(CaError::ClockNotSet));
         }
     }
 }

@@ -16,7 +16,6 @@ use proto::v1;
 use proto::v1::frame;
 use proto::v1::open_stream::Request;
 use runtime::supervisor::OnFailure;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -85,7 +84,7 @@ pub(crate) fn read(cluster: &ClusterHandle, reader: LogReader) -> mpsc::Receiver
                 last_error.send(Err(ClusterError::NotLeader));
             }
         }
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
     receiver
 }

@@ -10,7 +10,6 @@ use proto::v1::task_frame::Of;
 use proto::v1::task_request::Target;
 use proto::v1::{self, frame, open_stream::Request};
 use runtime::supervisor::OnFailure;
-use std::convert::Infallible;
 use tokio::sync::mpsc;
 
 /// Frames queued for the client. If the queue is full, the node waits.
@@ -79,7 +78,7 @@ pub(crate) async fn open(
             // This fails only if the client has disconnected.
             drop(to_client.send(Err(error)).await);
         }
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
     Ok(frames)
 }

@@ -21,7 +21,6 @@ use proto::v1::{RaftHeartbeatRequest, RaftHeartbeatResponse};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::run_on_own_thread;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -343,7 +342,7 @@ impl RaftNode {
         run_on_own_thread(tasks, "heartbeats", OnFailure::StopScope, async move {
             let heartbeats = raft_node.send_heartbeats(&scope, term, MainThread::new(probes));
             scope.token().run_until_cancelled(heartbeats).await;
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
 
         while from_thread.recv().await.is_some() {}
@@ -404,7 +403,7 @@ impl RaftNode {
                 // The connection for the log is probably broken too.
                 raft_node.channels.drop_channel(node, ChannelKind::Raft);
             }
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
         HeartbeatStream { heartbeats, ended }
     }

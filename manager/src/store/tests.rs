@@ -1,6 +1,7 @@
 //! Tests of both disks and of the writer thread.
 
 use super::*;
+use std::assert_matches;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -145,7 +146,7 @@ fn only_one_process_can_open_a_database() {
     disk.write(&[put("a", "1")]).unwrap();
     disk.sync().unwrap();
     let second = SledDisk::open(folder.path()).unwrap_err();
-    assert!(matches!(second, StoreError::InUse { .. }), "{second}");
+    assert_matches!(second, StoreError::InUse { .. }, "{second}");
     // The lock is released while the next one waits for it.
     std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(100));
@@ -190,10 +191,7 @@ fn a_database_cannot_grow_beyond_its_limit() {
         .unwrap()
         .with_file_bytes_max(1);
     let error = disk.write(&[put("a", "1")]).unwrap_err();
-    assert!(
-        matches!(error, StoreError::TooLarge { bytes_max: 1, .. }),
-        "{error}"
-    );
+    assert_matches!(error, StoreError::TooLarge { bytes_max: 1, .. }, "{error}");
     assert_eq!(listing(&disk, &KeyRange::all(), 99), "");
 }
 
@@ -335,10 +333,10 @@ async fn stopping_writes_the_queue_and_rejects_later_writes() {
     }
     thread.stop().await.unwrap();
     assert_eq!(*order.lock().unwrap(), (0..50).collect::<Vec<_>>());
-    assert!(matches!(
+    assert_matches!(
         store.write(vec![put("late", "x")]).await,
         Err(StoreError::Stopped)
-    ));
+    );
     let counts = disk.counts();
     assert_eq!(counts.writes, counts.syncs);
 }

@@ -76,8 +76,8 @@ impl From<Malformed> for tonic::Status {
     }
 }
 
-impl From<std::convert::Infallible> for Malformed {
-    fn from(never: std::convert::Infallible) -> Malformed {
+impl From<!> for Malformed {
+    fn from(never: !) -> Malformed {
         match never {}
     }
 }

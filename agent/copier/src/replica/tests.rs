@@ -8,6 +8,7 @@ use crate::format::entry::{
 };
 use crate::format::{self, entry};
 use serde_bytes::ByteBuf;
+use std::assert_matches;
 use std::fs;
 use std::io::{self, Cursor};
 use std::os::unix::fs::MetadataExt;
@@ -141,10 +142,7 @@ fn damaged_files_are_reported() {
         damage(&mut bytes);
         fs::write(&path, bytes).unwrap();
 
-        assert!(
-            matches!(open(&parent), Err(ReplicaError::Damaged { .. })),
-            "{name}"
-        );
+        assert_matches!(open(&parent), Err(ReplicaError::Damaged { .. }), "{name}");
     }
 }
 

@@ -5,6 +5,7 @@ use crate::support::snapshot::Snapshot;
 use crate::support::{BLOCK, Group, Random};
 use copier::{Replica, ReplicaError, SendError};
 use rustix::fs::{CWD, FallocateFlags, FileType, Mode, XattrFlags};
+use std::assert_matches;
 use std::ffi::OsStr;
 use std::fs::{self, Permissions};
 use std::os::unix::ffi::OsStrExt;
@@ -162,12 +163,12 @@ fn a_promoted_replica_is_plain_folders_and_receives_nothing() {
     group.write("a/file", "content");
     make_node(&group, "a/socket", FileType::Socket, 0);
     let too_early = Replica::promote(&group.replica);
-    assert!(matches!(too_early, Err(ReplicaError::NoPoint(_))));
+    assert_matches!(too_early, Err(ReplicaError::NoPoint(_)));
 
     let mut link = group.connect();
     link.sync(&group);
     let while_receiving = Replica::promote(&group.replica);
-    assert!(matches!(while_receiving, Err(ReplicaError::InUse(_))));
+    assert_matches!(while_receiving, Err(ReplicaError::InUse(_)));
     link.close().unwrap();
 
     let volumes = Replica::promote(&group.replica).unwrap();
@@ -176,7 +177,7 @@ fn a_promoted_replica_is_plain_folders_and_receives_nothing() {
     assert!(!volumes.join("a/socket").exists());
 
     let reopened = Replica::open(&group.replica);
-    assert!(matches!(reopened, Err(ReplicaError::Promoted(_))));
+    assert_matches!(reopened, Err(ReplicaError::Promoted(_)));
 }
 
 #[test]
@@ -189,11 +190,8 @@ fn a_file_system_without_attributes_refuses_the_point_instead_of_the_failover() 
     set_xattr(&group, "a/file", "user.note", b"content");
 
     let mut link = group.connect();
-    assert!(matches!(link.try_sync(), Err(SendError::ReplicaFailed(_))));
-    assert!(matches!(
-        link.close(),
-        Err(ReplicaError::Unsupported { .. })
-    ));
+    assert_matches!(link.try_sync(), Err(SendError::ReplicaFailed(_)));
+    assert_matches!(link.close(), Err(ReplicaError::Unsupported { .. }));
 }
 
 /// Each step meets files that are clean, so the sender must notice it by their stamps.

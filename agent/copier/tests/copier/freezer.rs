@@ -4,6 +4,7 @@ use crate::support::cgroup::{self, Cgroup};
 use crate::support::workload::{self, Workload};
 use crate::support::{Group, WAIT_LIMIT, wait_until};
 use copier::{CgroupFreezer, Pause, PauseError, Replica};
+use std::assert_matches;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -62,7 +63,7 @@ fn a_blocked_sender_is_thawed_at_the_deadline_and_gets_an_error() {
         }
 
         wait_until(|| !container.is_frozen());
-        assert!(matches!(freezer.thaw(), Err(PauseError::Expired)));
+        assert_matches!(freezer.thaw(), Err(PauseError::Expired));
     }
 }
 
@@ -94,10 +95,10 @@ fn a_missing_container_fails_the_point_and_leaves_the_others_running() {
             .connect()
             .sender
             .sync(&mut freezer, 0, |_| {});
-        assert!(matches!(
+        assert_matches!(
             result,
             Err(copier::SendError::Pause(PauseError::Cgroup { .. }))
-        ));
+        );
         assert!(!container.is_frozen());
     }
 }

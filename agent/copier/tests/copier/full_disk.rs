@@ -3,6 +3,7 @@
 use crate::support::mount::Mount;
 use crate::support::{Group, Random};
 use copier::{ReplicaError, SendError};
+use std::assert_matches;
 use std::fs;
 
 #[test]
@@ -40,8 +41,8 @@ fn a_full_disk_keeps_the_previous_point() {
 
         fill(&group);
         let result = link.try_sync();
-        assert!(matches!(result, Err(SendError::ReplicaFull)), "{result:?}");
-        assert!(matches!(link.close(), Err(ReplicaError::DiskFull(_))));
+        assert_matches!(result, Err(SendError::ReplicaFull));
+        assert_matches!(link.close(), Err(ReplicaError::DiskFull(_)));
 
         let probe = mount.path.join("other data");
         fs::write(&probe, vec![1; 200 << 10]).unwrap();

@@ -4,6 +4,7 @@ use crate::support::{FakePause, Group};
 use copier::{Outcome, PauseError, SendError};
 use rustix::fs::{CWD, Mode, RenameFlags, inotify};
 use rustix::io::Errno;
+use std::assert_matches;
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::symlink;
@@ -67,7 +68,7 @@ fn a_symlink_in_the_path_of_a_volume_is_refused() {
     fs::remove_dir(group.path("b")).unwrap();
     symlink(group.outside("host"), group.path("b")).unwrap();
 
-    assert!(matches!(link.try_sync(), Err(SendError::SymlinkInPath(_))));
+    assert_matches!(link.try_sync(), Err(SendError::SymlinkInPath(_)));
     assert_untouched(&watch);
 }
 
@@ -80,7 +81,7 @@ fn the_deepest_allowed_folder_arrives_and_a_deeper_one_is_refused() {
     link.sync(&group);
 
     group.write(format!("{deepest}d/file"), "content");
-    assert!(matches!(link.try_sync(), Err(SendError::TooDeep(_))));
+    assert_matches!(link.try_sync(), Err(SendError::TooDeep(_)));
 }
 
 /// Returns a watch that reports each access to the targets of the symlinks.

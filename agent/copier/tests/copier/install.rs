@@ -2,6 +2,7 @@
 
 use crate::support::mount::Mount;
 use copier::{InstallError, Place};
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -38,7 +39,7 @@ fn a_symlink_does_not_become_a_volume() {
 
     let result = install(&folder, |path| symlink("/", path).unwrap());
 
-    assert!(matches!(result, Err(InstallError::NoFile(_))), "{result:?}");
+    assert_matches!(result, Err(InstallError::NoFile(_)));
     assert!(folder.join("place").symlink_metadata().is_err());
 }
 
@@ -57,7 +58,7 @@ fn a_disk_inside_a_folder_is_neither_set_aside_nor_emptied() {
     let deleted = copier::delete(&folder.join("place"));
 
     for result in [installed, deleted] {
-        assert!(matches!(result, Err(InstallError::NestedMount(it)) if it == nas.path));
+        assert_matches!(result, Err(InstallError::NestedMount(it)) if it == nas.path);
     }
     assert!(nas.path.join("photo").exists());
 }

@@ -3,6 +3,7 @@
 use crate::support::mount::Mount;
 use crate::support::{Event, FakePause, GENERATION_FILE, Group, wait_for_tick};
 use copier::{Replica, SendError};
+use std::assert_matches;
 use std::fs;
 
 fn protected_group() -> Group {
@@ -135,7 +136,7 @@ fn a_deletion_in_batches_does_not_wear_the_replica_down() {
     });
     let synced = link.sender.sync(&mut pause, 0, |_| {});
 
-    assert!(matches!(synced, Err(SendError::Emptied(_))));
+    assert_matches!(synced, Err(SendError::Emptied(_)));
     deletion.join().unwrap();
     link.close().unwrap();
     group.stored().assert_equals(&previous);
@@ -164,16 +165,16 @@ fn a_source_from_an_old_image_is_refused() {
 
     group.write("a/file", "old");
     fs::write(&file, in_image).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
+    assert_matches!(group.refusal(), SendError::OlderThanReplica(_));
 
     // The image may be older than the first copy.
     fs::remove_file(&file).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
+    assert_matches!(group.refusal(), SendError::OlderThanReplica(_));
 
     // Without its disk, a volume is another folder.
     fs::rename(group.path("a"), group.outside("away")).unwrap();
     group.write("a/file", "a new database");
-    assert!(matches!(group.refusal(), SendError::Replaced(_)));
+    assert_matches!(group.refusal(), SendError::Replaced(_));
 
     group.stored().assert_equals(&newest);
 }
@@ -199,7 +200,7 @@ fn a_card_that_comes_back_after_an_old_image_is_refused() {
     fs::rename(group.path("a"), group.outside("away")).unwrap();
     group.write("a/file", "fourth");
     fs::write(&file, on_card).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
+    assert_matches!(group.refusal(), SendError::OlderThanReplica(_));
 }
 
 #[test]
@@ -230,7 +231,7 @@ fn a_deleted_count_does_not_start_again() {
     link.close().unwrap();
 
     fs::write(&file, in_image).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica(_)));
+    assert_matches!(group.refusal(), SendError::OlderThanReplica(_));
 }
 
 #[test]
@@ -267,11 +268,11 @@ fn an_unmount_and_a_nested_mount_are_refused() {
     let previous = group.snapshot();
 
     let nested = Mount::in_memory("tmpfs", &group.path("b/nested"));
-    assert!(matches!(link.try_sync(), Err(SendError::NestedMount(it)) if it == nested.path));
+    assert_matches!(link.try_sync(), Err(SendError::NestedMount(it)) if it == nested.path);
     drop(nested);
 
     drop(mount);
-    assert!(matches!(link.try_sync(), Err(SendError::Replaced(_))));
+    assert_matches!(link.try_sync(), Err(SendError::Replaced(_)));
     link.close().unwrap();
     group.stored().assert_equals(&previous);
 }
@@ -288,7 +289,7 @@ fn what_was_replaced_between_two_syncs_is_split_off_and_the_rest_goes_on() {
     fill("none");
 
     let mut link = group.connect();
-    assert!(matches!(link.try_sync(), Err(SendError::Emptied(it)) if it == "b"));
+    assert_matches!(link.try_sync(), Err(SendError::Emptied(it)) if it == "b");
     link.close().unwrap();
 
     // The second time is as after a crash.
@@ -327,7 +328,7 @@ fn an_emptied_volume_inside_another_one_is_split_off_alone() {
     fs::remove_file(group.path("b/db/table")).unwrap();
     group.write("b/db/log", "new");
     let mut link = group.connect();
-    assert!(matches!(link.try_sync(), Err(SendError::Emptied(it)) if it == "db"));
+    assert_matches!(link.try_sync(), Err(SendError::Emptied(it)) if it == "db");
     link.close().unwrap();
 
     // The second time is as after a crash.
@@ -374,7 +375,7 @@ fn a_deletion_that_begins_in_the_long_pause_does_not_reach_the_replica() {
     });
     let synced = link.sender.sync(&mut pause, 0, |_| {});
 
-    assert!(matches!(synced, Err(SendError::Emptied(_))), "{synced:?}");
+    assert_matches!(synced, Err(SendError::Emptied(_)));
     link.close().unwrap();
     group.stored().assert_equals(&previous);
 }
@@ -392,5 +393,5 @@ fn a_volume_that_was_split_off_is_not_lost_a_second_time() {
         .unwrap();
 
     fs::remove_file(group.outside(GENERATION_FILE)).unwrap();
-    assert!(matches!(group.refusal(), SendError::OlderThanReplica(names) if names == ["a"]));
+    assert_matches!(group.refusal(), SendError::OlderThanReplica(names) if names == ["a"]);
 }

@@ -2,6 +2,7 @@
 
 use crate::support::{BLOCK, Event, FakePause, Group, Link, Random, wait_for_tick};
 use copier::{DiskOperation, Outcome, PauseError, Point, Replica, SendError};
+use std::assert_matches;
 use std::cell::Cell;
 use std::fs;
 use std::io::{self, Read, Write};
@@ -32,7 +33,7 @@ fn an_idle_group_causes_no_pause_no_read_and_no_write() {
     fs::read(group.path("a/file")).unwrap();
     let report = link.try_sync().unwrap();
 
-    assert!(matches!(report.outcome, Outcome::Unchanged(_)));
+    assert_matches!(report.outcome, Outcome::Unchanged(_));
     assert_eq!(report.file_count, 1);
     assert_eq!(report.pauses, []);
     assert_eq!(report.read_bytes, 0);
@@ -224,9 +225,9 @@ fn an_error_in_a_pause_thaws_and_commits_nothing() {
     });
     let result = link.sender.sync(&mut pause, 0, |_| {});
 
-    assert!(matches!(result, Err(SendError::Scratch { .. })));
+    assert_matches!(result, Err(SendError::Scratch { .. }));
     assert_eq!(last_event, Some(Event::Thaw));
-    assert!(matches!(link.try_sync(), Err(SendError::Ended)));
+    assert_matches!(link.try_sync(), Err(SendError::Ended));
     link.close().unwrap();
     assert_eq!(Replica::open(&group.replica).unwrap().point(), None);
 }
@@ -269,7 +270,7 @@ fn a_connection_that_breaks_anywhere_keeps_the_previous_point() {
         });
         remaining.set(limit);
 
-        assert!(matches!(link.try_sync(), Err(SendError::Connection(_))));
+        assert_matches!(link.try_sync(), Err(SendError::Connection(_)));
         // The replica only has an error if the stream has ended within a message.
         drop(link.close());
         group.stored().assert_equals(&previous);
@@ -295,7 +296,7 @@ fn the_final_round_reads_only_the_rest_and_refuses_a_running_writer() {
                 group.write(path, "further words");
             }
         });
-        assert!(matches!(result, Err(SendError::OtherWriter(it)) if it == group.path(expected)));
+        assert_matches!(result, Err(SendError::OtherWriter(it)) if it == group.path(expected));
     }
 
     let report = link.sender.sync_stopped(0, |_| {}).unwrap();

@@ -10,6 +10,7 @@ use copier::{Report, SendError, Sender, Volume};
 use rustix::fs::FallocateFlags;
 use rustix::time::{ClockId, clock_gettime};
 use snapshot::Snapshot;
+use std::assert_matches;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
 use std::os::unix::fs::FileExt;
@@ -176,17 +177,14 @@ impl<S: Read + Write> Link<S> {
         wait_for_tick();
         for _ in 0..2 {
             let outcome = self.try_sync().unwrap().outcome;
-            assert!(matches!(outcome, Outcome::Unchanged(_)), "{outcome:?}");
+            assert_matches!(outcome, Outcome::Unchanged(_));
         }
     }
 
     /// Returns the point that the report announces.
     #[track_caller]
     pub(crate) fn committed(&self, report: &Report) -> Snapshot {
-        assert!(
-            matches!(report.outcome, Outcome::Committed(_)),
-            "{report:?}"
-        );
+        assert_matches!(report.outcome, Outcome::Committed(_));
         self.points.recv_timeout(WAIT_LIMIT).unwrap()
     }
 

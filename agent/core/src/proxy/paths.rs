@@ -32,7 +32,7 @@ pub(super) fn may_traverse(path: &str) -> bool {
 ///
 /// The first segment that differs decides, so all others may have any spelling.
 pub(super) fn resembles(path: &str, route: &RoutePath) -> bool {
-    let segments = path.strip_suffix('/').unwrap_or(path).split('/');
+    let segments = path.trim_suffix('/').split('/');
     let mut pairs = segments.zip(route.as_str().split('/'));
     let Some((given, expected)) = pairs.find(|(given, expected)| given != expected) else {
         return false;

@@ -56,7 +56,7 @@ impl ProxyTable {
         let Some((host, has_port)) = split_port(request.host) else {
             return Decision::Refuse(Refusal::UnknownName);
         };
-        let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+        let host = host.trim_suffix('.').to_ascii_lowercase();
         let Some((name, site)) = find_covering(&self.sites, &host) else {
             return Decision::Refuse(Refusal::UnknownName);
         };

@@ -11,6 +11,7 @@ use agent_core::worker::{Action, AgentStart, Input, Worker};
 use common::task::assignment::AssignmentSet;
 use common::task::{DesiredState, Failure, TaskState};
 use common::{IdGen, TaskId};
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -103,8 +104,9 @@ impl World {
         }
         let before = self.operations.insert(task, operation);
         // A task may be dropped while its image is being pulled.
-        assert!(
-            matches!(before, None | Some(Operation::Pull(_))),
+        assert_matches!(
+            before,
+            None | Some(Operation::Pull(_)),
             "two operations on {task}"
         );
     }

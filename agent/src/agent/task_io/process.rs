@@ -8,7 +8,6 @@ use futures_util::StreamExt as _;
 use nix::sys::signal::Signal;
 use proto::v1::task_frame::{Of, TerminalSize};
 use proto::v1::task_request::Exec;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
@@ -79,7 +78,7 @@ impl TaskIo {
         process: &Process,
         mut input: Input<'_>,
         mut stdin: Pin<Box<dyn AsyncWrite + Send>>,
-    ) -> Outcome<Infallible> {
+    ) -> Outcome<!> {
         loop {
             match input.next().await? {
                 // A process need not read all of its input.

@@ -274,6 +274,7 @@ pub(super) fn shortened(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn server(status_code: u16, message: &str) -> Error {
         Error::DockerResponseServerError {
@@ -370,10 +371,7 @@ mod tests {
         }
         let disk = server(500, "write /var/lib/docker/tmp/x: no space left on device");
         let failure = pull_failure(&registry, &disk);
-        assert!(
-            matches!(failure, OperationFailure::RegistryUnreachable { .. }),
-            "{failure:?}"
-        );
+        assert_matches!(failure, OperationFailure::RegistryUnreachable { .. });
     }
 
     #[test]

@@ -73,7 +73,7 @@ impl Joiner {
         let bytes = piece.into_bytes();
         let (timestamp, text) = split_time(&bytes);
         let (text, is_end) = match text.strip_suffix(b"\n") {
-            Some(text) => (text.strip_suffix(b"\r").unwrap_or(text), true),
+            Some(text) => (text.trim_suffix(b"\r"), true),
             None => (text, false),
         };
 

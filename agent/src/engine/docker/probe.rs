@@ -111,5 +111,5 @@ async fn collect(
         let room = OUTPUT_BYTES_MAX - kept.len();
         kept.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
-    Ok(String::from_utf8_lossy(&kept).into_owned())
+    Ok(String::from_utf8_lossy_owned(kept))
 }

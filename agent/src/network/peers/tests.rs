@@ -101,7 +101,7 @@ impl FakeNode {
                 while observations.changed().await.is_ok() {
                     kernel.mark_applied(observations.borrow_and_update().version);
                 }
-                Ok::<(), std::convert::Infallible>(())
+                Ok::<(), !>(())
             });
         });
         FakeNode {

@@ -2,6 +2,7 @@
 
 use super::*;
 use serde::Deserialize;
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 
 /// The same value in an early version, and in a later version with one more field.
@@ -121,20 +122,14 @@ fn wrong_bytes_are_reported() {
         assert!(error.contains(expected), "{name}: {error}");
     }
     let unknown = key.decode::<u64>(CONTEXT, GOLDEN_SEALED);
-    assert!(
-        matches!(unknown, Err(CodecError::Unknown { .. })),
-        "{unknown:?}"
-    );
+    assert_matches!(unknown, Err(CodecError::Unknown { .. }));
     let trailing = [GOLDEN_CLEAR, &[0]].concat();
-    assert!(matches!(
+    assert_matches!(
         decode::<Early>(GOLDEN_SEALED),
         Err(CodecError::Damaged { .. })
-    ));
+    );
     for bytes in [&trailing, &GOLDEN_CLEAR[..9]] {
-        assert!(matches!(
-            decode::<Early>(bytes),
-            Err(CodecError::Unknown { .. })
-        ));
+        assert_matches!(decode::<Early>(bytes), Err(CodecError::Unknown { .. }));
     }
 }
 
@@ -168,7 +163,7 @@ fn a_value_can_be_decrypted_only_with_its_key_and_context() {
     ];
     for (key, context) in wrong {
         let result = key.decode::<Early>(context, &sealed);
-        assert!(matches!(result, Err(CodecError::WrongKey)), "{context:?}");
+        assert_matches!(result, Err(CodecError::WrongKey));
     }
 }
 
@@ -188,15 +183,12 @@ fn the_key_file_is_created_once_and_only_for_its_owner() {
 
     std::fs::write(&path, b"short").unwrap();
     let short = SealKey::load_or_create(&path, &KeyFiles::default());
-    assert!(matches!(
-        short,
-        Err(CodecError::KeyLength { found_bytes: 5, .. })
-    ));
+    assert_matches!(short, Err(CodecError::KeyLength { found_bytes: 5, .. }));
     let nowhere = SealKey::load_or_create(
         &folder.path().join("missing/store.key"),
         &KeyFiles::default(),
     );
-    assert!(matches!(nowhere, Err(CodecError::KeyFile { .. })));
+    assert_matches!(nowhere, Err(CodecError::KeyFile { .. }));
 }
 
 #[test]

@@ -10,7 +10,6 @@ use common::NodeId;
 use common::cluster::KeyDigest;
 use futures_util::stream::unfold;
 use rustls::pki_types::CertificateDer;
-use std::convert::Infallible;
 use std::fs::{DirBuilder, Permissions};
 use std::io;
 use std::net::IpAddr;
@@ -134,7 +133,7 @@ where
             () = token.cancelled() => {}
             () = ready.closed() => {}
         }
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
     ReceiverStream::new(accepted)
 }
@@ -176,7 +175,7 @@ async fn accept_tls(
             let handshake = tokio::time::timeout(HANDSHAKE_LIMIT, handshake);
             let finished = tokio::select! {
                 finished = handshake => finished.unwrap_or_else(|late| Err(late.into())),
-                () = token.cancelled() => return Ok::<(), Infallible>(()),
+                () = token.cancelled() => return Ok::<(), !>(()),
             };
 
             match finished {

@@ -1,7 +1,6 @@
 //! Tests of task supervision.
 
 use super::*;
-use std::convert::Infallible;
 use std::future::pending;
 use tokio::sync::{mpsc, oneshot};
 
@@ -64,7 +63,7 @@ async fn a_task_can_clean_up_within_the_grace_period() {
         token.cancelled().await;
         tokio::time::sleep(GRACE / 2).await;
         assert_eq!(saved.send(()), Ok(()));
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
     assert_eq!(scope.stop(GRACE).await, Ok(()));
     assert_eq!(is_saved.await, Ok(()));
@@ -78,7 +77,7 @@ async fn remaining_tasks_are_aborted_and_reported() {
         let (held, dropped) = oneshot::channel::<()>();
         scope.spawn("worker", on_failure, async move {
             let _held = held;
-            pending::<Result<(), Infallible>>().await
+            pending::<Result<(), !>>().await
         });
         assert_eq!(
             scope.stop(GRACE).await,
@@ -96,7 +95,7 @@ async fn stopping_a_scope_stops_all_scopes_below_it() {
     let deep = root.child("middle").child("deep");
     deep.spawn("worker", OnFailure::Log, async move {
         let _started = started;
-        pending::<Result<(), Infallible>>().await
+        pending::<Result<(), !>>().await
     });
     drop(deep);
     assert_eq!(

@@ -7,7 +7,6 @@ use super::{Part, split_placeholder};
 use crate::config::{ConfigKind, ConfigRef};
 use crate::container::ContainerSpec;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 
 /// Shorter values, such as `1` or `on`, are no passwords, and would be found in every message.
@@ -95,7 +94,7 @@ pub fn hide(
     value: impl Fn(SecretPlaceholder<'_>, &ConfigRef) -> Option<String>,
 ) {
     let mut values = Vec::new();
-    let Ok(_) = fill_in::<Infallible>(container, |placeholder, source| {
+    let Ok(_) = fill_in::<!>(container, |placeholder, source| {
         values.extend(value(placeholder, source));
         Ok(String::new())
     });

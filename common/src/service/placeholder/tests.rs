@@ -5,6 +5,7 @@ use crate::container::{Access, BindMount, Mount, VolumeMount};
 use crate::service::TaskSpec;
 use crate::task::{DesiredState, Slot};
 use crate::{NodeId, ServiceId, TaskId};
+use std::assert_matches;
 
 fn assignment() -> Assignment {
     let container = ContainerSpec::of_image("redis".parse().expect("an image"));
@@ -238,8 +239,8 @@ fn a_misspelled_or_misplaced_secret_does_not_become_a_literal_password() {
     };
 
     let misspelled = error_of(|it| it.env.push(r#"PASSWORD={{secret "bd"}}"#.to_owned()));
-    assert!(matches!(misspelled, BadPlaceholder::NoSecret { .. }));
+    assert_matches!(misspelled, BadPlaceholder::NoSecret { .. });
 
     let misplaced = error_of(|it| it.hostname = Some(r#"{{secret "db"}}"#.to_owned()));
-    assert!(matches!(misplaced, BadPlaceholder::MisplacedSecret { .. }));
+    assert_matches!(misplaced, BadPlaceholder::MisplacedSecret { .. });
 }

@@ -167,7 +167,7 @@ pub fn check_config_targets(spec: &ServiceSpec) -> Answer<()> {
 
 fn check_target(config_ref: &ConfigRef) -> Answer<()> {
     let target = &config_ref.target;
-    let relative = target.strip_prefix('/').unwrap_or(target);
+    let relative = target.trim_prefix('/');
     let is_good = |part: &str| !matches!(part, "" | "." | "..");
     if relative.split('/').all(is_good) && !target.contains(char::is_control) {
         return Ok(());

@@ -94,7 +94,7 @@ pub fn find<'a>(
         return Ok(named);
     }
 
-    let beginning = format!("sha256:{}", given.strip_prefix("sha256:").unwrap_or(given));
+    let beginning = format!("sha256:{}", given.trim_prefix("sha256:"));
     let is_found = |it: &&ClusterImage| it.image.version.starts_with(&beginning);
     let found: Vec<&ClusterImage> = images.iter().filter(is_found).collect();
 

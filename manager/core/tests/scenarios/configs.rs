@@ -22,6 +22,7 @@ use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change, ConfigChange};
 use manager_core::state::lookup;
 use manager_core::state::outcome::{Conflict, Event};
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
@@ -228,10 +229,10 @@ fn secrets_in_use_cannot_be_removed() {
     let other = error.contains("db");
     assert!(one && other && error.contains("in use by"), "{error}");
     // A service may start to use the secret between the check and the commit.
-    assert!(matches!(
+    assert_matches!(
         world.apply(vec![Change::Config(ConfigChange::Remove { config: id })])[..],
         [Conflict::InUse { .. }]
-    ));
+    );
     for name in ["web", "db"] {
         let changes = requests::remove_services(&world.state, &[name.to_owned()]).unwrap();
         world.must(changes);
@@ -270,10 +271,10 @@ fn references_to_missing_configs_are_rejected() {
             id: ServiceId(1),
             spec: Box::new(spec("web", vec![reference])),
         };
-        assert!(matches!(
+        assert_matches!(
             world.apply(vec![create])[..],
             [Conflict::MissingConfig { .. }]
-        ));
+        );
     }
     // One batch can create a secret and a service that uses it, as in a stack deployment.
     let (secret, mut changes) =

@@ -21,6 +21,7 @@ use manager_core::state::dashboard::{Dashboard, DashboardChange, DashboardSettin
 use manager_core::state::domains::{Certificate, DomainChange, FailureKind};
 use manager_core::state::thefts::TheftChange;
 use manager_core::status::{self, ClusterView, Quorum};
+use std::assert_matches;
 use std::sync::Arc;
 
 const MINUTE: u64 = 60_000;
@@ -292,10 +293,7 @@ fn a_certificate_of_the_local_ca_goes_with_its_service() {
 #[test]
 fn a_wrong_clock_causes_no_flood_of_orders() {
     let mut world = World::with_blog();
-    assert!(matches!(
-        next_step(&world.state, WallTime(0)),
-        Step::Wait(Some(_))
-    ));
+    assert_matches!(next_step(&world.state, WallTime(0)), Step::Wait(Some(_)));
 
     world.now = WallTime(START.0 + 3_650 * DAY);
     world.issue(START);

@@ -19,6 +19,7 @@ use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
 use manager_core::state::outcome::{Applied, Event};
 use manager_core::status::ClusterView;
+use std::assert_matches;
 use std::sync::Arc;
 
 fn at(millis: u64) -> Stamp {
@@ -435,10 +436,7 @@ fn an_agent_that_waits_for_its_assignments_still_gets_the_map() {
         at(3),
     );
     let sent = commands(leader.plan_and_send(at(3)).0);
-    assert!(
-        matches!(sent[..], [AgentCommand::NetworkMap(_)]),
-        "{sent:?}"
-    );
+    assert_matches!(sent[..], [AgentCommand::NetworkMap(_)]);
 }
 
 /// Without the volume in its assignment, a node would not count the task as a writer of it.

@@ -19,6 +19,7 @@ use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change, NetworkChange};
 use manager_core::state::lookup;
 use manager_core::state::outcome::Conflict;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -313,10 +314,7 @@ fn networks_of_a_stack_are_created_and_removed_with_it() {
         vec![network("shop_back", &["10.1.0.0/16"])],
     );
     let deployed = deployed.expect("it is accepted");
-    assert!(matches!(
-        deployed.networks[0].action,
-        PlannedNetwork::Create { .. }
-    ));
+    assert_matches!(deployed.networks[0].action, PlannedNetwork::Create { .. });
     world.settle();
     assert_eq!(world.names(), ["shop_back"]);
     let again = world.deploy(
@@ -370,10 +368,7 @@ fn a_network_with_changed_settings_is_replaced() {
     let deployed = world
         .deploy("shop", vec![web()], vec![labelled])
         .expect("it is accepted");
-    assert!(matches!(
-        deployed.networks[0].action,
-        PlannedNetwork::Update { .. }
-    ));
+    assert_matches!(deployed.networks[0].action, PlannedNetwork::Update { .. });
     assert_eq!(
         world
             .state
@@ -398,10 +393,7 @@ fn a_network_with_changed_settings_is_replaced() {
     let deployed = world
         .deploy("shop", vec![web()], vec![back("10.2.0.0/16")])
         .expect("it is accepted");
-    assert!(matches!(
-        deployed.networks[0].action,
-        PlannedNetwork::Replace { .. }
-    ));
+    assert_matches!(deployed.networks[0].action, PlannedNetwork::Replace { .. });
     let expected = "network shop_back is replaced by a new one; these services stay on the old one \
                     until they are deployed or updated: other";
     assert_eq!(deployed.warnings, [expected]);

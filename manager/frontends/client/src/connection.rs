@@ -18,7 +18,6 @@ use proto::convert::Malformed;
 use proto::metadata::{CALLER, STALE};
 use proto::v1::{self, control_client::ControlClient, local_client::LocalClient};
 use ssh::Tunnel;
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -34,7 +33,7 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 const IN_PROCESS_RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The gRPC services of a manager in this process.
-pub type Calls = BoxCloneSyncService<Request<Body>, http::Response<Body>, Infallible>;
+pub type Calls = BoxCloneSyncService<Request<Body>, http::Response<Body>, !>;
 
 /// Carries gRPC calls, over a connection or within the process.
 pub(crate) type Transport =

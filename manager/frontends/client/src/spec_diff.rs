@@ -150,8 +150,8 @@ pub struct Difference {
 impl Difference {
     /// Returns the field's path without the structs around it, such as `image`.
     pub fn field(&self) -> &str {
-        let path = self.path.strip_prefix("task.").unwrap_or(&self.path);
-        path.strip_prefix("container.").unwrap_or(path)
+        let path = self.path.trim_prefix("task.");
+        path.trim_prefix("container.")
     }
 
     /// Returns the key of a service's field in Compose files.
@@ -172,7 +172,7 @@ impl Difference {
         }
 
         let field = self.field();
-        field.strip_prefix("kernel.").unwrap_or(field).to_owned()
+        field.trim_prefix("kernel.").to_owned()
     }
 
     /// Formats the values as `OLD -> NEW`.

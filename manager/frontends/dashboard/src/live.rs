@@ -13,7 +13,6 @@ use http_body_util::StreamBody;
 use maud::Markup;
 use runtime::net::http::Body;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, Interval};
 
@@ -51,7 +50,7 @@ pub(crate) fn stream(session: Session, view: View, query: Fields) -> Response<Bo
     let events = stream::unfold(Box::new(live), |mut live| {
         Box::pin(async move { Some((live.next().await?, live)) })
     });
-    let frames = keep_alive(events).map(|it| Ok::<_, Infallible>(Frame::data(Bytes::from(it))));
+    let frames = keep_alive(events).map(|it| Ok::<_, !>(Frame::data(Bytes::from(it))));
 
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
     response.headers_mut().insert(

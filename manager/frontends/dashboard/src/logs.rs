@@ -11,7 +11,6 @@ use http::{HeaderValue, Response, header};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use runtime::net::http::Body;
-use std::convert::Infallible;
 use std::time::Duration;
 
 /// A search reads so many lines from the end of each task's log.
@@ -118,7 +117,7 @@ pub(crate) async fn download(
     let frames = stream::unfold(Some((logs, filter)), |reading| {
         Box::pin(async move {
             let (mut logs, filter) = reading?;
-            let frame = |text: String| Ok::<_, Infallible>(Frame::data(Bytes::from(text)));
+            let frame = |text: String| Ok::<_, !>(Frame::data(Bytes::from(text)));
 
             loop {
                 tokio::task::coop::consume_budget().await;

@@ -16,7 +16,6 @@ use manager_core::requests::image_versions;
 use proto::v1::build_image_response::Of as Output;
 use proto::v1::{self, frame, open_stream::Request};
 use runtime::supervisor::OnFailure;
-use std::convert::Infallible;
 use std::future::pending;
 use tokio::sync::mpsc;
 
@@ -91,7 +90,7 @@ pub(crate) async fn start(
                 drop(build.output.try_send(Err(ClusterError::NotLeader)));
             }
         }
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     };
     cluster.scope().spawn("image build", OnFailure::Log, task);
     Ok(receiver)

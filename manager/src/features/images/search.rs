@@ -13,7 +13,6 @@ use manager_core::features::image_search::{ImagePulls, PulledImage, WAIT_LIMIT};
 use manager_core::leader::Leader;
 use proto::v1;
 use runtime::supervisor::OnFailure;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -104,7 +103,7 @@ pub(crate) fn find(
             // The queue is full only if the node does not read.
             drop(answers.try_send(Err(error)));
         }
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     };
     cluster.scope().spawn("image search", OnFailure::Log, task);
     Ok(receiver)

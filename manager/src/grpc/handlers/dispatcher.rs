@@ -24,7 +24,6 @@ use proto::v1;
 use proto::v1::open_stream::Request;
 use runtime::supervisor::OnFailure;
 use runtime::tls::Caller;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -195,7 +194,7 @@ struct Session {
 }
 
 impl Session {
-    async fn run(self, incoming: Streaming<v1::AgentMessage>) -> Result<(), Infallible> {
+    async fn run(self, incoming: Streaming<v1::AgentMessage>) -> Result<(), !> {
         self.listen(incoming).await;
 
         let closed = Input::SessionClosed { session: self.id };

@@ -1,6 +1,7 @@
 //! Failure detection when heartbeats arrive, are late, or are missing.
 
 use super::*;
+use std::assert_matches;
 
 const NODE: NodeId = NodeId(1);
 const LEADER: NodeId = NodeId(9);
@@ -278,10 +279,10 @@ fn a_node_with_an_unavailable_engine_is_down() {
     let check = liveness
         .next_check_at(|_| true)
         .expect("one node is watched");
-    assert!(matches!(
+    assert_matches!(
         liveness.overdue(check).as_slice(),
         [(NODE, DownReason::EngineUnavailable { .. })]
-    ));
+    );
     liveness.on_heartbeat(NODE, "", Timestamp(4_100));
     liveness.next_check_at(|_| true);
     assert_eq!(liveness.overdue(Timestamp(4_200)), vec![]);

@@ -152,7 +152,7 @@ fn is_signal(given: &str) -> bool {
     }
 
     let name = given.to_ascii_uppercase();
-    let name = name.strip_prefix("SIG").unwrap_or(&name);
+    let name = name.trim_prefix("SIG");
     let offset = name
         .strip_prefix("RTMIN+")
         .or_else(|| name.strip_prefix("RTMAX-"));

@@ -139,7 +139,7 @@ const CAPABILITIES: &str = "\
 
 fn is_capability(text: &str) -> bool {
     let name = text.to_ascii_uppercase();
-    name == "ALL" || contains(CAPABILITIES, name.strip_prefix("CAP_").unwrap_or(&name))
+    name == "ALL" || contains(CAPABILITIES, name.trim_prefix("CAP_"))
 }
 
 /// A seccomp profile is given as JSON text: the engine has no access to the user's files.

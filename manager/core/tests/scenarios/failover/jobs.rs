@@ -10,6 +10,7 @@ use expect_test::expect;
 use manager_core::requests;
 use manager_core::state::change::Change;
 use manager_core::status::{self, Goal};
+use std::assert_matches;
 use std::sync::Arc;
 
 const ONCE: Mode = Mode::ReplicatedJob {
@@ -128,10 +129,7 @@ fn a_migration_is_never_started_again() {
     cluster.run(5_000);
 
     let status = status::service(cluster.view(), cluster.service("job"), Goal::Spec);
-    assert!(
-        matches!(status.progress, Progress::Failed { .. }),
-        "{status:?}"
-    );
+    assert_matches!(status.progress, Progress::Failed { .. });
     assert_eq!(cluster.created, []);
 }
 

@@ -8,6 +8,7 @@ use common::service::{ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
 use common::volume::VolumePolicy;
 use expect_test::expect;
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,7 +68,7 @@ fn a_returned_node_gets_tasks_one_at_a_time_and_start_first() {
 
     cluster.run_until(|it| {
         let running = ["api", "web"].map(|name| it.running(name).count());
-        assert!(matches!(running, [6, 6] | [6, 7] | [7, 6]), "{running:?}");
+        assert_matches!(running, [6, 6] | [6, 7] | [7, 6]);
         it.spread("api") == [2, 2, 2] && it.spread("web") == [2, 2, 2]
     });
 

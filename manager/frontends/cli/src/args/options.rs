@@ -129,7 +129,7 @@ pub(super) fn any(text: &str) -> Result<String, Invalid> {
 
 /// Parses an octal mode. Docker parses `444` as a decimal number, which is never intended.
 pub(super) fn parse_file_mode(text: &str, mode_max: u32) -> Result<u32, Invalid> {
-    let digits = text.strip_prefix("0o").unwrap_or(text);
+    let digits = text.trim_prefix("0o");
     match u32::from_str_radix(digits, 8) {
         Ok(mode) if mode <= mode_max => Ok(mode),
         Ok(_) | Err(_) => Err(Invalid::malformed(text, "a file mode such as 0440")),

@@ -41,6 +41,7 @@ pub(super) fn parse_replicas(text: &str) -> Result<u32, Invalid> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn scales() {
@@ -54,7 +55,7 @@ mod tests {
         }
         for change in ["+1", "-1"] {
             let error = format!("web={change}").parse::<Scale>().expect_err(change);
-            assert!(matches!(error, Invalid::RelativeReplicas(_)), "{error}");
+            assert_matches!(error, Invalid::RelativeReplicas(_), "{error}");
         }
     }
 }

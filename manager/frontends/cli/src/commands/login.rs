@@ -14,7 +14,6 @@ use common::image::ImageRef;
 use common::image::registry::{Registry, RegistryCredentials};
 use common::secret::Secret;
 use console::Term;
-use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 
@@ -43,7 +42,7 @@ pub(super) struct Login {
     registry: Registry,
 }
 
-fn parse_password(text: &str) -> Result<Secret, Infallible> {
+fn parse_password(text: &str) -> Result<Secret, !> {
     Ok(Secret::new(text.as_bytes().to_vec()))
 }
 
@@ -113,8 +112,8 @@ fn credentials(given: &Login) -> Result<RegistryCredentials, CliError> {
 fn read_password() -> Result<Secret, CliError> {
     let content = read_content(ConfigKind::Secret, io::stdin().lock(), Path::new("-"))?;
 
-    let line = content.strip_suffix(b"\n").unwrap_or(&content);
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let line = content.trim_suffix(b"\n");
+    let line = line.trim_suffix(b"\r");
     Ok(Secret::new(line.to_vec()))
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn version(view: &ImageView, width: Width) -> String {
     match width {
         Width::Full => version.clone(),
         Width::Truncated => {
-            let digits = version.strip_prefix("sha256:").unwrap_or(version);
+            let digits = version.trim_prefix("sha256:");
             digits.chars().take(VERSION_LENGTH).collect()
         }
     }

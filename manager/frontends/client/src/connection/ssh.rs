@@ -98,7 +98,7 @@ impl Session {
 
         match read.map_err(Error::CannotRunSsh)? {
             0 => Ok(None),
-            _ => Ok(Some(String::from_utf8_lossy(&line).into_owned())),
+            _ => Ok(Some(String::from_utf8_lossy_owned(line))),
         }
     }
 

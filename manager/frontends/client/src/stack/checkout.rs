@@ -324,6 +324,6 @@ pub(super) fn check_is_inside(root: &Path, path: &Path) -> Result<(), Error> {
     if existing.is_some_and(|it| it.starts_with(root)) && !is_in_home {
         return Ok(());
     }
-    let shown = path.strip_prefix(root).unwrap_or(path);
+    let shown = path.trim_prefix(root);
     Err(Error::OutsideOfRepository(shown.to_owned()))
 }

@@ -106,7 +106,7 @@ impl Git {
         let output = ended.map_err(|it| Error::Git(it.to_string()))?;
 
         match output.status.code() {
-            Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            Some(0) => Ok(String::from_utf8_lossy_owned(output.stdout)),
             Some(EXIT_CODE_NOT_FOUND) => Err(Error::Git("it is not installed".to_owned())),
             Some(_) | None => {
                 let errors = String::from_utf8_lossy(&output.stderr);

@@ -34,7 +34,7 @@ pub(crate) fn parse(
 
     let text = std::str::from_utf8(bytes)
         .map_err(|_| Fault::new(file.start(), "the file is not UTF-8"))?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = text.trim_prefix('\u{feff}');
 
     let reader = Reader {
         file,
@@ -91,7 +91,7 @@ impl Reader<'_> {
             Format::Raw => &['='],
         };
 
-        let line = line.strip_prefix("export ").unwrap_or(line);
+        let line = line.trim_prefix("export ");
         let (name, is_set) = match line.split_once(separators) {
             Some((name, _)) => (name.trim(), true),
             None => (line, false),

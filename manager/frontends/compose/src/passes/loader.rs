@@ -137,7 +137,7 @@ impl<'a> Loader<'a> {
             return Err(Fault::named_at(referenced_by, text));
         }
 
-        let relative = path.strip_prefix(&self.current_directory).unwrap_or(path);
+        let relative = path.trim_prefix(&self.current_directory);
         let shown = match relative.to_str() {
             Some(STANDARD_INPUT) => "(standard input)".to_owned(),
             Some(_) | None => relative

@@ -234,7 +234,7 @@ impl<'a> Fields<'a> {
         let is_quoted =
             matches!(&self.node(key)?.value, Value::Text(it) if it.style == Style::Quoted);
         self.value(key, "an octal number such as 0440", |text| {
-            let digits = text.strip_prefix("0o").unwrap_or(text);
+            let digits = text.trim_prefix("0o");
             let is_octal = is_quoted || text.starts_with('0');
             let mode = u32::from_str_radix(digits, if is_octal { 8 } else { 10 }).ok();
             let mode = mode.filter(|mode| *mode <= 0o7777 && !digits.starts_with('+'))?;

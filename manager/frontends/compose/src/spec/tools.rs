@@ -74,7 +74,7 @@ pub(super) fn warn(
         let subject = Subject {
             loaded,
             report,
-            key: name.strip_prefix(&prefix).unwrap_or(name),
+            key: name.trim_prefix(&prefix),
             spec,
             all: &all,
         };

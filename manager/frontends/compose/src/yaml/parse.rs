@@ -81,7 +81,7 @@ fn decode(file: SourceId, bytes: &[u8]) -> Result<&str, Fault> {
         };
         Fault::new(at, "the file is not UTF-8").hint("save it as UTF-8")
     })?;
-    Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
+    Ok(text.trim_prefix('\u{feff}'))
 }
 
 /// YAML requires that the last line of `key: [` … `]` is indented beyond the key, but Docker's

@@ -79,7 +79,7 @@ fn json_scalar(text: &Text) -> String {
 
 fn is_json_number(text: &str) -> bool {
     let is_digits = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
-    let number = text.strip_prefix('-').unwrap_or(text);
+    let number = text.trim_prefix('-');
     let (whole, fraction) = match number.split_once('.') {
         Some((whole, fraction)) => (whole, Some(fraction)),
         None => (number, None),
@@ -156,7 +156,7 @@ fn scalar(text: &Text) -> String {
 fn is_plain(text: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '/' | '-' | '+');
     let first = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '/');
-    let number = text.strip_prefix('-').unwrap_or(text);
+    let number = text.trim_prefix('-');
     number.starts_with(first)
         && text.chars().all(inner)
         && !matches!(text, "null" | "Null" | "NULL")

@@ -147,7 +147,7 @@ pub(super) fn size_of(part: u64, whole: u64) -> String {
     let whole = size(whole);
 
     let unit = &whole[whole.len() - " GiB".len()..];
-    format!("{} of {whole}", part.strip_suffix(unit).unwrap_or(&part))
+    format!("{} of {whole}", part.trim_suffix(unit))
 }
 
 /// Formats a number with its noun, such as `1 task` or `3 tasks`.

@@ -5,6 +5,7 @@ use super::*;
 use crate::raft::snapshot_store::SnapshotStore;
 use crate::raft::types::SnapshotMeta;
 use common::IdGen;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use tokio::task::JoinSet;
 
@@ -287,9 +288,6 @@ async fn acknowledged_writes_survive_power_cuts() {
         // A failed assertion reports the seed that reproduces it.
         let mut task = JoinSet::new();
         task.spawn(run(seed));
-        assert!(
-            matches!(task.join_next().await, Some(Ok(()))),
-            "seed {seed}"
-        );
+        assert_matches!(task.join_next().await, Some(Ok(())), "seed {seed}");
     }
 }

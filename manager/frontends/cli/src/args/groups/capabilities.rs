@@ -21,7 +21,7 @@ pub(crate) struct CapabilityFlags {
 }
 
 /// `net_admin` becomes `CAP_NET_ADMIN`. The managers reject unknown capabilities.
-fn parse_capability(text: &str) -> Result<String, std::convert::Infallible> {
+fn parse_capability(text: &str) -> Result<String, !> {
     let name = text.trim().to_ascii_uppercase();
     let is_complete = name == ALL || name == RESET || name.starts_with("CAP_");
     Ok(if is_complete {

@@ -160,7 +160,7 @@ impl<'a> Lines<'a> {
             return line;
         }
 
-        let text = line.strip_suffix(b"\n").unwrap_or(&line);
+        let text = line.trim_suffix(b"\n");
         [self.prefix.as_bytes(), text, b"\n"].concat()
     }
 }

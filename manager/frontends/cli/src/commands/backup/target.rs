@@ -108,7 +108,7 @@ pub(in crate::commands) fn known_hosts(
             "the key of {name} is unknown: connect to it once with ssh, or use --known-hosts"
         )));
     }
-    Ok(String::from_utf8_lossy(&found.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(found.stdout))
 }
 
 /// Returns the cluster state of the snapshot, or the newest one.

@@ -115,6 +115,7 @@ pub(super) fn debian_architecture(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     const GOOD: &str = "Welcome\nfact architecture aarch64\nfact kernel 6.6.31+rpt\n\
         fact systemd yes\nfact dpkg yes\nfact seconds 1000\n";
@@ -137,10 +138,7 @@ mod tests {
                     .into_iter()
                     .map(str::to_owned),
             );
-            assert!(
-                matches!(&found[..], [only] if only.contains(expected)),
-                "{found:?}"
-            );
+            assert_matches!(&found[..], [only] if only.contains(expected));
             assert_eq!(machine.architecture(), "arm64");
         }
     }

@@ -71,7 +71,7 @@ fn command(project: &ComposeProject) -> String {
 
     for (flag, files) in [("-c", &project.files), ("--env-file", &project.env_files)] {
         for file in files.iter().map(Path::new) {
-            let short = file.strip_prefix(&project.directory).unwrap_or(file);
+            let short = file.trim_prefix(&project.directory);
             command += &format!(" {flag} {}", quoted(short.display()));
         }
     }

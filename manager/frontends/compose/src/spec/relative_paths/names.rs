@@ -8,7 +8,7 @@ const HASH_DIGITS: usize = 8;
 /// Returns `shop_nginx.conf` for `./nginx.conf`. If the path does not fit into a name as it is, a
 /// hash keeps it apart from similar ones.
 pub(super) fn of_path(stack: &Name, path: &str) -> Name {
-    let plain = format!("{stack}_{}", path.strip_prefix("./").unwrap_or(path));
+    let plain = format!("{stack}_{}", path.trim_prefix("./"));
     if let Ok(name) = plain.parse() {
         return name;
     }
