@@ -3,9 +3,9 @@
 use crate::problem::{Fault, quote};
 use crate::source::{Position, SourceId};
 use crate::yaml::budget::{Budget, cost_of, cost_of_text};
+use crate::yaml::indentation;
 use crate::yaml::node::{Entry, Map, MergeMode, Style, Text, Value, YamlNode};
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Tag};
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 64;
 const DOCUMENTS_MAX: usize = 32;
 
 /// Clearer texts for the most common parser errors. Other errors keep the parser's text.
-const ERROR_TEXTS: [(&str, &str); 8] = [
+const ERROR_TEXTS: [(&str, &str); 9] = [
     ("recursion limit", TOO_DEEP),
     (
         "unknown anchor",
@@ -24,6 +24,10 @@ const ERROR_TEXTS: [(&str, &str); 8] = [
     ),
     (
         "quoted scalar, found unexpected end",
+        "missing closing quote",
+    ),
+    (
+        "invalid indentation in quoted scalar",
         "missing closing quote",
     ),
     (
@@ -56,7 +60,7 @@ pub(crate) fn parse(
         return Err(Fault::new(file.start(), "the file is larger than 4 MiB"));
     }
 
-    let text = &indent_closing_brackets(decode(file, bytes)?);
+    let text = &indentation::repair(decode(file, bytes)?);
     let builder = Builder {
         file,
         text,
@@ -82,34 +86,6 @@ fn decode(file: SourceId, bytes: &[u8]) -> Result<&str, Fault> {
         Fault::new(at, "the file is not UTF-8").hint("save it as UTF-8")
     })?;
     Ok(text.trim_prefix('\u{feff}'))
-}
-
-/// YAML requires that the last line of `key: [` … `]` is indented beyond the key, but Docker's
-/// parser does not. Only the parser can tell such a line from one in a text, so it finds each.
-fn indent_closing_brackets(text: &str) -> Cow<'_, str> {
-    let is_closing = |line: &str| line.trim_start_matches(' ').starts_with([']', '}']);
-    let mut text = Cow::Borrowed(text);
-    if !text.lines().any(is_closing) {
-        return text;
-    }
-
-    // All attempts together may read as much as the largest file has.
-    for _ in 0..FILE_BYTES_MAX.div_ceil(text.len()) {
-        let error = Parser::new_from_str(&text).find_map(Result::err);
-        let Some(error) = error.filter(|it| it.info().contains("invalid indentation")) else {
-            break;
-        };
-
-        let lines_before = text
-            .split_inclusive('\n')
-            .take(error.marker().line().saturating_sub(1));
-        let start: usize = lines_before.map(str::len).sum();
-        if !is_closing(&text[start..]) {
-            break;
-        }
-        text.to_mut().insert_str(start, "  ");
-    }
-    text
 }
 
 /// Builds the tree from parser events. Open lists and mappings are kept in a `Vec` instead of on

@@ -42,6 +42,26 @@ fn a_closing_bracket_may_be_in_the_column_of_its_key() {
 }
 
 #[test]
+fn further_lines_of_a_quoted_text_need_no_indentation() {
+    let several_lines = r#"services:
+  a:
+    image: a
+    command:
+      - "one \"é\"
+      two
+
+  three"
+      - 'it''s
+      four'
+    user: "fi\
+    ve"
+"#;
+    let one_line =
+        r#"services: {a: {image: a, command: ["one \"é\" two\nthree", "it's four"], user: five}}"#;
+    assert_eq!(tasks(&load(several_lines)), tasks(&load(one_line)));
+}
+
+#[test]
 fn further_words_of_a_shell_check_become_its_arguments() {
     let service = |test: &str| {
         load(&format!(

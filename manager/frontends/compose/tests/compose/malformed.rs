@@ -142,6 +142,11 @@ const CASES: &[(&str, &str, &str)] = &[
         "compose.yml:2:1: missing value or closing bracket",
     ),
     (
+        "a missing closing quote, before another quoted text",
+        "services:\n  a:\n    image: \"a\n    user: \"b\"\n",
+        "compose.yml:3:12: missing closing quote",
+    ),
+    (
         "a missing closing quote",
         "services: {a: {image: \"a}}\n",
         "compose.yml:1:23: missing closing quote",
@@ -438,7 +443,12 @@ const CASES: &[(&str, &str, &str)] = &[
     ),
     (
         "a control character",
-        "services: {a: {image: \"a\u{1b}[31m\", user: \u{7}}}",
+        "services: {a: {image: \"a\u{1b}[31m\"}}",
+        "compose.yml:1:25: control characters are not allowed",
+    ),
+    (
+        "an escaped control character",
+        "services: {a: {image: \"a\\e[31m\"}}",
         "compose.yml:1:23: `a�[31m` is not an image reference: only letters, digits and `-_./:@+` are allowed",
     ),
 ];

@@ -20,9 +20,16 @@ pub(crate) const EXAMPLES: [(&str, &str); 7] = [
 #[track_caller]
 fn survives_printing(name: &str, request: &Request, loaded: &Loaded) {
     let json: serde_json::Value = loaded.render_json().parse().expect("the output is JSON");
+    // serde_json does not escape these two, which the YAML parser accepts only as escapes.
+    let compact = json
+        .to_string()
+        .replace('\u{7f}', "\\u007f")
+        .replace('\u{fffe}', "\\ufffe");
+
     for (printed, text) in [
         ("printed.yml", loaded.render()),
-        ("printed.json", json.to_string()),
+        ("printed.json", loaded.render_json()),
+        ("compact.json", compact),
     ] {
         let again = MemoryFiles::of(&[(printed, &text)]);
         let mut request = request.clone();
