@@ -126,13 +126,12 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
-/// The folder of the running program. For tests its parent, because cargo puts tests into `deps`.
+/// The nearest folder above the running program that contains `skep`. Cargo puts programs into a
+/// folder such as `target/debug`, and tests some levels below it.
 fn default_folder() -> PathBuf {
     let program = std::env::current_exe().expect("the running program has a path");
     let folder = program.parent().expect("a program has a parent folder");
-    if folder.ends_with("deps") {
-        folder.join("..")
-    } else {
-        folder.to_path_buf()
-    }
+
+    let with_skep = folder.ancestors().find(|it| it.join("skep").is_file());
+    with_skep.unwrap_or(folder).to_path_buf()
 }
