@@ -333,7 +333,7 @@ impl Exchange {
     }
 
     /// The error has the request if none of it was sent.
-    #[expect(clippy::result_large_err, reason = "the response is almost as large")]
+    #[expect(clippy::result_large_err, reason = "it is the error type of hyper")]
     pub(crate) async fn send(
         &mut self,
         request: Request<RequestBody>,

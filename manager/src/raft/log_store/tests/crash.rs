@@ -45,7 +45,7 @@ struct PowerCut;
 impl SimulatedNode {
     /// Opens the disk and compares it with the expected state. From now on, its content is the
     /// expected state.
-    #[expect(clippy::result_large_err, reason = "the node is larger still")]
+    #[expect(clippy::result_large_err, reason = "the caller needs the state back")]
     async fn start(
         store: Store,
         seed: u64,
