@@ -62,13 +62,12 @@ use tokio::sync::{mpsc, watch};
 const EVENTS_AT_ONCE_MAX: usize = 256;
 
 /// Runs the agent until `scope` is stopped. The containers keep running after that.
-pub fn start<C: ContainerEngine>(
+pub fn start(
     scope: &Scope,
     config: AgentConfig,
-    containers: C,
+    containers: Arc<dyn ContainerEngine>,
     credentials: Credentials,
 ) -> AgentHandle {
-    let containers = Arc::new(containers);
     let owner = Owner {
         node: config.node,
         cluster: config.cluster,
@@ -337,10 +336,10 @@ enum Event {
     StopAll(Done),
 }
 
-struct Agent<C> {
+struct Agent {
     node: common::NodeId,
     worker: Worker,
-    executor: TaskExecutor<C>,
+    executor: TaskExecutor,
     doctor: Doctor,
     outbox: Outbox,
     membership: watch::Sender<Membership>,
@@ -352,7 +351,7 @@ struct Agent<C> {
     leaving: Option<Vec<Done>>,
     networks: Networks,
     streams: Streams,
-    containers: Arc<C>,
+    containers: Arc<dyn ContainerEngine>,
     /// A fake engine has none of these four.
     images: Option<Images>,
     task_io: Option<TaskIo>,
@@ -367,7 +366,7 @@ struct Agent<C> {
     sampled: watch::Sender<Targets>,
 }
 
-impl<C: ContainerEngine> Agent<C> {
+impl Agent {
     async fn run(mut self) {
         loop {
             let event = self.next().await;

@@ -15,13 +15,14 @@ use agent_core::container::{
     ContainerEvent, ContainerId, ImageRequest, ListedContainer, OperationFailure,
 };
 use agent_core::health::Health;
+use async_trait::async_trait;
 use common::task::assignment::Assignment;
 use common::volume::NamedVolumes;
 use common::{ClusterId, NodeId};
 use common::{image::NodeImage, node::NodeDescription};
 use common::{network::Attachment, service::TaskSpec};
 use docker::Docker;
-use std::{net::IpAddr, time::Duration};
+use std::{fmt::Debug, net::IpAddr, time::Duration};
 use tokio::sync::mpsc;
 
 /// The owner of a container. The agent ignores the containers of other nodes and clusters.
@@ -164,82 +165,71 @@ pub type EngineResult<T = ()> = Result<T, EngineError>;
 pub type OperationResult<T = ()> = Result<T, OperationFailure>;
 
 /// The agent's interface to the container engine: Docker Engine in production, a fake in tests.
-pub trait ContainerEngine: Send + Sync + 'static {
+///
+/// The agent uses it as a trait object. So the agent is compiled only once, and the linker leaves
+/// the fake out of the binaries.
+#[async_trait]
+pub trait ContainerEngine: Debug + Send + Sync + 'static {
     /// Returns `None` for a fake engine, which needs neither networks nor a watchdog.
     fn docker(&self) -> Option<&Docker>;
 
     /// Checks that the engine responds and has a supported version.
-    fn ping(&self) -> impl Future<Output = EngineResult> + Send;
+    async fn ping(&self) -> EngineResult;
 
-    fn describe(&self) -> impl Future<Output = EngineResult<NodeDescription>> + Send;
+    async fn describe(&self) -> EngineResult<NodeDescription>;
 
-    fn images(&self) -> impl Future<Output = EngineResult<Vec<NodeImage>>> + Send;
+    async fn images(&self) -> EngineResult<Vec<NodeImage>>;
 
     /// Returns all volumes of the driver `local`, without the anonymous ones that have no home.
-    fn volumes(&self) -> impl Future<Output = EngineResult<NamedVolumes>> + Send;
+    async fn volumes(&self) -> EngineResult<NamedVolumes>;
 
     /// Succeeds if the volume does not exist.
-    fn remove_volume(&self, name: &str) -> impl Future<Output = EngineResult> + Send;
+    async fn remove_volume(&self, name: &str) -> EngineResult;
 
-    fn list(&self, owner: Owner)
-    -> impl Future<Output = EngineResult<Vec<ListedContainer>>> + Send;
+    async fn list(&self, owner: Owner) -> EngineResult<Vec<ListedContainer>>;
 
     /// Sends all events from now on. Returns when the connection to the engine is lost.
-    fn watch(
-        &self,
-        owner: Owner,
-        events: mpsc::Sender<EngineEvent>,
-    ) -> impl Future<Output = EngineError> + Send;
+    async fn watch(&self, owner: Owner, events: mpsc::Sender<EngineEvent>) -> EngineError;
 
     /// Reports the progress at most once per second. Drops a report if the channel is full.
-    fn pull(
+    async fn pull(
         &self,
         request: &ImageRequest,
         progress: mpsc::Sender<PullProgress>,
-    ) -> impl Future<Output = OperationResult> + Send;
+    ) -> OperationResult;
 
-    fn create(
+    async fn create(
         &self,
         owner: Owner,
         assignment: &Assignment,
         attachments: &NetworkAttachments,
-    ) -> impl Future<Output = OperationResult<ContainerId>> + Send;
+    ) -> OperationResult<ContainerId>;
 
     /// Connects the container to all its networks but the first. May be called repeatedly.
-    fn connect_networks(
+    async fn connect_networks(
         &self,
         container: &ContainerId,
         attachments: &NetworkAttachments,
-    ) -> impl Future<Output = OperationResult> + Send;
+    ) -> OperationResult;
 
     /// Returns the container's health right after the start.
-    fn start(
-        &self,
-        container: &ContainerId,
-    ) -> impl Future<Output = OperationResult<Health>> + Send;
+    async fn start(&self, container: &ContainerId) -> OperationResult<Health>;
 
     /// Runs the container's health check once, in addition to the engine's own checks.
-    fn probe(
-        &self,
-        container: &ContainerId,
-    ) -> impl Future<Output = OperationResult<Health>> + Send;
+    async fn probe(&self, container: &ContainerId) -> OperationResult<Health>;
 
     /// Stops the container. Without `grace`, the engine uses the grace period of the container.
-    fn stop(
-        &self,
-        container: &ContainerId,
-        grace: Option<Duration>,
-    ) -> impl Future<Output = OperationResult> + Send;
+    async fn stop(&self, container: &ContainerId, grace: Option<Duration>) -> OperationResult;
 
-    fn remove(&self, container: &ContainerId) -> impl Future<Output = OperationResult> + Send;
+    async fn remove(&self, container: &ContainerId) -> OperationResult;
 
     /// Returns at the end of the log, or when the receiver is dropped.
-    fn logs(
+    async fn logs(
         &self,
         container: &ContainerId,
         query: LogQuery,
         lines: mpsc::Sender<LogLine>,
-    ) -> impl Future<Output = EngineResult> + Send;
+    ) -> EngineResult;
 }
 
 /// Counts the engine as unresponsive if the call takes longer than `limit`.

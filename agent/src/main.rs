@@ -2,9 +2,10 @@
 
 use agent::node::doctor::examine_without_daemon;
 use agent::node::manager_lifecycle::{
-    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
+    InitParameters, InitResult, ManagerError, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
 use agent::node::{NodeOptions, purge};
+use async_trait::async_trait;
 use clap::{Parser, Subcommand};
 use command_line::ExportOptions;
 use command_line::doctor::{DoctorOptions, Examination, Offer};
@@ -201,12 +202,12 @@ async fn run_daemon(mut options: DaemonOptions, default_socket: PathBuf) -> anyh
     let environment = agent::node::daemon::environment(options.docker, options.run_dir);
 
     let usage = node.usage.clone();
-    let serve = |scope: &_, socket: &_, routes| {
+    let serve = move |scope: &_, socket: &_, routes| {
         agent::node::daemon::worker_socket(scope, socket, routes)?;
         let of_manager = || std::future::ready(Default::default());
         agent::usage::metrics::serve(scope, options.metrics_addr, usage, of_manager)
     };
-    agent::node::daemon::run(node, environment, no_manager, serve).await
+    agent::node::daemon::run(node, environment, Box::new(no_manager), Box::new(serve)).await
 }
 
 async fn run_purge(mut options: DaemonOptions, default_socket: PathBuf) -> anyhow::Result<()> {
@@ -215,7 +216,7 @@ async fn run_purge(mut options: DaemonOptions, default_socket: PathBuf) -> anyho
 
     let node = NodeOptions::new(&options, KeyFiles::open(&options.data_dir));
     let no_manager = NoManager(ManagerFiles::at(&options.data_dir));
-    purge::run(&options, node, no_manager).await
+    purge::run(&options, node, Box::new(no_manager)).await
 }
 
 type Local = v1::local_client::LocalClient<tonic::transport::Channel>;
@@ -266,9 +267,8 @@ struct NoManager(ManagerFiles);
 #[error("skep-agent can only be a worker: install `skep` to run a manager")]
 struct WorkerOnly;
 
+#[async_trait]
 impl ManagerLifecycle for NoManager {
-    type Error = WorkerOnly;
-
     fn kind(&self) -> NodeKind {
         NodeKind::AgentOnly
     }
@@ -276,23 +276,23 @@ impl ManagerLifecycle for NoManager {
     async fn init_cluster(
         &mut self,
         _parameters: InitParameters,
-    ) -> Result<InitResult, WorkerOnly> {
-        Err(WorkerOnly)
+    ) -> Result<InitResult, ManagerError> {
+        Err(WorkerOnly.into())
     }
 
-    async fn plan_recovery(&mut self, _recovery: &Recovery) -> Result<Vec<String>, WorkerOnly> {
-        Err(WorkerOnly)
+    async fn plan_recovery(&mut self, _recovery: &Recovery) -> Result<Vec<String>, ManagerError> {
+        Err(WorkerOnly.into())
     }
 
-    async fn recover(&mut self, _recovery: Recovery) -> Result<InitResult, WorkerOnly> {
-        Err(WorkerOnly)
+    async fn recover(&mut self, _recovery: Recovery) -> Result<InitResult, ManagerError> {
+        Err(WorkerOnly.into())
     }
 
     async fn failed(&self) -> String {
         std::future::pending().await
     }
 
-    async fn check(&self, _listen: SocketAddr) -> Result<(), WorkerOnly> {
+    async fn check(&self, _listen: SocketAddr) -> Result<(), ManagerError> {
         Ok(())
     }
 
@@ -300,8 +300,8 @@ impl ManagerLifecycle for NoManager {
         &mut self,
         _member: &agent::node::member::MemberRecord,
         _credentials: &runtime::tls::Credentials,
-    ) -> Result<(), WorkerOnly> {
-        Err(WorkerOnly)
+    ) -> Result<(), ManagerError> {
+        Err(WorkerOnly.into())
     }
 
     async fn stop(&mut self, log: RaftLog) {
@@ -318,7 +318,7 @@ impl ManagerLifecycle for NoManager {
 
     fn set_role(&self, _role: NonManagerRole) {}
 
-    async fn resign(&self) -> Result<(), WorkerOnly> {
+    async fn resign(&self) -> Result<(), ManagerError> {
         Ok(())
     }
 

@@ -16,18 +16,20 @@ mod recovery;
 pub mod shutdown_signal;
 
 use crate::agent::{AgentConfig, AgentHandle, DisconnectReason, Membership};
+use crate::engine::{ContainerEngine, docker::Docker};
 pub use crate::network::{UnresponsivePeers, address::AddressError, address::AddressOwner};
+use crate::node::join::JoinError;
 use crate::node::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
 use crate::node::member::{MemberFile, MemberRecord};
-use crate::{engine::ContainerEngine, node::join::JoinError};
 use command_line::{DaemonOptions, ImageOptions};
 use common::node::Role;
 use common::time::backoff;
+use futures_util::future::BoxFuture;
 use proto::v1;
 use runtime::autolock::{KeyFiles, LOCKED, UnlockError};
 use runtime::identity::{Identity, IdentityFolder};
 use runtime::{supervisor::Scope, tls::Credentials};
-use std::{path::Path, path::PathBuf, time::Duration};
+use std::{path::Path, path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -71,12 +73,17 @@ impl NodeOptions {
 }
 
 /// What a node needs from outside. Tests use a fake engine and no signals.
-#[derive(Debug)]
-pub struct NodeEnvironment<E, S> {
-    /// Creates a client of the container engine: each membership has its own.
-    pub engine: E,
-    pub shutdown: S,
+#[expect(
+    missing_debug_implementations,
+    reason = "closures and futures have none"
+)]
+pub struct NodeEnvironment {
+    pub engine: EngineFactory,
+    pub shutdown: BoxFuture<'static, ShutdownReason>,
 }
+
+/// Creates a client of the container engine. Each membership has its own.
+pub type EngineFactory = Box<dyn Fn() -> Arc<dyn ContainerEngine> + Send + Sync>;
 
 /// A request from the local socket to the node's main loop, with the channel for its reply.
 #[derive(Debug)]
@@ -149,11 +156,11 @@ impl Member {
     }
 }
 
-pub(crate) struct LocalNode<M, E> {
+pub(crate) struct LocalNode {
     options: NodeOptions,
-    engine: E,
+    engine: EngineFactory,
     scope: Scope,
-    managers: M,
+    managers: Box<dyn ManagerLifecycle>,
     identities: IdentityFolder,
     record: MemberFile,
     member: Option<Member>,
@@ -161,13 +168,13 @@ pub(crate) struct LocalNode<M, E> {
     manager_failures: u32,
 }
 
-impl<M, E, C> LocalNode<M, E>
-where
-    M: ManagerLifecycle,
-    E: Fn() -> C,
-    C: ContainerEngine,
-{
-    fn new(scope: &Scope, options: NodeOptions, engine: E, managers: M) -> Self {
+impl LocalNode {
+    fn new(
+        scope: &Scope,
+        options: NodeOptions,
+        engine: EngineFactory,
+        managers: Box<dyn ManagerLifecycle>,
+    ) -> Self {
         let identities =
             IdentityFolder::at(identity_folder(&options.data_dir), options.keys.clone());
         let record = MemberFile::at(options.data_dir.join(member::FILE_NAME));
@@ -182,6 +189,11 @@ where
             member: None,
             manager_failures: 0,
         }
+    }
+
+    /// Returns a new client of Docker Engine, or `None` if the engine is a fake.
+    fn docker(&self) -> Option<Docker> {
+        (self.engine)().docker().cloned()
     }
 
     /// Resumes the membership and the role that are stored on the disk.
@@ -515,6 +527,11 @@ async fn member_event(member: &mut Option<Member>) -> Event {
 
 fn identity_folder(data_dir: &Path) -> PathBuf {
     data_dir.join("identity")
+}
+
+/// The engine of a real node.
+fn docker_engine(address: String) -> EngineFactory {
+    Box::new(move || Arc::new(Docker::exclusive(&address)))
 }
 
 async fn stop(scope: &Scope) {

@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 /// The most lines of one container in the queue and in one frame.
 const LINES_MAX: usize = 32;
 
-pub(crate) struct Logs<C> {
-    engine: Arc<C>,
+pub(crate) struct Logs {
+    engine: Arc<dyn ContainerEngine>,
     query: LogQuery,
     containers: Vec<(TaskId, ContainerId)>,
 }
@@ -23,13 +23,13 @@ pub(crate) struct Logs<C> {
 #[error("Docker Engine does not respond")]
 pub(crate) struct EngineLost;
 
-impl<C: ContainerEngine> Logs<C> {
+impl Logs {
     /// Selects the containers of the requested tasks. Tasks without a container have no log.
     pub(crate) fn new(
-        engine: Arc<C>,
+        engine: Arc<dyn ContainerEngine>,
         request: &v1::LogRequest,
         container: impl Fn(TaskId) -> Option<ContainerId>,
-    ) -> Logs<C> {
+    ) -> Logs {
         let tasks = request.tasks.iter().copied().map(TaskId);
         let query = LogQuery {
             follow: request.follow,

@@ -109,8 +109,8 @@ struct NetworkWaits {
     ready: watch::Receiver<BTreeSet<NetworkId>>,
 }
 
-pub(crate) struct Operations<C> {
-    executor: Arc<Executor<C>>,
+pub(crate) struct Operations {
+    executor: Arc<Executor>,
     progress: mpsc::Receiver<PullProgress>,
     /// Each lane has its own queue.
     queues: [Queue; LANES.len()],
@@ -125,15 +125,15 @@ pub(crate) struct Operations<C> {
     overload: watch::Sender<Option<Overload>>,
 }
 
-impl<C: ContainerEngine> Operations<C> {
+impl Operations {
     pub(crate) fn new(
-        containers: Arc<C>,
+        containers: Arc<dyn ContainerEngine>,
         extras: Option<DockerExtras>,
         networks: Networks,
         owner: Owner,
         data_dir: &Path,
         overload: watch::Sender<Option<Overload>>,
-    ) -> Operations<C> {
+    ) -> Operations {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
         let (images, task_io) = extras.unzip();
         let network_waits = NetworkWaits {
@@ -406,8 +406,8 @@ fn key(request: &ImageRequest) -> ImageKey {
     }
 }
 
-struct Executor<C> {
-    containers: Arc<C>,
+struct Executor {
+    containers: Arc<dyn ContainerEngine>,
     /// This is `None` for a fake engine, which exchanges no images with other nodes.
     images: Option<Images>,
     task_io: Option<TaskIo>,
@@ -420,7 +420,7 @@ struct Executor<C> {
     resolv_conf_files: ResolvConfFiles,
 }
 
-impl<C: ContainerEngine> Executor<C> {
+impl Executor {
     async fn execute(&self, job: &Job) -> Outcome {
         match &job.operation {
             Operation::Pull(request) => {
@@ -495,9 +495,7 @@ impl<C: ContainerEngine> Executor<C> {
         self.check_mounts(job).await?;
         self.check_writers(job).await?;
 
-        let started = job
-            .start_guarded(id, Box::pin(self.containers.start(id)))
-            .await;
+        let started = job.start_guarded(id, self.containers.start(id)).await;
         if started.is_ok() && !addresses.is_empty() {
             self.networks.tasks_started(vec![(job.task, id.clone())]);
         }

@@ -3,7 +3,7 @@
 
 use crate::agent::logs::Logs;
 use crate::agent::task_io::{TaskIo, TaskIoRequest};
-use crate::engine::{ContainerEngine, docker::Docker};
+use crate::engine::docker::Docker;
 use crate::images::Images;
 use crate::replication::Backup;
 use crate::usage::Usage;
@@ -44,8 +44,8 @@ enum AttachError {
 }
 
 /// What the agent does in a stream, with all that it needs for that.
-pub(crate) enum Answer<C> {
-    Logs(Logs<C>),
+pub(crate) enum Answer {
+    Logs(Logs),
     Images(Box<Images>, Box<open_stream::Request>),
     TaskIo(TaskIo, Box<TaskIoRequest>),
     Usage(Usage, v1::UsageRequest),
@@ -73,7 +73,7 @@ impl Streams {
         }
     }
 
-    pub(crate) fn open<C: ContainerEngine>(&self, manager: String, id: u64, answer: Answer<C>) {
+    pub(crate) fn open(&self, manager: String, id: u64, answer: Answer) {
         let credentials = self.credentials.clone();
         let token = self.scope.token();
 
@@ -118,11 +118,11 @@ impl Streams {
 }
 
 /// Runs until the manager has received the answer or has cancelled the request.
-async fn attach<C: ContainerEngine>(
+async fn attach(
     credentials: &Credentials,
     manager: &str,
     id: u64,
-    answer: Answer<C>,
+    answer: Answer,
 ) -> Result<(), AttachError> {
     let channel = connect(credentials, manager).await?;
     let mut client = DispatcherClient::new(channel);
@@ -158,8 +158,8 @@ async fn connect(credentials: &Credentials, manager: &str) -> Result<Channel, Co
 }
 
 /// Does what the manager has requested, and sends the result as the last frame.
-async fn run<C: ContainerEngine>(
-    answer: Answer<C>,
+async fn run(
+    answer: Answer,
     from_manager: &mut Streaming<v1::Frame>,
     to_manager: &mpsc::Sender<v1::Frame>,
 ) {

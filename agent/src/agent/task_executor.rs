@@ -24,9 +24,9 @@ use common::{TaskId, network::ListeningPorts};
 use std::sync::Arc;
 use tokio::{sync::watch, time::Instant};
 
-pub(super) struct TaskExecutor<C> {
-    containers: Arc<C>,
-    operations: Operations<C>,
+pub(super) struct TaskExecutor {
+    containers: Arc<dyn ContainerEngine>,
+    operations: Operations,
     /// At most one probe per task, because the worker starts no more. It also delivers the failures
     /// of operations that have not begun.
     probes: Running<Input>,
@@ -37,16 +37,16 @@ pub(super) struct TaskExecutor<C> {
     node_report: watch::Receiver<Option<NodeReport>>,
 }
 
-impl<C: ContainerEngine> TaskExecutor<C> {
+impl TaskExecutor {
     pub(super) fn new(
-        containers: &Arc<C>,
+        containers: &Arc<dyn ContainerEngine>,
         extras: Option<DockerExtras>,
         networks: Networks,
         owner: Owner,
         engine: &EngineWatchHandle,
         docker_sockets: Option<TaskSockets>,
         config: &AgentConfig,
-    ) -> TaskExecutor<C> {
+    ) -> TaskExecutor {
         let run_dir = &config.run_dir;
         let containers = Arc::clone(containers);
         let overload = engine.slow_operations.clone();

@@ -110,8 +110,8 @@ pub(crate) struct NetworkFacts {
 }
 
 #[derive(Debug)]
-struct EngineWatch<C> {
-    containers: Arc<C>,
+struct EngineWatch {
+    containers: Arc<dyn ContainerEngine>,
     owner: Owner,
     keys: Option<WireGuardKeys>,
     events: mpsc::Sender<EngineWatchEvent>,
@@ -137,9 +137,9 @@ struct EngineWatch<C> {
 }
 
 /// The managers receive the public key of `keys`.
-pub(crate) fn start<C: ContainerEngine>(
+pub(crate) fn start(
     scope: &Scope,
-    containers: Arc<C>,
+    containers: Arc<dyn ContainerEngine>,
     owner: Owner,
     keys: Option<WireGuardKeys>,
     network: NetworkFacts,
@@ -231,7 +231,7 @@ fn first_queries(now: Instant) -> Schedule<EngineQuery> {
     schedule
 }
 
-impl<C: ContainerEngine> EngineWatch<C> {
+impl EngineWatch {
     async fn run(mut self) -> Result<!, AgentStopped> {
         let mut attempt = 0;
         loop {
@@ -498,7 +498,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
         Ok(())
     }
 
-    fn begin_ping(&mut self) -> impl Future<Output = EngineResult> + use<C> {
+    fn begin_ping(&mut self) -> impl Future<Output = EngineResult> + use<> {
         self.next_ping = None;
         self.health.ping_sent(self.clock.now());
 
@@ -613,8 +613,8 @@ fn first_report_at() -> Timestamp {
     Timestamp::default() + FIRST_REPORT_AFTER
 }
 
-async fn run_query<C: ContainerEngine>(
-    containers: &C,
+async fn run_query(
+    containers: &dyn ContainerEngine,
     owner: Owner,
     query: EngineQuery,
     to_remove: &BTreeSet<String>,
@@ -639,8 +639,8 @@ async fn run_query<C: ContainerEngine>(
 }
 
 /// Returns the containers that write to some data, and are not tasks of this node.
-pub(crate) async fn other_writers<C: ContainerEngine>(
-    containers: &C,
+pub(crate) async fn other_writers(
+    containers: &dyn ContainerEngine,
     node: NodeId,
 ) -> EngineResult<Vec<RunningWriter>> {
     let Some(docker) = containers.docker() else {
@@ -653,8 +653,8 @@ pub(crate) async fn other_writers<C: ContainerEngine>(
 }
 
 /// Removes the given volumes as far as possible, and returns the remaining ones.
-async fn remaining_volumes<C: ContainerEngine>(
-    containers: &C,
+async fn remaining_volumes(
+    containers: &dyn ContainerEngine,
     to_remove: &BTreeSet<String>,
 ) -> EngineResult<NamedVolumes> {
     let mut volumes = containers.volumes().await?;

@@ -1,17 +1,11 @@
 //! Autolock on this node: unlocks it, and keeps its key files encrypted with the cluster's key.
 
-use super::manager_lifecycle::{ManagerLifecycle, RaftLog};
+use super::manager_lifecycle::RaftLog;
 use super::{LocalNode, NodeError};
-use crate::engine::ContainerEngine;
 use common::{node::Role, secret::Secret};
 use proto::v1;
 
-impl<M, E, C> LocalNode<M, E>
-where
-    M: ManagerLifecycle,
-    E: Fn() -> C,
-    C: ContainerEngine,
-{
+impl LocalNode {
     pub(super) fn check_unlocked(&self) -> Result<(), NodeError> {
         if self.options.keys.is_locked() {
             Err(NodeError::Locked)

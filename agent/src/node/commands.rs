@@ -4,10 +4,8 @@
 
 use super::{AddressOwner, Command, LocalNode, NodeError, Reply};
 use crate::node::join::{self, JoinError};
-use crate::node::manager_lifecycle::{InitParameters, InitResult, ManagerLifecycle, RaftLog};
-use crate::{
-    engine::ContainerEngine, engine::host::hostname, network::address, node::member::MemberRecord,
-};
+use crate::node::manager_lifecycle::{InitParameters, InitResult, ManagerError, RaftLog};
+use crate::{engine::host::hostname, network::address, node::member::MemberRecord};
 use common::cluster::token::JoinToken;
 use common::node::NodeKind;
 use proto::v1;
@@ -20,12 +18,7 @@ pub(super) enum JoinAs {
     ExistingNode,
 }
 
-impl<M, E, C> LocalNode<M, E>
-where
-    M: ManagerLifecycle,
-    E: Fn() -> C,
-    C: ContainerEngine,
-{
+impl LocalNode {
     pub(super) async fn command(&mut self, command: Command) {
         // The client may have disconnected. Its command is carried out all the same.
         match command {
@@ -44,7 +37,7 @@ where
     }
 
     fn check_login(&self, request: v1::CheckLoginRequest, reply: Reply<v1::Empty>) {
-        let docker = (self.engine)().docker().cloned();
+        let docker = self.docker();
         let check = async move {
             let checked = match docker {
                 Some(docker) => docker.check_login(request).await,
@@ -74,7 +67,7 @@ where
 
     pub(super) async fn become_first_manager(
         &mut self,
-        started: Result<InitResult, M::Error>,
+        started: Result<InitResult, ManagerError>,
     ) -> Result<v1::InitResponse, NodeError> {
         let saved = match started {
             Ok(result) => {

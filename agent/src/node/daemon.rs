@@ -1,11 +1,10 @@
 //! The daemon: opens the node, serves the local socket, and stops everything in order.
 
 use crate::docker_sockets;
-use crate::node::{LocalNode, NodeEnvironment, NodeOptions, ShutdownReason};
-use crate::{
-    engine::ContainerEngine, engine::docker::Docker, node::local,
-    node::manager_lifecycle::ManagerLifecycle, node::shutdown_signal,
-};
+use crate::engine::docker::Docker;
+use crate::node::manager_lifecycle::ManagerLifecycle;
+use crate::node::{LocalNode, NodeEnvironment, NodeOptions, docker_engine, local, shutdown_signal};
+use futures_util::future::BoxFuture;
 use runtime::supervisor::{OnFailure, Scope};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,30 +15,36 @@ use tonic::service::Routes;
 const COMMANDS_MAX: usize = 16;
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
+/// Serves the local socket with the given routes, to which a full node adds the API for users.
+pub type SocketServer = Box<dyn FnOnce(&Scope, &Path, Routes) -> anyhow::Result<()> + Send>;
+
 /// The environment of a real daemon: Docker Engine, and shutdown by signals.
-pub fn environment(
-    docker: String,
-    run_dir: PathBuf,
-) -> NodeEnvironment<impl Fn() -> Docker, impl Future<Output = ShutdownReason>> {
+pub fn environment(docker: String, run_dir: PathBuf) -> NodeEnvironment {
     NodeEnvironment {
-        engine: move || Docker::exclusive(&docker),
-        shutdown: shutdown_signal::wait(run_dir),
+        engine: docker_engine(docker),
+        shutdown: Box::pin(shutdown_signal::wait(run_dir)),
     }
 }
 
-/// `socket_server` serves the local socket. A manager adds the API for users to the given routes.
-pub async fn run<M, E, C, S>(
+/// Runs the node until it shuts down or fails.
+///
+/// The future is boxed so that the node is compiled here, once. An `async fn` is compiled by each
+/// crate that awaits it, along with everything that it awaits.
+pub fn run(
     options: NodeOptions,
-    environment: NodeEnvironment<E, S>,
-    managers: M,
-    socket_server: impl FnOnce(&Scope, &Path, Routes) -> anyhow::Result<()>,
-) -> anyhow::Result<()>
-where
-    M: ManagerLifecycle,
-    E: Fn() -> C + Send + Sync + 'static,
-    C: ContainerEngine,
-    S: Future<Output = ShutdownReason> + Send + 'static,
-{
+    environment: NodeEnvironment,
+    managers: Box<dyn ManagerLifecycle>,
+    socket_server: SocketServer,
+) -> BoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(run_node(options, environment, managers, socket_server))
+}
+
+async fn run_node(
+    options: NodeOptions,
+    environment: NodeEnvironment,
+    managers: Box<dyn ManagerLifecycle>,
+    socket_server: SocketServer,
+) -> anyhow::Result<()> {
     let root = Scope::root("daemon");
     for directory in [&options.data_dir, &options.run_dir] {
         std::fs::create_dir_all(directory)

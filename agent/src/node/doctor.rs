@@ -1,21 +1,20 @@
 //! `skep doctor` for this machine alone: in the daemon, or without it if that does not run.
 
 use crate::doctor::{Doctor, Member};
-use crate::engine::ContainerEngine;
 use crate::engine::docker::Docker;
-use crate::node::manager_lifecycle::ManagerLifecycle;
 use crate::node::member::{self, MemberFile};
 use crate::node::{LocalNode, Reply};
 use agent_core::doctor::facts::Daemon;
 use command_line::{DEFAULT_DATA_DIR, DEFAULT_DOCKER};
 use common::doctor::{Depth, MachineReport};
 use common::node::NodeKind;
+use futures_util::future::BoxFuture;
 use proto::v1;
 use runtime::supervisor::OnFailure;
 use std::path::Path;
 
 /// Examines this machine in the calling process, which assumes the daemon's default options.
-pub async fn examine_without_daemon(kind: NodeKind) -> MachineReport {
+pub fn examine_without_daemon(kind: NodeKind) -> BoxFuture<'static, MachineReport> {
     let doctor = Doctor {
         kind,
         daemon: Daemon::Stopped,
@@ -24,15 +23,14 @@ pub async fn examine_without_daemon(kind: NodeKind) -> MachineReport {
     };
 
     let member = stored_member(&doctor.data_dir);
-    Box::pin(doctor.examine(member.as_ref(), Depth::WithLinks, None)).await
+    Box::pin(async move {
+        doctor
+            .examine(member.as_ref(), Depth::WithLinks, None)
+            .await
+    })
 }
 
-impl<M, E, C> LocalNode<M, E>
-where
-    M: ManagerLifecycle,
-    E: Fn() -> C,
-    C: ContainerEngine,
-{
+impl LocalNode {
     pub(super) fn examine(&self, depth: Depth, reply: Reply<v1::MachineReport>) {
         let daemon = if self.options.keys.is_locked() {
             Daemon::Locked
@@ -42,7 +40,7 @@ where
         let doctor = Doctor {
             kind: self.managers.kind(),
             daemon,
-            docker: (self.engine)().docker().cloned(),
+            docker: self.docker(),
             data_dir: self.options.data_dir.clone(),
         };
 

@@ -2,11 +2,10 @@
 //! tasks, and the machine is cleaned up. The user is informed about everything that stays.
 
 use super::cleanup::{Cleanup, clean_up};
-use super::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
+use super::manager_lifecycle::{ManagerError, NonManagerRole, RaftLog};
 use super::{DISCONNECT_LIMIT, LocalNode, NodeError, stop};
-use crate::agent::offline;
+use crate::agent::{DisconnectReason, offline};
 use crate::engine::mount_points::MountPoints;
-use crate::{agent::DisconnectReason, engine::ContainerEngine};
 use common::{node::Role, volume::is_anonymous};
 use proto::v1;
 use std::{collections::BTreeSet, time::Duration};
@@ -44,7 +43,7 @@ impl Loss {
 
 /// What a user must know after a manager has left.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ManagerWarning<E> {
+pub(super) enum ManagerWarning {
     #[error(
         "this node was the only manager, so the cluster has ended: its services, stacks, secrets, \
          configs and daily backups are deleted. Only a backup from elsewhere brings them back \
@@ -55,7 +54,7 @@ pub(super) enum ManagerWarning<E> {
         "the other managers still count {name} for their quorum, because {source}. On one of them, \
          run `skep node demote {name}`, or `skep recover` if the quorum is lost"
     )]
-    StillVotes { name: String, source: E },
+    StillVotes { name: String, source: ManagerError },
     #[error(
         "the manager on this node did not run, and its state and daily backups are deleted. If \
          there are other managers, run `skep node demote {name}` on one of them. Otherwise the \
@@ -64,12 +63,7 @@ pub(super) enum ManagerWarning<E> {
     DidNotRun { name: String },
 }
 
-impl<M, E, C> LocalNode<M, E>
-where
-    M: ManagerLifecycle,
-    E: Fn() -> C,
-    C: ContainerEngine,
-{
+impl LocalNode {
     pub(super) async fn leave(
         &mut self,
         request: v1::LeaveRequest,
@@ -137,7 +131,7 @@ where
         })
     }
 
-    async fn resign(&mut self, name: &str) -> Option<ManagerWarning<M::Error>> {
+    async fn resign(&mut self, name: &str) -> Option<ManagerWarning> {
         let source = self.managers.resign().await.err()?;
         self.managers.hand_over().await;
 
@@ -158,8 +152,8 @@ where
             has_unfinished_requests = !is_stopped || is_creating;
         }
 
-        let engine = (self.engine)();
-        let mut cleanup = clean_up(engine.docker(), &self.options.run_dir).await;
+        let docker = self.docker();
+        let mut cleanup = clean_up(docker.as_ref(), &self.options.run_dir).await;
         if has_unfinished_requests {
             cleanup.warn_of_unfinished_requests();
         }

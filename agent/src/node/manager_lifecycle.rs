@@ -1,51 +1,44 @@
 //! Starts and stops the manager of a node. `skep` implements it; `skep-agent` has no manager.
 
 use crate::node::member::MemberRecord;
+use async_trait::async_trait;
 use common::backup::BackupRepository;
 use common::{NodeId, Version, node::NodeKind, secret::Secret};
 use runtime::{manager_files::ManagerFiles, tls::Credentials};
 use std::net::SocketAddr;
 
-/// Starts and stops the manager of a node. It is a trait because `skep-agent` has no manager.
-pub trait ManagerLifecycle: Send + 'static {
-    /// Why an operation has failed. The node shows the message to the user, or logs it.
-    type Error: std::error::Error + Send;
+/// Why an operation of the manager has failed. The node only shows or logs the message.
+pub type ManagerError = Box<dyn std::error::Error + Send + Sync>;
 
+/// Starts and stops the manager of a node. It is a trait because `skep-agent` has no manager.
+#[async_trait]
+pub trait ManagerLifecycle: Send + Sync + 'static {
     fn kind(&self) -> NodeKind;
 
     /// Creates a new cluster with this node as its first manager.
-    fn init_cluster(
-        &mut self,
-        request: InitParameters,
-    ) -> impl Future<Output = Result<InitResult, Self::Error>> + Send;
+    async fn init_cluster(&mut self, request: InitParameters) -> Result<InitResult, ManagerError>;
 
     /// Describes what `recover` would do.
-    fn plan_recovery(
-        &mut self,
-        recovery: &Recovery,
-    ) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
+    async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, ManagerError>;
 
     /// Continues a cluster with this node as its only manager, which must be stopped.
-    fn recover(
-        &mut self,
-        recovery: Recovery,
-    ) -> impl Future<Output = Result<InitResult, Self::Error>> + Send;
+    async fn recover(&mut self, recovery: Recovery) -> Result<InitResult, ManagerError>;
 
     /// Returns the reason when a running manager has failed.
-    fn failed(&self) -> impl Future<Output = String> + Send;
+    async fn failed(&self) -> String;
 
     /// Checks that a manager could listen on this address.
-    fn check(&self, listen: SocketAddr) -> impl Future<Output = Result<(), Self::Error>> + Send;
+    async fn check(&self, listen: SocketAddr) -> Result<(), ManagerError>;
 
     /// Starts the manager. If its certificate has expired, it replaces the one in `credentials`,
     /// and the caller saves that.
-    fn start(
+    async fn start(
         &mut self,
         member: &MemberRecord,
         credentials: &Credentials,
-    ) -> impl Future<Output = Result<(), Self::Error>> + Send;
+    ) -> Result<(), ManagerError>;
 
-    fn stop(&mut self, log: RaftLog) -> impl Future<Output = ()> + Send;
+    async fn stop(&mut self, log: RaftLog);
 
     /// Changes the passphrase of the daily backups, which is the unlock key.
     fn change_backup_passphrase(
@@ -58,10 +51,10 @@ pub trait ManagerLifecycle: Send + 'static {
     fn set_role(&self, role: NonManagerRole);
 
     /// Removes this manager from the Raft group. Called before the node leaves the cluster.
-    fn resign(&self) -> impl Future<Output = Result<(), Self::Error>> + Send;
+    async fn resign(&self) -> Result<(), ManagerError>;
 
     /// Transfers Raft leadership to another manager. Called before this one stops.
-    fn hand_over(&self) -> impl Future<Output = ()> + Send;
+    async fn hand_over(&self);
 
     /// Whether the manager's own log has the change that makes this node a worker.
     fn has_applied_demotion(&self) -> bool;

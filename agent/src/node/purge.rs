@@ -5,12 +5,13 @@
 //! leader receives the same report as after `skep leave`, and a manager can give up its vote.
 
 use super::manager_lifecycle::ManagerLifecycle;
-use super::{LocalNode, NodeOptions, stop};
+use super::{LocalNode, NodeOptions, docker_engine, stop};
 use crate::engine::resolv_conf::ResolvConfFiles;
-use crate::engine::{docker::Docker, foreign_data::ForeignData, own_images::OwnImages};
+use crate::engine::{foreign_data::ForeignData, own_images::OwnImages};
 use crate::{docker_sockets, replication};
 use anyhow::{Context as _, bail};
 use command_line::DaemonOptions;
+use futures_util::future::BoxFuture;
 use proto::v1;
 use runtime::{files, supervisor::Scope};
 use std::io::{self, Write as _};
@@ -36,14 +37,23 @@ pub async fn check(options: &DaemonOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints its progress and its result.
-pub async fn run(
+/// Prints its progress and its result. The future is boxed for the same reason as the
+/// [daemon's](super::daemon::run).
+pub fn run(
     options: &DaemonOptions,
     node_options: NodeOptions,
-    managers: impl ManagerLifecycle,
+    managers: Box<dyn ManagerLifecycle>,
+) -> BoxFuture<'_, anyhow::Result<()>> {
+    Box::pin(purge(options, node_options, managers))
+}
+
+async fn purge(
+    options: &DaemonOptions,
+    node_options: NodeOptions,
+    managers: Box<dyn ManagerLifecycle>,
 ) -> anyhow::Result<()> {
     let scope = Scope::root("purge");
-    let engine = || Docker::exclusive(&options.docker);
+    let engine = docker_engine(options.docker.clone());
     let mut node = LocalNode::new(&scope, node_options, engine, managers);
 
     if let Err(error) = Box::pin(node.resume()).await {

@@ -2,9 +2,8 @@
 //! command fails, the node continues with the membership on its disk.
 
 use super::commands::{JoinAs, init_parameters, listen_address};
-use super::manager_lifecycle::{ManagerLifecycle, RaftLog, Recovery};
+use super::manager_lifecycle::{RaftLog, Recovery};
 use super::{LocalNode, NodeError, ShutdownReason, join};
-use crate::engine::ContainerEngine;
 use crate::network::address;
 use common::Version;
 use common::backup::BackupRepository;
@@ -16,12 +15,7 @@ const TOKEN_NEEDED: &str = "this machine has no certificate: run `skep rejoin --
     restore`";
 const NOT_DAMAGED: &str = "this node has no damaged cluster state: leave out --replace-state";
 
-impl<M, E, C> LocalNode<M, E>
-where
-    M: ManagerLifecycle,
-    E: Fn() -> C,
-    C: ContainerEngine,
-{
+impl LocalNode {
     pub(super) async fn recover(
         &mut self,
         request: v1::RecoverRequest,

@@ -109,7 +109,7 @@ impl Cluster {
             unresponsive_peers: Default::default(),
         };
         let credentials = self.credentials(NODE, Role::Worker);
-        let handle = agent::agent::start(&scope, config, containers, credentials);
+        let handle = agent::agent::start(&scope, config, Arc::new(containers), credentials);
         TestAgent { scope, handle }
     }
 }

@@ -3,26 +3,28 @@
 
 use crate::data_dir::DataDir;
 use crate::full_node::FullNode;
-use agent::engine::ContainerEngine;
-use agent::node::{NodeEnvironment, NodeOptions, ShutdownReason};
+use agent::node::daemon::SocketServer;
+use agent::node::{NodeEnvironment, NodeOptions};
+use agent::usage::Usage;
 use command_line::DaemonOptions;
 use manager::grpc;
 use manager::grpc::local_role::LocalRole;
 use manager::raft::SnapshotThreshold;
-use runtime::supervisor::Scope;
-use std::path::Path;
+use std::net::SocketAddr;
 use tokio::sync::watch;
 
 pub async fn run(options: DaemonOptions) -> anyhow::Result<()> {
     runtime::telemetry::init(&format!("{},{}", options.log, manager::raft::LOG_FILTER));
     let environment =
         agent::node::daemon::environment(options.docker.clone(), options.run_dir.clone());
-    Box::pin(serve(
+    let local_role = watch::Sender::default();
+
+    serve(
         options,
         environment,
-        watch::Sender::default(),
+        local_role,
         SnapshotThreshold::default(),
-    ))
+    )
     .await
 }
 
@@ -39,25 +41,24 @@ pub async fn purge(options: DaemonOptions) -> anyhow::Result<()> {
         node.unresponsive_peers.clone(),
         SnapshotThreshold::default(),
     );
-    Box::pin(agent::node::purge::run(&options, node, full_node)).await
+    agent::node::purge::run(&options, node, Box::new(full_node)).await
 }
 
 /// Runs a full node with the given container engine and shutdown signal. `local_role` publishes
 /// the node's current role.
-pub async fn serve<E, C, S>(
+pub async fn serve(
     options: DaemonOptions,
-    environment: NodeEnvironment<E, S>,
+    environment: NodeEnvironment,
     local_role: watch::Sender<LocalRole>,
     snapshot_threshold: SnapshotThreshold,
-) -> anyhow::Result<()>
-where
-    E: Fn() -> C + Send + Sync + 'static,
-    C: ContainerEngine,
-    S: Future<Output = ShutdownReason> + Send + 'static,
-{
-    let roles = local_role.subscribe();
+) -> anyhow::Result<()> {
     let data = DataDir::lock(&options.data_dir)?;
     let node = NodeOptions::new(&options, data.keys.clone());
+    let socket_server = socket_server(
+        local_role.subscribe(),
+        options.metrics_addr,
+        node.usage.clone(),
+    );
     let full_node = FullNode::new(
         &options,
         data,
@@ -66,9 +67,16 @@ where
         snapshot_threshold,
     );
 
-    let metrics_addr = options.metrics_addr;
-    let usage = node.usage.clone();
-    let serve_socket = move |scope: &Scope, socket: &Path, routes| {
+    agent::node::daemon::run(node, environment, Box::new(full_node), socket_server).await
+}
+
+/// Adds the API for users to the local socket, and the manager's metrics to the node's.
+fn socket_server(
+    roles: watch::Receiver<LocalRole>,
+    metrics_addr: Option<SocketAddr>,
+    usage: Usage,
+) -> SocketServer {
+    Box::new(move |scope, socket, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;
         agent::usage::metrics::serve(scope, metrics_addr, usage, move || {
@@ -80,8 +88,5 @@ where
                 manager::features::metrics::collect(&backend.cluster).await
             }
         })
-    };
-
-    let daemon = agent::node::daemon::run(node, environment, full_node, serve_socket);
-    Box::pin(daemon).await
+    })
 }

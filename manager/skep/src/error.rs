@@ -4,7 +4,6 @@ use common::Version;
 use common::name::BadName;
 use manager::cluster::ClusterError;
 use manager::features::ca::CaError;
-use manager::features::demotion::DemotionError;
 use manager::raft::RaftNodeError;
 use manager::raft::log_store::LogError;
 use manager::raft::snapshot_store::SnapshotError;
@@ -55,8 +54,6 @@ pub(crate) enum LifecycleError {
     NotElected,
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    #[error(transparent)]
-    Demotion(#[from] DemotionError),
     /// The state cannot be read or written during a recovery. The cause is an error of openraft,
     /// on which this crate does not depend.
     #[error(transparent)]

@@ -5,10 +5,11 @@ use crate::data_dir::DataDir;
 use crate::error::LifecycleError;
 use crate::first_manager;
 use agent::node::manager_lifecycle::{
-    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
+    InitParameters, InitResult, ManagerError, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
 use agent::node::member::MemberRecord;
 use agent::node::{AddressOwner, UnresponsivePeers};
+use async_trait::async_trait;
 use command_line::DaemonOptions;
 use common::IdGen;
 use common::cluster::CertificateAuthority;
@@ -256,9 +257,8 @@ impl FullNode {
     }
 }
 
+#[async_trait]
 impl ManagerLifecycle for FullNode {
-    type Error = LifecycleError;
-
     fn kind(&self) -> NodeKind {
         NodeKind::Full
     }
@@ -266,27 +266,28 @@ impl ManagerLifecycle for FullNode {
     async fn init_cluster(
         &mut self,
         parameters: InitParameters,
-    ) -> Result<InitResult, LifecycleError> {
+    ) -> Result<InitResult, ManagerError> {
         self.check(parameters.listen).await?;
         self.check_store_is_dispensable().await?;
 
         let (identity, changes) = first_manager::new_cluster(&parameters)?;
         self.set_store_aside().await?;
-        Box::pin(self.run_first_manager(&parameters, identity, Start::NewCluster, changes)).await
+        let started = self.run_first_manager(&parameters, identity, Start::NewCluster, changes);
+        Ok(Box::pin(started).await?)
     }
 
-    async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, LifecycleError> {
+    async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, ManagerError> {
         let state = self.state_to_recover(recovery).await?;
         let (identity, recovered) = first_manager::recovered_cluster(&state, recovery)?;
         let credentials = Credentials::new(identity)?;
 
         match raft::recovery::find_quorum(&state, &credentials, recovery.node).await {
             None => Ok(recovered.summary),
-            Some(address) => Err(LifecycleError::HasQuorum { address }),
+            Some(address) => Err(LifecycleError::HasQuorum { address }.into()),
         }
     }
 
-    async fn recover(&mut self, recovery: Recovery) -> Result<InitResult, LifecycleError> {
+    async fn recover(&mut self, recovery: Recovery) -> Result<InitResult, ManagerError> {
         let parameters = &recovery.parameters;
         self.check(parameters.listen).await?;
 
@@ -301,7 +302,8 @@ impl ManagerLifecycle for FullNode {
             .await
             .map_err(|error| LifecycleError::RaftStorage(error.into()))?;
 
-        Box::pin(self.run_first_manager(parameters, identity, Start::Resume, Vec::new())).await
+        let started = self.run_first_manager(parameters, identity, Start::Resume, Vec::new());
+        Ok(Box::pin(started).await?)
     }
 
     async fn failed(&self) -> String {
@@ -311,18 +313,18 @@ impl ManagerLifecycle for FullNode {
         scope.failed().await.to_string()
     }
 
-    async fn check(&self, listen: SocketAddr) -> Result<(), LifecycleError> {
-        bind(listen).map(drop)
+    async fn check(&self, listen: SocketAddr) -> Result<(), ManagerError> {
+        bind(listen)?;
+        Ok(())
     }
 
     async fn start(
         &mut self,
         member: &MemberRecord,
         credentials: &Credentials,
-    ) -> Result<(), LifecycleError> {
-        self.run_manager(member, credentials, Start::Resume)
-            .await
-            .map(drop)
+    ) -> Result<(), ManagerError> {
+        self.run_manager(member, credentials, Start::Resume).await?;
+        Ok(())
     }
 
     async fn stop(&mut self, mut log: RaftLog) {
@@ -374,7 +376,7 @@ impl ManagerLifecycle for FullNode {
         self.local_role.send_replace(role);
     }
 
-    async fn resign(&self) -> Result<(), LifecycleError> {
+    async fn resign(&self) -> Result<(), ManagerError> {
         let Some((_, manager)) = &self.running else {
             return Ok(());
         };

@@ -15,7 +15,7 @@ fn main() -> ExitCode {
     cli::run(Some(LocalNode {
         run_daemon: |options| Box::pin(skep::daemon::run(options)),
         purge: |options| Box::pin(skep::daemon::purge(options)),
-        examine: || Box::pin(examine_without_daemon(NodeKind::Full)),
+        examine: || examine_without_daemon(NodeKind::Full),
         export_standby,
     }))
 }

@@ -4,6 +4,7 @@ use manager::raft::SnapshotThreshold;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -288,7 +289,6 @@ impl Daemon {
             snapshot_threshold,
         } = self;
         let result = runtime.block_on(async move {
-            let engine = move || engine.clone();
             // A dropped sender is not a shutdown.
             let shutdown = async move {
                 match shutdown.await {
@@ -296,7 +296,10 @@ impl Daemon {
                     Err(_) => std::future::pending().await,
                 }
             };
-            let environment = NodeEnvironment { engine, shutdown };
+            let environment = NodeEnvironment {
+                engine: Box::new(move || Arc::new(engine.clone())),
+                shutdown: Box::pin(shutdown),
+            };
             let daemon = skep::daemon::serve(options, environment, local_role, snapshot_threshold);
             tokio::select! {
                 result = Box::pin(daemon) => result,

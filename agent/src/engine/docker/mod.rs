@@ -39,6 +39,7 @@ use crate::engine::{
 pub(crate) use access_error::AccessError;
 use agent_core::container::{ContainerId, ImageRequest, ListedContainer, OperationFailure};
 use agent_core::health::Health;
+use async_trait::async_trait;
 use bollard::models::ContainerStateStatusEnum;
 use bollard::query_parameters::ListNetworksOptions;
 use bollard::query_parameters::{
@@ -275,6 +276,7 @@ async fn within_operation<T>(call: impl Future<Output = OperationResult<T>>) -> 
     }
 }
 
+#[async_trait]
 impl ContainerEngine for Docker {
     fn docker(&self) -> Option<&Docker> {
         Some(self)

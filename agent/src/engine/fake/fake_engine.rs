@@ -12,6 +12,7 @@ use agent_core::container::{
     OperationFailure, Phase,
 };
 use agent_core::health::Health;
+use async_trait::async_trait;
 use common::container::MountSource;
 use common::image::NodeImage;
 use common::node::resources::Resources;
@@ -229,6 +230,7 @@ async fn power_is_off(power: &mut watch::Receiver<Power>) {
     drop(power.wait_for(|it| *it == Power::Off).await);
 }
 
+#[async_trait]
 impl ContainerEngine for FakeEngine {
     fn docker(&self) -> Option<&Docker> {
         None
