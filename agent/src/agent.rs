@@ -12,8 +12,10 @@ mod reboot;
 pub(crate) mod session;
 mod settings;
 pub(crate) mod streams;
+mod subsystems;
 mod task_executor;
 pub(crate) mod task_io;
+mod wiring;
 
 pub use crate::membership::Membership;
 pub use handle::{AgentHandle, DisconnectReason};
@@ -21,33 +23,26 @@ pub use offline::Tasks as StoredTasks;
 pub use settings::AgentConfig;
 
 use crate::agent::offline::{Offline, OfflineEvent};
-use crate::agent::session::{NodeReports, SessionEvent, SessionHandle};
+use crate::agent::session::{SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
-use crate::agent::task_io::TaskIo;
-use crate::docker_sockets::TaskSockets;
-use crate::doctor::{self, Doctor, network_watch};
+use crate::agent::subsystems::Subsystems;
+use crate::agent::wiring::{Channels, Wiring};
+use crate::doctor::{self, Doctor};
 use crate::engine::docker::Docker;
 use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
 };
-use crate::engine::{ContainerEngine, Owner, host, own_images::OwnImages};
-use crate::images::Images;
+use crate::engine::{ContainerEngine, host, own_images::OwnImages};
 use crate::network::{self, Networks};
-use crate::replication::{self, Replications};
-use crate::transfer::{Bandwidth, Peers};
-use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
+use crate::usage::Usage;
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
 use agent_core::container::Operation;
 use agent_core::doctor::facts::Daemon;
-use agent_core::floating::ProxyHealth;
 use agent_core::lease::BootTime;
 use agent_core::readiness::PortWait;
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
-use common::doctor::Check;
-use common::network::report::NetworkReport;
 use common::task::assignment::AssignmentSet;
-use common::volume::home_report::HomeReport;
 use common::volume::replication::ReplicationOrder;
 use futures_util::future::OptionFuture;
 use handle::Done;
@@ -55,8 +50,7 @@ use proto::{v1, v1::open_stream::Request};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
-use tokio::sync::Notify;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 
 /// At most this many pending events are handled before their results are reported in one message.
 const EVENTS_AT_ONCE_MAX: usize = 256;
@@ -68,262 +62,93 @@ pub fn start(
     containers: Arc<dyn ContainerEngine>,
     credentials: Credentials,
 ) -> AgentHandle {
-    let owner = Owner {
-        node: config.node,
-        cluster: config.cluster,
-    };
-    let run_dir = &config.run_dir;
+    let docker = containers.docker();
+    let channels = Channels::new(&config, &credentials);
     let (stops, received_stops) = mpsc::channel(1);
     let (disconnects, received_disconnects) = mpsc::channel(1);
 
-    let networks = network::start(
-        scope,
-        containers.docker(),
-        owner,
-        run_dir,
-        &config.unresponsive_peers,
-        &config.usage,
-    );
-
-    // A fake engine has no networks, so it needs no keys.
-    let keys = containers.docker().map(|_| network::keys(run_dir));
-    let network_facts = engine_watch::NetworkFacts {
-        foreign_ports: networks.foreign_ports.subscribe(),
-        floating_addresses: networks.floating_addresses.subscribe(),
-        map: networks.watch_map(),
-    };
-    let own_images = OwnImages::at(&config.data_dir);
+    let networks = start_networks(scope, &config, docker);
     let engine = engine_watch::start(
         scope,
         Arc::clone(&containers),
-        owner,
-        keys,
-        network_facts,
-        own_images.clone(),
+        config.owner(),
+        networks.facts(),
+        OwnImages::at(&config.data_dir),
     );
-
-    let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
-    let membership = watch::Sender::new(session::membership(&config, &credentials));
-    let firewall_problems = watch_firewall(scope, containers.docker(), &membership, &networks);
-    let network = watch_network(
-        scope,
-        containers.docker(),
-        owner,
-        &membership,
-        &networks,
-        &engine,
-        &sampled,
-    );
-    let (replication_reports, reports_for_leader) = watch::channel(Default::default());
-    let home = watch::Sender::new(HomeReport::default());
     let session = session::start(
         scope,
         &config,
         &credentials,
         &engine,
-        NodeReports {
-            loads,
-            traffic: networks.traffic.subscribe(),
-            firewall_problems,
-            network: network.subscribe(),
-            replications: reports_for_leader,
-            home: home.subscribe(),
-        },
+        channels.node_reports(&networks),
         received_disconnects,
     );
-    let is_removed = watch::Sender::new(false);
 
-    let peers = Peers::new(credentials.clone(), networks.clone());
-    let replications = containers.docker().map(|docker| {
-        // The previous agent may have been killed together with the process that reads volumes.
-        replication::thaw_after_crash(run_dir);
+    let wiring = Wiring {
+        scope,
+        config: &config,
+        credentials: &credentials,
+        networks: &networks,
+        engine: &engine,
+        channels: &channels,
+    };
+    let subsystems = docker.map(|it| Subsystems::start(&wiring, it));
+    let executor = TaskExecutor::new(&wiring, &containers, subsystems.as_ref());
 
-        let checks =
-            replication::stale_mounts::report(docker.clone(), sampled.subscribe(), home.clone());
-        scope.spawn_until_cancelled("stale mounts", OnFailure::Log, checks);
-
-        let context = replication::Context {
-            docker: docker.clone(),
-            peers: peers.clone(),
-            data_dir: config.data_dir.clone(),
-            run_dir: run_dir.clone(),
-        };
-        Replications::new(scope.clone(), context, replication_reports, home.clone())
-    });
-
-    let (status, offline_status) = watch::channel(None);
-    let offline = containers
-        .docker()
-        .map(|_| Offline::start(scope, &config, &networks, &peers, status, home.clone()));
-
-    let images = containers.docker().map(|docker| {
-        let images = Images::new(
-            docker.clone(),
-            peers.clone(),
-            membership.subscribe(),
-            own_images,
-            config.images.min_free_space,
-        );
-
-        let bandwidth = Bandwidth::new(config.images.image_bandwidth);
-        let mut routes = images.routes(scope, bandwidth);
-        if let Some(replications) = &replications {
-            routes = replications.add_routes(routes);
-        }
-        if let Some(offline) = &offline {
-            routes = offline.add_routes(routes);
-        }
-        peers.serve(scope, config.address.ip(), routes);
-        scope.spawn_until_cancelled(
-            "free space",
-            OnFailure::Log,
-            images.clone().keep_space_free(),
-        );
-        images
-    });
-    let task_io = containers
-        .docker()
-        .map(|docker| TaskIo::start(scope, docker, run_dir));
-    let extras = images.clone().zip(task_io.clone());
-    let docker_sockets = containers
-        .docker()
-        .map(|docker| TaskSockets::open(scope, docker, run_dir, &config.socket, network));
-
+    let handle = AgentHandle {
+        networks: networks.clone(),
+        membership: channels.membership.subscribe(),
+        engine: engine.health.clone(),
+        is_removed: channels.is_removed.subscribe(),
+        offline: channels.offline.subscribe(),
+        home: channels.home.clone(),
+        handed_over: Arc::default(),
+        last_sync: subsystems.as_ref().map(|it| it.replications.last_sync()),
+        stops,
+        disconnects,
+    };
     let agent = Agent {
-        worker: Worker::new(host::boot_mark(run_dir)),
-        images,
-        task_io,
-        replications,
-        offline,
-        executor: TaskExecutor::new(
-            &containers,
-            extras,
-            networks.clone(),
-            owner,
-            &engine,
-            docker_sockets,
-            &config,
-        ),
+        worker: Worker::new(host::boot_mark(&config.run_dir)),
+        executor,
         doctor: Doctor {
             kind: config.kind,
             daemon: Daemon::Running,
-            docker: containers.docker().cloned(),
+            docker: docker.cloned(),
             data_dir: config.data_dir,
         },
         outbox: Outbox::default(),
-        membership,
-        is_removed,
-        home: home.subscribe(),
-        handed_over: Arc::default(),
+        channels,
+        handed_over: Arc::clone(&handle.handed_over),
         leaving: None,
         node: config.node,
         streams: Streams::new(scope.child("streams"), credentials),
         networks,
         containers,
+        subsystems,
         engine,
         session,
         stops: received_stops,
         unmarked_run_dir: Some(config.run_dir),
         usage: config.usage,
-        sampled,
     };
 
-    let handle = AgentHandle {
-        networks: agent.networks.clone(),
-        membership: agent.membership.subscribe(),
-        engine: agent.engine.health.clone(),
-        is_removed: agent.is_removed.subscribe(),
-        offline: offline_status,
-        home,
-        handed_over: Arc::clone(&agent.handed_over),
-        last_sync: agent.replications.as_ref().map(Replications::last_sync),
-        stops,
-        disconnects,
-    };
     scope.spawn_until_cancelled("agent", OnFailure::StopScope, agent.run());
     handle
 }
 
-/// Returns the sender for what to sample, and the receiver of the measured loads. A fake engine has
-/// nothing to sample, so no sampler runs for it.
-fn start_sampler(
-    scope: &Scope,
-    docker: Option<&Docker>,
-    credentials: &Credentials,
-    usage: &Usage,
-) -> (watch::Sender<Targets>, watch::Receiver<v1::Loads>) {
-    let targets = watch::Sender::default();
-    let (loads, for_leader) = watch::channel(v1::Loads::default());
+fn start_networks(scope: &Scope, config: &AgentConfig, docker: Option<&Docker>) -> Networks {
+    let Some(docker) = docker else {
+        return Networks::without_controller();
+    };
 
-    if let Some(docker) = docker.cloned() {
-        let sampler = Sampler::new(docker, credentials.clone(), usage.clone(), loads);
-        scope.spawn_until_cancelled("sampler", OnFailure::Log, sampler.run(targets.subscribe()));
-    }
-    (targets, for_leader)
-}
-
-/// Returns the receiver of the firewall's problems. A node with a fake engine has no firewall.
-fn watch_firewall(
-    scope: &Scope,
-    docker: Option<&Docker>,
-    membership: &watch::Sender<Membership>,
-    networks: &Networks,
-) -> watch::Receiver<Vec<Check>> {
-    let (problems, for_leader) = watch::channel(Vec::new());
-
-    if docker.is_some() {
-        let watch = doctor::firewall::watch(membership.subscribe(), networks.clone(), problems);
-        scope.spawn_until_cancelled("firewall watch", OnFailure::Log, watch);
-    }
-    for_leader
-}
-
-/// A fake engine has no networks, so its report stays empty.
-fn watch_network(
-    scope: &Scope,
-    docker: Option<&Docker>,
-    owner: Owner,
-    membership: &watch::Sender<Membership>,
-    networks: &Networks,
-    engine: &EngineWatchHandle,
-    targets: &watch::Sender<Targets>,
-) -> watch::Sender<NetworkReport> {
-    let report = watch::Sender::new(NetworkReport::default());
-
-    if let Some(docker) = docker {
-        let paths = network_watch::watch_paths(owner.node, networks.watch_map(), report.clone());
-        scope.spawn_until_cancelled("path watch", OnFailure::Log, paths);
-
-        let managers = network_watch::watch_managers(membership.subscribe(), report.clone());
-        scope.spawn_until_cancelled("manager watch", OnFailure::Log, managers);
-
-        let machines = network_watch::watch_machines(networks.watch_map(), report.clone());
-        scope.spawn_until_cancelled("machine watch", OnFailure::Log, machines);
-
-        let health = networks.proxy_health.subscribe();
-        let proxy = network_watch::pass_on(health, report.clone(), |health, report| {
-            report.is_proxy_down = *health == ProxyHealth::Down;
-        });
-        scope.spawn_until_cancelled("proxy watch", OnFailure::Log, proxy);
-
-        let tasks = engine.paused_tasks.clone();
-        let paused = network_watch::pass_on(tasks, report.clone(), |tasks, report| {
-            report.paused_tasks.clone_from(tasks);
-        });
-        scope.spawn_until_cancelled("pause watch", OnFailure::Log, paused);
-
-        let addresses = networks.address_conflicts.subscribe();
-        let conflicts = network_watch::pass_on(addresses, report.clone(), |addresses, report| {
-            report.address_conflicts.clone_from(addresses);
-        });
-        scope.spawn_until_cancelled("address watch", OnFailure::Log, conflicts);
-
-        let map = networks.watch_map();
-        let ports =
-            network_watch::watch_ports(docker.clone(), map, targets.subscribe(), report.clone());
-        scope.spawn_until_cancelled("port watch", OnFailure::Log, ports);
-    }
-    report
+    network::start(
+        scope,
+        docker,
+        config.owner(),
+        &config.run_dir,
+        &config.unresponsive_peers,
+        &config.usage,
+    )
 }
 
 #[derive(Debug)]
@@ -342,28 +167,21 @@ struct Agent {
     executor: TaskExecutor,
     doctor: Doctor,
     outbox: Outbox,
-    membership: watch::Sender<Membership>,
-    /// Becomes true once a manager has removed this node.
-    is_removed: watch::Sender<bool>,
-    home: watch::Receiver<HomeReport>,
+    channels: Channels,
     handed_over: Arc<Notify>,
     /// Is `Some` while all containers are being removed, and lists who waits for that.
     leaving: Option<Vec<Done>>,
     networks: Networks,
     streams: Streams,
     containers: Arc<dyn ContainerEngine>,
-    /// A fake engine has none of these four.
-    images: Option<Images>,
-    task_io: Option<TaskIo>,
-    replications: Option<Replications>,
-    offline: Option<Offline>,
+    /// A node with a fake engine has none.
+    subsystems: Option<Subsystems>,
     engine: EngineWatchHandle,
     session: SessionHandle,
     stops: mpsc::Receiver<Done>,
     /// The directory in which the boot mark still has to be written.
     unmarked_run_dir: Option<PathBuf>,
     usage: Usage,
-    sampled: watch::Sender<Targets>,
 }
 
 impl Agent {
@@ -387,7 +205,7 @@ impl Agent {
     }
 
     async fn next(&mut self) -> Event {
-        let offline = OptionFuture::from(self.offline.as_mut().map(Offline::next));
+        let offline = OptionFuture::from(self.subsystems.as_mut().map(|it| it.offline.next()));
 
         tokio::select! {
             Some(event) = self.engine.events.recv() => Event::Engine(event),
@@ -484,7 +302,7 @@ impl Agent {
         match event {
             SessionEvent::Lost => self.update_offline(Offline::session_lost),
             SessionEvent::Refused(refusal) => {
-                if let Some(offline) = &mut self.offline
+                if let Some(Subsystems { offline, .. }) = &mut self.subsystems
                     && let Some(set) = offline.refused(&self.worker, refusal)
                 {
                     self.apply_assignments(set);
@@ -493,13 +311,15 @@ impl Agent {
             SessionEvent::Opened => {
                 self.update_offline(Offline::leader_answered);
                 self.outbox.resync(self.worker.task_reports());
-                self.sampled.send_modify(|it| it.scaled.clear());
+                self.channels.sampled.send_modify(|it| it.scaled.clear());
 
                 // A session begins without removals. One from an earlier session would delete a
                 // volume that the node has got again since.
                 send_if_new(&self.engine.volumes_to_remove, BTreeSet::new());
             }
-            SessionEvent::ScaledServices(all) => self.sampled.send_modify(|it| it.scaled = all),
+            SessionEvent::ScaledServices(all) => {
+                self.channels.sampled.send_modify(|it| it.scaled = all)
+            }
             SessionEvent::ReportsAcknowledged(number) => self.outbox.acknowledged(number),
             SessionEvent::Configs(set) => self.executor.configs.update(set),
             SessionEvent::Map(update) => self.networks.update_map(update),
@@ -515,20 +335,20 @@ impl Agent {
                 self.executor.watchdog.leases.set_assigned_version(version);
             }
             SessionEvent::Membership(membership) => {
-                send_if_new(&self.membership, membership);
+                send_if_new(&self.channels.membership, membership);
                 self.save_tasks();
             }
             SessionEvent::StreamRequested(request) => self.open_stream(request),
             SessionEvent::VolumesHandedOver => self.handed_over.notify_one(),
             SessionEvent::NodeRemoved => {
                 self.leave(None);
-                self.is_removed.send_replace(true);
+                self.channels.is_removed.send_replace(true);
             }
         }
     }
 
     fn on_offline(&mut self, event: OfflineEvent) {
-        let Some(offline) = &mut self.offline else {
+        let Some(Subsystems { offline, .. }) = &mut self.subsystems else {
             return;
         };
 
@@ -537,7 +357,7 @@ impl Agent {
                 let inputs = offline.poll(&self.worker, &mut self.executor.configs);
 
                 // A shutdown stops the writers on purpose.
-                if self.home.borrow().is_shutting_down {
+                if self.channels.home.borrow().is_shutting_down {
                     return;
                 }
                 for input in inputs {
@@ -553,21 +373,21 @@ impl Agent {
     }
 
     fn update_offline(&mut self, change: impl FnOnce(&mut Offline)) {
-        if let Some(offline) = &mut self.offline {
+        if let Some(Subsystems { offline, .. }) = &mut self.subsystems {
             change(offline);
         }
     }
 
     fn save_tasks(&self) {
-        if let Some(offline) = &self.offline {
-            offline.save(&self.membership.borrow(), &self.executor.configs);
+        if let Some(Subsystems { offline, .. }) = &self.subsystems {
+            offline.save(&self.channels.membership.borrow(), &self.executor.configs);
         }
     }
 
     fn node_name(&self) -> String {
-        let membership = self.membership.borrow();
-        match &self.offline {
-            Some(offline) if !membership.is_from_manager() => offline.stored_node_name(),
+        let membership = self.channels.membership.borrow();
+        match &self.subsystems {
+            Some(it) if !membership.is_from_manager() => it.offline.stored_node_name(),
             Some(_) | None => membership.node_name.clone(),
         }
     }
@@ -587,7 +407,7 @@ impl Agent {
     }
 
     fn set_replications(&mut self, orders: Vec<ReplicationOrder>) {
-        if let Some(replications) = &mut self.replications {
+        if let Some(Subsystems { replications, .. }) = &mut self.subsystems {
             replications.set_orders(orders);
         }
     }
@@ -643,7 +463,7 @@ impl Agent {
     }
 
     fn update_sampler(&self) {
-        self.sampled.send_if_modified(|targets| {
+        self.channels.sampled.send_if_modified(|targets| {
             let running = self.worker.running().map(|(it, _)| it.task);
             let sampled = targets.running.iter().map(|(it, _)| it.task);
             if running.eq(sampled) {
@@ -661,7 +481,7 @@ impl Agent {
 
     /// Begins to remove all containers, unless that has begun already. All volumes stay.
     fn leave(&mut self, done: Option<Done>) {
-        if let Some(docker) = self.containers.docker() {
+        if let Some(Subsystems { docker, .. }) = &self.subsystems {
             docker.keep_anonymous_volumes();
         }
 
@@ -697,7 +517,7 @@ impl Agent {
 
     fn examine(&self, id: u64, request: v1::ExamineRequest) {
         let doctor = self.doctor.clone();
-        let member = doctor::Member::new(&self.membership.borrow(), &self.networks);
+        let member = doctor::Member::new(&self.channels.membership.borrow(), &self.networks);
 
         let answer = async move {
             let examine =
@@ -705,8 +525,7 @@ impl Agent {
             let report = Box::pin(examine).await;
             v1::frame::Of::MachineReport((&report).into())
         };
-        let answers = self.session.answers.clone();
-        self.streams.answer_in_session(id, answers, answer);
+        self.answer_in_session(id, answer);
     }
 
     /// Answers with the containers that write to some data, and are not tasks of this node.
@@ -723,6 +542,14 @@ impl Agent {
                 Err(error) => v1::frame::Of::Failure(error.to_string()),
             }
         };
+        self.answer_in_session(id, answer);
+    }
+
+    fn answer_in_session(
+        &self,
+        id: u64,
+        answer: impl Future<Output = v1::frame::Of> + Send + 'static,
+    ) {
         let answers = self.session.answers.clone();
         self.streams.answer_in_session(id, answers, answer);
     }
@@ -746,61 +573,55 @@ impl Agent {
                     .streams
                     .answer_in_session(requested.id, answers, reboot::begin());
             }
-            Some(Request::CheckPlace(place)) => match &self.replications {
-                Some(replications) => {
-                    let answers = self.session.answers.clone();
-                    let answer = replications.check_place(place.clone());
-                    return self
-                        .streams
-                        .answer_in_session(requested.id, answers, answer);
-                }
-                None => Answer::Unsupported,
-            },
+            Some(Request::CheckPlace(place)) if let Some(subsystems) = &self.subsystems => {
+                let answer = subsystems.replications.check_place(place.clone());
+                return self.answer_in_session(requested.id, answer);
+            }
             Some(Request::Compose(request)) => {
-                let docker = self.containers.docker().cloned();
+                let docker = self.subsystems.as_ref().map(|it| it.docker.clone());
                 let answer = compose_projects::answer(docker, request.clone());
-                let answers = self.session.answers.clone();
-                return self
-                    .streams
-                    .answer_in_session(requested.id, answers, answer);
+                return self.answer_in_session(requested.id, answer);
             }
             Some(Request::Ping(_)) => {
-                let answers = self.session.answers.clone();
                 let pong = std::future::ready(v1::frame::Of::Complete(v1::Empty {}));
-                return self.streams.answer_in_session(requested.id, answers, pong);
-            }
-            Some(Request::AccessTask(request)) => {
-                let request = Box::new(task_io::TaskIoRequest {
-                    request: request.clone(),
-                    container: self.container_of(request),
-                });
-                match &self.task_io {
-                    Some(task_io) => Answer::TaskIo(task_io.clone(), request),
-                    None => Answer::Unsupported,
-                }
+                return self.answer_in_session(requested.id, pong);
             }
             Some(Request::Usage(request)) => Answer::Usage(self.usage.clone(), request.clone()),
             Some(Request::LoadHistory(request)) => Answer::LoadHistory(self.usage.history(request)),
             Some(Request::RequestLog(_)) => Answer::RequestLog(self.usage.request_log()),
-            Some(Request::CreateVolume(request)) => match self.containers.docker() {
-                Some(docker) => Answer::CreateVolume(docker.clone(), Box::new(request.clone())),
-                None => Answer::Unsupported,
-            },
-            Some(Request::Backup(job)) => match (&self.replications, job.clone().try_into()) {
-                (Some(replications), Ok(job)) => {
-                    let container = |task| self.worker.container(task).cloned();
-                    Answer::Backup(Box::new(replications.backup(job, container)))
-                }
-                (None, _) | (_, Err(_)) => Answer::Unsupported,
-            },
-            // All other requests concern images.
-            Some(request) => match &self.images {
-                Some(images) => Answer::Images(Box::new(images.clone()), Box::new(request.clone())),
-                None => Answer::Unsupported,
-            },
-            None => Answer::Unsupported,
+            Some(request) if let Some(subsystems) = &self.subsystems => {
+                self.answer_of_subsystem(subsystems, request)
+            }
+            Some(_) | None => Answer::Unsupported,
         };
 
         self.streams.open(requested.manager, requested.id, answer);
+    }
+
+    fn answer_of_subsystem(&self, subsystems: &Subsystems, request: &Request) -> Answer {
+        match request {
+            Request::AccessTask(request) => {
+                let request = Box::new(task_io::TaskIoRequest {
+                    request: request.clone(),
+                    container: self.container_of(request),
+                });
+                Answer::TaskIo(subsystems.task_io.clone(), request)
+            }
+            Request::CreateVolume(request) => {
+                Answer::CreateVolume(subsystems.docker.clone(), Box::new(request.clone()))
+            }
+            Request::Backup(job) => {
+                let Ok(job) = job.clone().try_into() else {
+                    return Answer::Unsupported;
+                };
+                let container = |task| self.worker.container(task).cloned();
+                Answer::Backup(Box::new(subsystems.replications.backup(job, container)))
+            }
+            // All other requests concern images.
+            request => Answer::Images(
+                Box::new(subsystems.images.clone()),
+                Box::new(request.clone()),
+            ),
+        }
     }
 }

@@ -16,13 +16,14 @@ use agent_core::container::{
 };
 use agent_core::health::Health;
 use async_trait::async_trait;
+use common::network::{ListeningPorts, external::ExternalContainer};
 use common::task::assignment::Assignment;
-use common::volume::NamedVolumes;
-use common::{ClusterId, NodeId};
+use common::volume::{NamedVolumes, writers::RunningWriter};
+use common::{ClusterId, NodeId, TaskId};
 use common::{image::NodeImage, node::NodeDescription};
 use common::{network::Attachment, service::TaskSpec};
 use docker::Docker;
-use std::{fmt::Debug, net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, fmt::Debug, net::IpAddr, time::Duration};
 use tokio::sync::mpsc;
 
 /// The owner of a container. The agent ignores the containers of other nodes and clusters.
@@ -170,11 +171,15 @@ pub type OperationResult<T = ()> = Result<T, OperationFailure>;
 /// the fake out of the binaries.
 #[async_trait]
 pub trait ContainerEngine: Debug + Send + Sync + 'static {
-    /// Returns `None` for a fake engine, which needs neither networks nor a watchdog.
+    /// Returns the client for all that only Docker Engine can do, or `None` for a fake engine. A
+    /// node with a fake engine also leaves the kernel and the disks of its host alone.
     fn docker(&self) -> Option<&Docker>;
 
     /// Checks that the engine responds and has a supported version.
     async fn ping(&self) -> EngineResult;
+
+    /// Lets operations wait longer for the engine while it is overloaded.
+    fn set_overloaded(&self, is_overloaded: bool);
 
     async fn describe(&self) -> EngineResult<NodeDescription>;
 
@@ -187,6 +192,15 @@ pub trait ContainerEngine: Debug + Send + Sync + 'static {
     async fn remove_volume(&self, name: &str) -> EngineResult;
 
     async fn list(&self, owner: Owner) -> EngineResult<Vec<ListedContainer>>;
+
+    /// Returns the tasks that a user has paused. skep's own pauses for a copy bypass the engine.
+    async fn paused_tasks(&self, owner: Owner) -> EngineResult<BTreeSet<TaskId>>;
+
+    /// Returns the containers that users have attached to the cluster's networks, running or not.
+    async fn external_containers(&self) -> EngineResult<Vec<ExternalContainer>>;
+
+    /// Returns the containers that have a writable mount, and are running, paused or restarting.
+    async fn running_writers(&self, node: NodeId) -> EngineResult<Vec<RunningWriter>>;
 
     /// Sends all events from now on. Returns when the connection to the engine is lost.
     async fn watch(&self, owner: Owner, events: mpsc::Sender<EngineEvent>) -> EngineError;
@@ -217,6 +231,22 @@ pub trait ContainerEngine: Debug + Send + Sync + 'static {
 
     /// Runs the container's health check once, in addition to the engine's own checks.
     async fn probe(&self, container: &ContainerId) -> OperationResult<Health>;
+
+    /// Waits until the container listens. Returns a remark if it does not in time.
+    async fn wait_for_port(
+        &self,
+        container: &ContainerId,
+        published: &[u16],
+        of_other_tasks: ListeningPorts,
+    ) -> Option<String>;
+
+    /// Returns the container's ports as soon as they differ from the known ones. Returns `None` if
+    /// that has not happened in time, or if the container has stopped.
+    async fn wait_for_other_ports(
+        &self,
+        container: &ContainerId,
+        known: Option<&ListeningPorts>,
+    ) -> Option<ListeningPorts>;
 
     /// Stops the container. Without `grace`, the engine uses the grace period of the container.
     async fn stop(&self, container: &ContainerId, grace: Option<Duration>) -> OperationResult;

@@ -83,23 +83,18 @@ pub(crate) fn erase_files(run_dir: &Path) -> io::Result<()> {
 /// Nodes from which this one receives no heartbeats. The session and the node's manager read it.
 pub type UnresponsivePeers = watch::Sender<BTreeSet<common::NodeId>>;
 
-/// Starts the controller. `docker` is `None` for a fake engine, which has no networks.
+/// Starts the controller.
 pub(crate) fn start(
     scope: &Scope,
-    docker: Option<&Docker>,
+    docker: &Docker,
     owner: Owner,
     run_dir: &Path,
     unresponsive_peers: &UnresponsivePeers,
     usage: &Usage,
 ) -> Networks {
-    let Some(docker) = docker else {
-        let (networks, _) = Networks::connect(NetworkMap::default());
-        return networks;
-    };
-
     let map_cache = NetworkMapCache::at(run_dir);
     let map = map_cache.load();
-    let (networks, requests) = Networks::connect(map.clone());
+    let (networks, requests) = Networks::connect(map.clone(), Some(keys(run_dir)));
 
     let peer_map = watch::Sender::new(Arc::new(map.clone()));
     let peers = peers::start(scope, owner.node, peers::PORT, peer_map.subscribe());

@@ -9,7 +9,7 @@ pub(crate) use store::erase;
 
 use crate::agent::configs::ConfigStore;
 use crate::agent::session::{Refusal, RefusalCause};
-use crate::agent::settings::AgentConfig;
+use crate::agent::wiring::Wiring;
 use crate::engine::host;
 use crate::membership::Membership;
 use crate::network::Networks;
@@ -20,9 +20,8 @@ use agent_core::worker::{Input, Worker};
 use common::Version;
 use common::network::map::NetworkMap;
 use common::task::assignment::{Assignment, AssignmentSet, SlotTask};
-use common::volume::home_report::HomeReport;
 use proto::v1;
-use runtime::supervisor::{OnFailure, Scope};
+use runtime::supervisor::OnFailure;
 use std::time::Duration;
 use store::{Autolock, FromLeader, Snapshot, Store};
 use tokio::sync::watch;
@@ -63,14 +62,15 @@ pub(super) enum OfflineEvent {
 }
 
 impl Offline {
-    pub(super) fn start(
-        scope: &Scope,
-        config: &AgentConfig,
-        networks: &Networks,
-        peers: &Peers,
-        status: watch::Sender<Option<v1::OfflineStatus>>,
-        home: watch::Sender<HomeReport>,
-    ) -> Offline {
+    pub(super) fn start(wiring: &Wiring<'_>, peers: &Peers) -> Offline {
+        let Wiring {
+            scope,
+            config,
+            networks,
+            channels,
+            ..
+        } = *wiring;
+
         let store = Store::new(config);
         let tasks = store.load_tasks();
         let mut restarts = OfflineRestarts::new(tasks.assignments.clone(), host::boot_time());
@@ -84,6 +84,7 @@ impl Offline {
             from_leader: None,
             lease_version: Version::default(),
         });
+        let home = channels.home.clone();
         let save = store
             .clone()
             .save_changes(snapshot.subscribe(), networks.watch_map(), home);
@@ -102,7 +103,7 @@ impl Offline {
             ask_at: Instant::now(),
             poll_at: Some(Instant::now() + POLL_EVERY),
             refusal: None,
-            status,
+            status: channels.offline.clone(),
         }
     }
 

@@ -4,6 +4,7 @@
 
 use crate::agent::paths::Inspections;
 use crate::agent::task_io::TaskIo;
+use crate::engine::docker::Docker;
 use crate::engine::foreign_data::ForeignData;
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::mount_points::MountPoints;
@@ -91,8 +92,12 @@ struct ImageKey {
     share: ImageShare,
 }
 
-/// The parts of the agent that need Docker Engine. A fake engine does not have them.
-pub(crate) type DockerExtras = (Images, TaskIo);
+/// The subsystems that operations use. A node with a fake engine has none.
+pub(crate) struct DockerExtras {
+    pub(crate) docker: Docker,
+    pub(crate) images: Images,
+    pub(crate) task_io: TaskIo,
+}
 
 struct Finished {
     lane: Lane,
@@ -135,15 +140,13 @@ impl Operations {
         overload: watch::Sender<Option<Overload>>,
     ) -> Operations {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
-        let (images, task_io) = extras.unzip();
         let network_waits = NetworkWaits {
             tasks: BTreeMap::new(),
             ready: networks.ready.subscribe(),
         };
         let executor = Executor {
             containers,
-            images,
-            task_io,
+            extras,
             networks,
             owner,
             progress: sender,
@@ -408,9 +411,7 @@ fn key(request: &ImageRequest) -> ImageKey {
 
 struct Executor {
     containers: Arc<dyn ContainerEngine>,
-    /// This is `None` for a fake engine, which exchanges no images with other nodes.
-    images: Option<Images>,
-    task_io: Option<TaskIo>,
+    extras: Option<DockerExtras>,
     networks: Networks,
     owner: Owner,
     progress: mpsc::Sender<PullProgress>,
@@ -425,8 +426,8 @@ impl Executor {
         match &job.operation {
             Operation::Pull(request) => {
                 let progress = self.progress.clone();
-                let pulled = match &self.images {
-                    Some(images) => Box::pin(images.get(request, None, progress)).await,
+                let pulled = match &self.extras {
+                    Some(it) => Box::pin(it.images.get(request, None, progress)).await,
                     None => self.containers.pull(request, progress).await,
                 };
                 Outcome::Pulled(pulled)
@@ -456,7 +457,7 @@ impl Executor {
             config_mounts.fill_in_secrets(&mut assignment)?;
         }
 
-        if let Some(images) = &self.images {
+        if let Some(DockerExtras { images, .. }) = &self.extras {
             Box::pin(images.add_digest_tag(&assignment.spec.container.image)).await;
         }
         self.containers
@@ -482,7 +483,7 @@ impl Executor {
         }
 
         if job.is_one_off
-            && let Some(task_io) = &self.task_io
+            && let Some(DockerExtras { task_io, .. }) = &self.extras
         {
             task_io
                 .wait_for_client(id)
@@ -503,7 +504,7 @@ impl Executor {
     }
 
     async fn restart(&self, id: &ContainerId, job: &Job) -> OperationResult<Health> {
-        let (Some(assignment), Some(docker)) = (&job.restarted, self.containers.docker()) else {
+        let (Some(assignment), Some(extras)) = (&job.restarted, &self.extras) else {
             return Err(OperationFailure::Withdrawn);
         };
         let assignment = job.expand_placeholders(assignment)?;
@@ -524,7 +525,7 @@ impl Executor {
         self.check_writers(job).await?;
 
         let health = job
-            .start_guarded(id, Box::pin(docker.start_in_any_state(id)))
+            .start_guarded(id, Box::pin(extras.docker.start_in_any_state(id)))
             .await?;
         tracing::info!(task = %assignment.container_name(), "restarted a task without a leader");
         self.networks.tasks_started(vec![(job.task, id.clone())]);
@@ -539,7 +540,7 @@ impl Executor {
 
     /// Fails unless the disks with the task's data are mounted, and remembers where they are.
     fn check_disks(&self, job: &Job) -> OperationResult {
-        if job.data_paths.is_empty() || self.containers.docker().is_none() {
+        if job.data_paths.is_empty() || self.extras.is_none() {
             return Ok(());
         }
 
@@ -561,11 +562,11 @@ impl Executor {
     }
 
     async fn check_writers(&self, job: &Job) -> OperationResult {
-        let (Some(check), Some(docker)) = (&job.start_check, self.containers.docker()) else {
+        let Some(check) = &job.start_check else {
             return Ok(());
         };
 
-        let running = Box::pin(docker.running_writers(self.owner.node)).await;
+        let running = self.containers.running_writers(self.owner.node).await;
         let running = running.map_err(|error| OperationFailure::OtherWriter {
             detail: format!("cannot see what else writes to its data: {error}"),
         })?;
@@ -591,7 +592,6 @@ mod tests {
     use super::*;
     use crate::engine::fake::{Delays, FakeEngine};
     use common::{ClusterId, NodeId};
-    use runtime::supervisor::Scope;
 
     #[tokio::test(start_paused = true)]
     async fn hanging_stops_do_not_block_their_lane_for_ever() {
@@ -604,18 +604,10 @@ mod tests {
             stop: 1_000 * STOP_LIMIT,
             ..Delays::default()
         });
-        let networks = crate::network::start(
-            &Scope::root("test"),
-            None,
-            owner,
-            Path::new(""),
-            &<_>::default(),
-            &<_>::default(),
-        );
         let mut operations = Operations::new(
             Arc::new(engine),
             None,
-            networks,
+            Networks::without_controller(),
             owner,
             Path::new(""),
             watch::Sender::default(),

@@ -1,5 +1,6 @@
 //! The settings with which a node starts its agent.
 
+use crate::engine::Owner;
 use crate::network::UnresponsivePeers;
 use crate::network::address::AddressOwner;
 use crate::usage::Usage;
@@ -32,4 +33,13 @@ pub struct AgentConfig {
     pub images: ImageOptions,
     pub usage: Usage,
     pub unresponsive_peers: UnresponsivePeers,
+}
+
+impl AgentConfig {
+    pub(super) fn owner(&self) -> Owner {
+        Owner {
+            node: self.node,
+            cluster: self.cluster,
+        }
+    }
 }

@@ -1,15 +1,16 @@
 //! Carries out the worker's actions: operations and probes of containers, with the configs and the
 //! lease that they need.
 
-use crate::agent::operations::{DockerExtras, Job, Operations};
-use crate::agent::settings::AgentConfig;
+use crate::agent::configs::ConfigStore;
+use crate::agent::operations::{Job, Operations};
+use crate::agent::subsystems::Subsystems;
+use crate::agent::wiring::Wiring;
 use crate::docker_sockets::TaskSockets;
 use crate::engine::host;
-use crate::engine::watch::{EngineWatchHandle, NodeReport};
-use crate::engine::{ContainerEngine, NetworkAttachment, Owner};
+use crate::engine::watch::NodeReport;
+use crate::engine::{ContainerEngine, NetworkAttachment};
 use crate::waiting::{Running, sleep_until};
 use crate::watchdog::{LeaseGuard, WatchdogHandle};
-use crate::{agent::configs::ConfigStore, network::Networks};
 use agent_core::container::{
     ContainerEvent, ContainerEventKind, ContainerId, Operation, OperationFailure,
 };
@@ -39,30 +40,34 @@ pub(super) struct TaskExecutor {
 
 impl TaskExecutor {
     pub(super) fn new(
+        wiring: &Wiring<'_>,
         containers: &Arc<dyn ContainerEngine>,
-        extras: Option<DockerExtras>,
-        networks: Networks,
-        owner: Owner,
-        engine: &EngineWatchHandle,
-        docker_sockets: Option<TaskSockets>,
-        config: &AgentConfig,
+        subsystems: Option<&Subsystems>,
     ) -> TaskExecutor {
+        let Wiring {
+            scope,
+            config,
+            engine,
+            ..
+        } = wiring;
         let run_dir = &config.run_dir;
-        let containers = Arc::clone(containers);
-        let overload = engine.slow_operations.clone();
-        let socket = containers.docker().map(|it| it.socket().to_owned());
+
+        let engine_socket = subsystems.map(|it| it.docker.socket().to_owned());
+        let report = wiring.channels.network.clone();
+        let docker_sockets = subsystems
+            .map(|it| TaskSockets::open(scope, &it.docker, run_dir, &config.socket, report));
 
         TaskExecutor {
-            watchdog: WatchdogHandle::open(run_dir, owner.node, socket),
+            watchdog: WatchdogHandle::open(run_dir, config.node, engine_socket),
             operations: Operations::new(
-                Arc::clone(&containers),
-                extras,
-                networks,
-                owner,
+                Arc::clone(containers),
+                subsystems.map(Subsystems::for_operations),
+                wiring.networks.clone(),
+                config.owner(),
                 &config.data_dir,
-                overload,
+                engine.slow_operations.clone(),
             ),
-            containers,
+            containers: Arc::clone(containers),
             probes: Running::default(),
             configs: ConfigStore::open(run_dir),
             docker_sockets,
@@ -193,13 +198,12 @@ impl TaskExecutor {
             of_other_tasks,
             must_listen,
         } = wait;
-        let docker = self.containers.docker().cloned();
 
+        let containers = Arc::clone(&self.containers);
         self.probes.push(async move {
-            let remark = match docker {
-                Some(docker) => docker.wait_for_port(&id, &published, of_other_tasks).await,
-                None => None,
-            };
+            let remark = containers
+                .wait_for_port(&id, &published, of_other_tasks)
+                .await;
             Input::PortChecked {
                 task,
                 remark,
@@ -214,12 +218,9 @@ impl TaskExecutor {
         id: ContainerId,
         known: Option<ListeningPorts>,
     ) {
-        let Some(docker) = self.containers.docker().cloned() else {
-            return;
-        };
-
+        let containers = Arc::clone(&self.containers);
         self.probes.push(async move {
-            let changed = docker.wait_for_other_ports(&id, known.as_ref()).await;
+            let changed = containers.wait_for_other_ports(&id, known.as_ref()).await;
             Input::PortsWatched {
                 task,
                 ports: changed.or(known),

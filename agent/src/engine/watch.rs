@@ -98,6 +98,8 @@ pub(crate) struct EngineWatchHandle {
     /// The containers that write to some data, and are not tasks of this node.
     pub(crate) other_writers: watch::Receiver<Vec<RunningWriter>>,
     pub(crate) paused_tasks: watch::Receiver<BTreeSet<TaskId>>,
+    /// The images that skep has added, which the node report marks.
+    pub(crate) own_images: OwnImages,
 }
 
 /// What the network controller contributes to the node's report.
@@ -107,13 +109,14 @@ pub(crate) struct NetworkFacts {
     pub(crate) foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
     pub(crate) floating_addresses: watch::Receiver<BTreeSet<Ipv4Addr>>,
     pub(crate) map: watch::Receiver<NetworkMap>,
+    /// The managers receive the public key. A node without a controller has none.
+    pub(crate) keys: Option<WireGuardKeys>,
 }
 
 #[derive(Debug)]
 struct EngineWatch {
     containers: Arc<dyn ContainerEngine>,
     owner: Owner,
-    keys: Option<WireGuardKeys>,
     events: mpsc::Sender<EngineWatchEvent>,
     requests: mpsc::Receiver<EngineRequest>,
     volumes_to_remove: watch::Receiver<BTreeSet<String>>,
@@ -136,12 +139,10 @@ struct EngineWatch {
     next_ping: Option<Instant>,
 }
 
-/// The managers receive the public key of `keys`.
 pub(crate) fn start(
     scope: &Scope,
     containers: Arc<dyn ContainerEngine>,
     owner: Owner,
-    keys: Option<WireGuardKeys>,
     network: NetworkFacts,
     own_images: OwnImages,
 ) -> EngineWatchHandle {
@@ -158,7 +159,6 @@ pub(crate) fn start(
     let watch = EngineWatch {
         containers,
         owner,
-        keys,
         events,
         requests: received_requests,
         volumes_to_remove: received_volumes,
@@ -174,7 +174,7 @@ pub(crate) fn start(
         paused_tasks,
         network,
         external_listed_at: Instant::now(),
-        own_images,
+        own_images: own_images.clone(),
         schedule: first_queries(Instant::now()),
         next_ping: None,
     };
@@ -192,6 +192,7 @@ pub(crate) fn start(
         node_report: received_report,
         other_writers: received_writers,
         paused_tasks: received_paused,
+        own_images,
     }
 }
 
@@ -550,9 +551,7 @@ impl EngineWatch {
             delayed_tasks: BTreeSet::new(),
         });
         let overload = of_operations.or(of_pings);
-        if let Some(docker) = self.containers.docker() {
-            docker.patience.set_overloaded(overload.is_some());
-        }
+        self.containers.set_overloaded(overload.is_some());
         send_if_new(&self.overload, overload);
 
         let failure = self.health.failure().unwrap_or_default();
@@ -601,7 +600,7 @@ impl EngineWatch {
     }
 
     fn public_key(&self) -> Option<PublicKey> {
-        let public_key = self.keys.as_ref()?.current_public_key();
+        let public_key = self.network.keys.as_ref()?.current_public_key();
         public_key
             .inspect_err(|error| tracing::warn!(%error, "cannot store the WireGuard key"))
             .ok()
@@ -627,14 +626,10 @@ async fn run_query(
         EngineQuery::OtherWriters => {
             Done::OtherWriters(other_writers(containers, owner.node).await?)
         }
-        EngineQuery::ExternalContainers => Done::ExternalContainers(match containers.docker() {
-            Some(docker) => Box::pin(docker.external_containers()).await?,
-            None => Vec::new(),
-        }),
-        EngineQuery::PausedTasks => Done::PausedTasks(match containers.docker() {
-            Some(docker) => Box::pin(docker.paused_tasks(owner)).await?,
-            None => BTreeSet::new(),
-        }),
+        EngineQuery::ExternalContainers => {
+            Done::ExternalContainers(containers.external_containers().await?)
+        }
+        EngineQuery::PausedTasks => Done::PausedTasks(containers.paused_tasks(owner).await?),
     })
 }
 
@@ -643,11 +638,7 @@ pub(crate) async fn other_writers(
     containers: &dyn ContainerEngine,
     node: NodeId,
 ) -> EngineResult<Vec<RunningWriter>> {
-    let Some(docker) = containers.docker() else {
-        return Ok(Vec::new());
-    };
-
-    let mut writers = Box::pin(docker.running_writers(node)).await?;
+    let mut writers = containers.running_writers(node).await?;
     writers.retain(|it| it.task.is_none());
     Ok(writers)
 }

@@ -1,7 +1,7 @@
 //! The handle with which the agent's loop and its operations use the network controller.
 
 use super::bridges::AttachmentsReply;
-use crate::engine::{NetworkAttachments, OperationResult};
+use crate::engine::{NetworkAttachments, OperationResult, watch::NetworkFacts};
 use crate::waiting::send_if_new;
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::floating::ProxyHealth;
@@ -11,6 +11,7 @@ use common::domains::traffic::TrafficReport;
 use common::network::Protocol;
 use common::network::map::{MapUpdate, NetworkMap};
 use common::{NetworkId, NodeId, TaskId};
+use overlay::WireGuardKeys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -83,6 +84,7 @@ pub(crate) struct Networks {
     pub(crate) proxy_health: watch::Sender<ProxyHealth>,
     /// The last report of the proxy.
     pub(crate) traffic: watch::Sender<TrafficReport>,
+    keys: Option<WireGuardKeys>,
 }
 
 impl Networks {
@@ -102,9 +104,17 @@ impl Networks {
         read(&self.map.borrow())
     }
 
-    /// Returns a handle, and the receiver of its requests for the controller. If there is no
-    /// controller, the caller drops the receiver.
-    pub(super) fn connect(cached: NetworkMap) -> (Networks, mpsc::Receiver<Request>) {
+    /// Returns the networks of a node with a fake engine: a map that never reaches the kernel.
+    pub(crate) fn without_controller() -> Networks {
+        let (networks, _) = Networks::connect(NetworkMap::default(), None);
+        networks
+    }
+
+    /// Returns a handle, and the receiver of its requests for the controller.
+    pub(super) fn connect(
+        cached: NetworkMap,
+        keys: Option<WireGuardKeys>,
+    ) -> (Networks, mpsc::Receiver<Request>) {
         let (requests, received_requests) = mpsc::channel(REQUESTS_MAX);
         let networks = Networks {
             map: watch::Sender::new(cached),
@@ -123,8 +133,18 @@ impl Networks {
             are_keys_outdated: watch::Sender::default(),
             proxy_health: watch::Sender::default(),
             traffic: watch::Sender::default(),
+            keys,
         };
         (networks, received_requests)
+    }
+
+    pub(crate) fn facts(&self) -> NetworkFacts {
+        NetworkFacts {
+            foreign_ports: self.foreign_ports.subscribe(),
+            floating_addresses: self.floating_addresses.subscribe(),
+            map: self.watch_map(),
+            keys: self.keys.clone(),
+        }
     }
 
     fn is_fake(&self) -> bool {

@@ -16,8 +16,7 @@ use std::net::IpAddr;
 const DEFAULT_BRIDGE: &str = "bridge";
 
 impl Docker {
-    /// Includes the stopped ones.
-    pub(crate) async fn external_containers(&self) -> EngineResult<Vec<ExternalContainer>> {
+    pub(super) async fn list_external_containers(&self) -> EngineResult<Vec<ExternalContainer>> {
         let client = self.client().await?;
         let networks = self
             .quickly(client.list_networks(None::<ListNetworksOptions>))

@@ -57,8 +57,7 @@ async fn inspect(client: &bollard::Docker, container: &mut ListedContainer) {
 }
 
 impl Docker {
-    /// Returns the tasks that a user has paused. skep's own pauses for a copy bypass the engine.
-    pub(crate) async fn paused_tasks(&self, owner: Owner) -> EngineResult<BTreeSet<TaskId>> {
+    pub(super) async fn list_paused_tasks(&self, owner: Owner) -> EngineResult<BTreeSet<TaskId>> {
         let client = self.client().await?;
         let mut all = self
             .quickly(with_labels(&client, owner_filter(owner)))

@@ -49,9 +49,10 @@ use bollard::query_parameters::{
 use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
 pub(crate) use build::BuilderError;
 use common::image::registry::RegistryCredentials;
+use common::network::{ListeningPorts, external::ExternalContainer};
 use common::task::assignment::Assignment;
-use common::volume::NamedVolumes;
-use common::{NodeId, image::NodeImage, node::NodeDescription};
+use common::volume::{NamedVolumes, writers::RunningWriter};
+use common::{NodeId, TaskId, image::NodeImage, node::NodeDescription};
 use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;
 pub(crate) use image_digests::DigestError;
@@ -288,6 +289,10 @@ impl ContainerEngine for Docker {
         Ok(())
     }
 
+    fn set_overloaded(&self, is_overloaded: bool) {
+        self.patience.set_overloaded(is_overloaded);
+    }
+
     async fn describe(&self) -> EngineResult<NodeDescription> {
         let client = self.client().await?;
         let described = Box::pin(async { Ok((client.info().await?, client.version().await?)) });
@@ -301,7 +306,7 @@ impl ContainerEngine for Docker {
         let mut description = describe::description(&info, &version, &networks);
 
         // One container that hangs must not keep the node from being described.
-        if let Ok(containers) = Box::pin(self.external_containers()).await {
+        if let Ok(containers) = self.external_containers().await {
             description.external_containers = containers;
         }
         Ok(description)
@@ -345,6 +350,18 @@ impl ContainerEngine for Docker {
             Box::pin(self.remove_unused_anonymous_volumes(&client)).await;
         }
         Ok(containers)
+    }
+
+    async fn paused_tasks(&self, owner: Owner) -> EngineResult<BTreeSet<TaskId>> {
+        self.list_paused_tasks(owner).await
+    }
+
+    async fn external_containers(&self) -> EngineResult<Vec<ExternalContainer>> {
+        self.list_external_containers().await
+    }
+
+    async fn running_writers(&self, node: NodeId) -> EngineResult<Vec<RunningWriter>> {
+        self.list_writers(node).await
     }
 
     async fn watch(&self, owner: Owner, events: mpsc::Sender<EngineEvent>) -> EngineError {
@@ -419,6 +436,24 @@ impl ContainerEngine for Docker {
         probe::probe(&client, &container.0)
             .await
             .map_err(self.failure(Context::Other))
+    }
+
+    async fn wait_for_port(
+        &self,
+        container: &ContainerId,
+        published: &[u16],
+        of_other_tasks: ListeningPorts,
+    ) -> Option<String> {
+        self.poll_for_port(container, published, of_other_tasks)
+            .await
+    }
+
+    async fn wait_for_other_ports(
+        &self,
+        container: &ContainerId,
+        known: Option<&ListeningPorts>,
+    ) -> Option<ListeningPorts> {
+        self.poll_for_other_ports(container, known).await
     }
 
     async fn stop(&self, container: &ContainerId, grace: Option<Duration>) -> OperationResult {

@@ -19,8 +19,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 const READ_BYTES: usize = 1_024;
 
 impl Docker {
-    /// Returns a remark if the container does not listen in time.
-    pub(crate) async fn wait_for_port(
+    pub(super) async fn poll_for_port(
         &self,
         id: &ContainerId,
         published: &[u16],
@@ -55,9 +54,7 @@ impl Docker {
         Some(open_ports(&sockets))
     }
 
-    /// Returns the container's ports as soon as they differ from the known ones. Returns `None` if
-    /// that has not happened in time, or if the container has stopped.
-    pub(crate) async fn wait_for_other_ports(
+    pub(super) async fn poll_for_other_ports(
         &self,
         id: &ContainerId,
         known: Option<&ListeningPorts>,

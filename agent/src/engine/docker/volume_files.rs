@@ -70,8 +70,7 @@ impl Docker {
         )
     }
 
-    /// Returns the containers that have a writable mount, and are running, paused or restarting.
-    pub(crate) async fn running_writers(&self, node: NodeId) -> EngineResult<Vec<RunningWriter>> {
+    pub(super) async fn list_writers(&self, node: NodeId) -> EngineResult<Vec<RunningWriter>> {
         let client = self.client().await?;
         let running = ListContainersOptionsBuilder::new().build();
         let containers = self.quickly(client.list_containers(Some(running))).await?;

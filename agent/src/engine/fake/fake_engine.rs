@@ -15,10 +15,13 @@ use agent_core::health::Health;
 use async_trait::async_trait;
 use common::container::MountSource;
 use common::image::NodeImage;
+use common::network::{ListeningPorts, external::ExternalContainer};
 use common::node::resources::Resources;
 use common::node::{Engine, NodeDescription};
 use common::task::assignment::Assignment;
-use common::volume::{NamedVolume, NamedVolumes};
+use common::volume::{NamedVolume, NamedVolumes, writers::RunningWriter};
+use common::{NodeId, TaskId};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
@@ -240,6 +243,8 @@ impl ContainerEngine for FakeEngine {
         self.answer().await
     }
 
+    fn set_overloaded(&self, _is_overloaded: bool) {}
+
     async fn describe(&self) -> EngineResult<NodeDescription> {
         self.answer().await?;
         let engine = Engine {
@@ -292,6 +297,18 @@ impl ContainerEngine for FakeEngine {
                 phase: it.phase.clone(),
             })
             .collect())
+    }
+
+    async fn paused_tasks(&self, _owner: Owner) -> EngineResult<BTreeSet<TaskId>> {
+        Ok(BTreeSet::new())
+    }
+
+    async fn external_containers(&self) -> EngineResult<Vec<ExternalContainer>> {
+        Ok(Vec::new())
+    }
+
+    async fn running_writers(&self, _node: NodeId) -> EngineResult<Vec<RunningWriter>> {
+        Ok(Vec::new())
     }
 
     async fn watch(&self, _owner: Owner, events: mpsc::Sender<EngineEvent>) -> EngineError {
@@ -384,6 +401,18 @@ impl ContainerEngine for FakeEngine {
             .await?;
         self.probe_health(id)
             .ok_or(OperationFailure::NoSuchContainer)
+    }
+
+    async fn wait_for_port(&self, _: &ContainerId, _: &[u16], _: ListeningPorts) -> Option<String> {
+        None
+    }
+
+    async fn wait_for_other_ports(
+        &self,
+        _: &ContainerId,
+        _: Option<&ListeningPorts>,
+    ) -> Option<ListeningPorts> {
+        None
     }
 
     async fn stop(&self, id: &ContainerId, _: Option<Duration>) -> OperationResult {
