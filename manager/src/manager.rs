@@ -7,7 +7,7 @@ use crate::features::{
     alerts, backups, compose_takeovers, domains, floating_addresses, images, reboots, split_brain,
     stacks, thefts,
 };
-use crate::grpc::dashboard_server;
+use crate::grpc::dashboard_access;
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
 use runtime::supervisor::{OnFailure, Scope};
@@ -51,7 +51,7 @@ impl Manager {
             image_pulls: images::search::SharedPulls::default(),
         };
 
-        let dashboard = dashboard_server::run(backend.clone());
+        let dashboard = dashboard_access::run(backend.clone());
         scope.spawn_until_cancelled("dashboard", OnFailure::Log, dashboard);
         Ok(Manager { backend })
     }

@@ -8,7 +8,7 @@
 mod access;
 mod calls;
 mod context;
-pub(crate) mod dashboard_server;
+pub(crate) mod dashboard_access;
 mod errors;
 mod handlers;
 mod headers;
