@@ -7,10 +7,10 @@ use crate::features::{
     alerts, backups, compose_takeovers, domains, floating_addresses, images, reboots, split_brain,
     stacks, thefts,
 };
-use crate::grpc::dashboard_access;
+use crate::grpc::DashboardAccess;
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
-use runtime::supervisor::{OnFailure, Scope};
+use runtime::supervisor::Scope;
 
 /// A running manager. It exists for as long as this node has that role.
 #[derive(Debug, Clone)]
@@ -50,9 +50,6 @@ impl Manager {
             kept_measurements,
             image_pulls: images::search::SharedPulls::default(),
         };
-
-        let dashboard = dashboard_access::run(backend.clone());
-        scope.spawn_until_cancelled("dashboard", OnFailure::Log, dashboard);
         Ok(Manager { backend })
     }
 
@@ -69,6 +66,10 @@ impl Manager {
     /// Returns the role with which the gRPC services pass their calls to this manager.
     pub fn local_role(&self) -> LocalRole {
         LocalRole::Manager(Box::new(self.backend.clone()))
+    }
+
+    pub fn dashboard_access(&self) -> DashboardAccess {
+        DashboardAccess::new(self.backend.clone())
     }
 
     pub async fn stop(&self) {

@@ -3,6 +3,9 @@
 use crate::Stamp;
 use crate::image::registry::Registry;
 
+/// The token of an invitation to the dashboard follows this path.
+pub const DASHBOARD_LOGIN_PATH: &str = "/login/";
+
 /// A login to a registry, without its password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoginView {

@@ -1,6 +1,7 @@
 //! Starts and stops the manager of a node. The agent keeps running if the manager fails.
 
 use crate::cluster_port::{self, ClusterPort};
+use crate::dashboard_server;
 use crate::data_dir::DataDir;
 use crate::error::LifecycleError;
 use crate::first_manager;
@@ -149,6 +150,9 @@ impl FullNode {
         );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
         manager.follow_repositories(self.git_paths.clone());
+
+        let dashboard = dashboard_server::run(scope.clone(), manager.clone());
+        scope.spawn_until_cancelled("dashboard", OnFailure::Log, dashboard);
 
         self.local_role.send_replace(manager.local_role());
         self.running = Some((scope, manager.clone()));

@@ -2,6 +2,7 @@
 
 mod cluster_port;
 pub mod daemon;
+mod dashboard_server;
 mod data_dir;
 mod error;
 mod first_manager;

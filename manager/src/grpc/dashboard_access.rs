@@ -1,61 +1,76 @@
-//! Runs the dashboard on this manager while it is on. It makes the same calls as the command line,
-//! through the same middleware, with the name and the rights of each login.
+//! What a dashboard in this process needs from its manager. It makes the same calls as the command
+//! line, through the same middleware, with the name and the rights of each login.
 
 use super::access::Visitor;
 use super::local_role::{Backend, LocalRole};
 use super::server;
 use crate::features::dashboard as feature;
 use common::domains::CertifiedKey;
-use dashboard::{Calls, Login, Role, Site};
-use http::Request;
-use manager_core::requests::dashboard::listen_addresses;
-use manager_core::state::State;
+use http::{Request, Response};
 use runtime::net::Client;
-use runtime::net::reconfigure::serve_latest;
-use runtime::supervisor::Scope;
 use runtime::tls::Caller;
-use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::service::Routes;
+use tower::util::BoxCloneSyncService;
 use tower::{Layer as _, ServiceExt as _};
 
+/// The API for users, without a connection in between.
+type Calls = BoxCloneSyncService<Request<Body>, Response<Body>, !>;
+
+/// The logins, the certificates and the API of a manager.
 #[derive(Debug)]
-struct LocalManager {
+pub struct DashboardAccess {
     backend: Backend,
     calls: Calls,
 }
 
-pub(crate) async fn run(backend: Backend) {
-    let cluster = backend.cluster.clone();
-    let states = cluster.states();
-    let site_of = |state: &Arc<State>| {
-        let dashboard = state.dashboard()?;
-        let own = state.node(cluster.node())?.address.ip();
-
-        Some(Site {
-            addresses: listen_addresses(state, &dashboard.settings, own),
-            has_tls: !dashboard.settings.is_on_loopback(),
-            base_path: dashboard.base_path.clone(),
-        })
-    };
-
-    let start = |site: &Site, scope: &Scope| {
-        dashboard::serve(scope, site, Arc::new(LocalManager::new(backend.clone())))
-    };
-    serve_latest(cluster.scope(), "dashboard", states, site_of, start).await;
+/// A valid login to the dashboard.
+#[derive(Debug)]
+pub struct DashboardLogin {
+    pub is_read_only: bool,
+    /// These calls have the name and the rights of the login.
+    pub calls: Calls,
 }
 
-impl LocalManager {
-    fn new(backend: Backend) -> LocalManager {
+impl DashboardAccess {
+    pub(crate) fn new(backend: Backend) -> DashboardAccess {
         // The dashboard ends with this manager, so its role never changes.
         let (_, roles) = watch::channel(LocalRole::Manager(Box::new(backend.clone())));
         let routes = server::user_routes(Routes::default(), roles.clone());
 
-        LocalManager {
+        DashboardAccess {
             backend,
             calls: Calls::new(server::middleware(roles).layer(routes)),
         }
+    }
+
+    /// Finds the login with this token.
+    pub fn login(&self, token: &str) -> Option<DashboardLogin> {
+        let stored = feature::session(&self.backend.cluster, token)?;
+
+        let visitor = Visitor {
+            user: Some(stored.user),
+            is_read_only: stored.is_read_only,
+        };
+        Some(DashboardLogin {
+            is_read_only: stored.is_read_only,
+            calls: self.calls_as(visitor),
+        })
+    }
+
+    /// Returns the calls with which the dashboard logs visitors in and out.
+    pub fn own_calls(&self) -> Calls {
+        let visitor = Visitor {
+            user: None,
+            is_read_only: false,
+        };
+        self.calls_as(visitor)
+    }
+
+    /// Returns the certificate for a browser that asks for this name.
+    pub fn certificate(&self, name: Option<&str>) -> Option<CertifiedKey> {
+        feature::certificate(&self.backend.cluster.state(), name)
     }
 
     fn calls_as(&self, visitor: Visitor) -> Calls {
@@ -75,37 +90,5 @@ impl LocalManager {
                     request
                 }),
         )
-    }
-}
-
-impl dashboard::Manager for LocalManager {
-    fn login(&self, token: &str) -> Option<Login> {
-        let stored = feature::session(&self.backend.cluster, token)?;
-
-        let role = if stored.is_read_only {
-            Role::Viewer
-        } else {
-            Role::Admin
-        };
-        let visitor = Visitor {
-            user: Some(stored.user),
-            is_read_only: stored.is_read_only,
-        };
-        Some(Login {
-            role,
-            calls: self.calls_as(visitor),
-        })
-    }
-
-    fn own_calls(&self) -> Calls {
-        let visitor = Visitor {
-            user: None,
-            is_read_only: false,
-        };
-        self.calls_as(visitor)
-    }
-
-    fn certificate(&self, name: Option<&str>) -> Option<CertifiedKey> {
-        feature::certificate(&self.backend.cluster.state(), name)
     }
 }

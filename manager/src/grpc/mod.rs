@@ -8,7 +8,7 @@
 mod access;
 mod calls;
 mod context;
-pub(crate) mod dashboard_access;
+mod dashboard_access;
 mod errors;
 mod handlers;
 mod headers;
@@ -17,5 +17,6 @@ mod middleware;
 mod rate_limits;
 mod server;
 
+pub use dashboard_access::{DashboardAccess, DashboardLogin};
 pub use middleware::{Middleware, MiddlewareLayer};
 pub use server::{cluster_routes, middleware, user_routes};

@@ -26,9 +26,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
-/// The token of an invitation follows this path.
-pub const LOGIN_PATH: &str = "/login/";
-
 /// What the dashboard needs from the manager in which it runs.
 pub trait Manager: std::fmt::Debug + Send + Sync {
     /// Finds the login with this token, which a browser has in its cookie.

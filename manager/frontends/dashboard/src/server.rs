@@ -6,8 +6,9 @@ use crate::error::PageError;
 use crate::fields::Fields;
 use crate::session::Session;
 use crate::view::View;
-use crate::{LOGIN_PATH, Manager, Site, browser, live, logs, pages};
+use crate::{Manager, Site, browser, live, logs, pages};
 use client::Client;
+use common::status::access::DASHBOARD_LOGIN_PATH;
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
@@ -127,7 +128,7 @@ impl Server {
             return static_file(file);
         }
 
-        match path.strip_prefix(LOGIN_PATH) {
+        match path.strip_prefix(DASHBOARD_LOGIN_PATH) {
             Some(invitation) if request.method == Method::GET => {
                 self.log_in(invitation, &request.headers).await
             }

@@ -4,6 +4,7 @@ use crate::features::dashboard::{self, NewLogin};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid};
 use crate::grpc::headers::AUTHOR;
+use common::status::access::DASHBOARD_LOGIN_PATH;
 use manager_core::requests::dashboard::logins;
 use manager_core::state::dashboard::DashboardSettings;
 use proto::v1;
@@ -29,7 +30,7 @@ pub(crate) async fn open(
     let invitation = dashboard::invite(call.cluster(), settings, login).await?;
     Ok(v1::OpenDashboardResponse {
         origins: invitation.origins,
-        login_path: format!("{}{}", ::dashboard::LOGIN_PATH, invitation.token),
+        login_path: format!("{DASHBOARD_LOGIN_PATH}{}", invitation.token),
         fingerprint: invitation.fingerprint.unwrap_or_default(),
     })
 }
