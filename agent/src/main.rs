@@ -96,6 +96,10 @@ fn main() -> ExitCode {
         Err(code) => return code,
     };
 
+    if matches!(arguments.command, Command::Run(_)) {
+        runtime::huge_pages::disable();
+    }
+
     let result = match runtime::threads::runtime() {
         Ok(runtime) => runtime.block_on(run(arguments)),
         Err(error) => Err(anyhow::Error::new(error).context("cannot start the runtime's threads")),

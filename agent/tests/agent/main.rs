@@ -10,6 +10,7 @@ mod docker_health;
 mod docker_options;
 mod engine;
 mod fake_manager;
+mod program;
 mod readiness;
 mod sessions;
 mod slow_engine;

@@ -7,6 +7,7 @@ pub mod clock;
 pub mod codec;
 pub mod file_tree;
 pub mod files;
+pub mod huge_pages;
 pub mod identity;
 pub mod manager_files;
 pub mod net;

@@ -4,6 +4,7 @@
 //! Tests of other crates rely on that, because they start daemons.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 #[test]
 fn the_program_prints_its_version() {
@@ -13,4 +14,27 @@ fn the_program_prints_its_version() {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{output:?}");
     assert!(printed.contains(env!("CARGO_PKG_VERSION")), "{printed}");
+}
+
+#[test]
+fn the_daemon_turns_transparent_huge_pages_off() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("skep.sock");
+    let mut daemon = Command::new(env!("CARGO_BIN_EXE_skep"))
+        .args(["daemon", "--data-dir=data", "--run-dir=run"])
+        .args(["--socket=skep.sock", "--docker=unix:///no-engine"])
+        .current_dir(&folder)
+        .spawn()
+        .unwrap();
+
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !socket.exists() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.id()));
+    daemon.kill().unwrap();
+    daemon.wait().unwrap();
+
+    let status = status.unwrap();
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
 }

@@ -21,14 +21,24 @@ pub use commands::local_node::{ExportedStandby, LocalNode};
 pub use render::status::as_text as status_text;
 
 use command_line::parse_command;
+use commands::Arguments;
 use error::CliError;
 use std::process::ExitCode;
 use terminal::out;
 
 /// Runs the command that the process was started with.
 pub fn run(node: Option<LocalNode>) -> ExitCode {
+    let arguments: Arguments = match parse_command(commands::command()) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
+    };
+
+    if arguments.starts_daemon() {
+        runtime::huge_pages::disable();
+    }
+
     match runtime::threads::runtime() {
-        Ok(runtime) => runtime.block_on(run_command(node)),
+        Ok(runtime) => runtime.block_on(run_command(arguments, node)),
         Err(error) => {
             out::error(&format!("cannot start the async runtime: {error}"));
             ExitCode::FAILURE
@@ -36,12 +46,7 @@ pub fn run(node: Option<LocalNode>) -> ExitCode {
     }
 }
 
-async fn run_command(node: Option<LocalNode>) -> ExitCode {
-    let arguments = match parse_command(commands::command()) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
-
+async fn run_command(arguments: Arguments, node: Option<LocalNode>) -> ExitCode {
     let Err(error) = commands::run(arguments, node).await else {
         return ExitCode::SUCCESS;
     };

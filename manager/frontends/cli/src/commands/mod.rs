@@ -285,6 +285,12 @@ Examples:
     },
 }
 
+impl Arguments {
+    pub(crate) fn starts_daemon(&self) -> bool {
+        matches!(self.command, Command::Daemon(_))
+    }
+}
+
 pub(crate) fn command() -> clap::Command {
     help::group_commands(Arguments::command())
 }
