@@ -4,9 +4,12 @@
 //! payload is `MessagePack` with field names, so that later versions can add fields with a default.
 //! An encrypted value is bound to its database key, so that values cannot be swapped.
 
+mod reader;
+
 use crate::autolock::KeyFiles;
 use crate::manager_files::REMEDY;
 use crate::{clock, files};
+use reader::Reader;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -259,14 +262,13 @@ fn append_payload<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>
     Ok(bytes)
 }
 
-fn read_payload<T: DeserializeOwned>(mut payload: &[u8]) -> Result<T, CodecError> {
-    let mut reader = rmp_serde::Deserializer::new(&mut payload);
-    reader.set_max_depth(NESTING_MAX);
+fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<T, CodecError> {
+    let mut reader = Reader::new(payload, NESTING_MAX);
 
     let value = T::deserialize(&mut reader).map_err(|error| CodecError::Unknown {
         detail: error.to_string(),
     })?;
-    if !payload.is_empty() {
+    if !reader.is_at_end() {
         return Err(CodecError::Unknown {
             detail: "unexpected bytes after the value".to_owned(),
         });
