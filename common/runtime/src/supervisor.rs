@@ -4,6 +4,7 @@
 //! only after all scopes below it have stopped. Only this module spawns tasks.
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use std::any::Any;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
@@ -116,6 +117,28 @@ impl Scope {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Display,
     {
+        let task = task.map(|ended| ended.map_err(|it| it.to_string()));
+        self.supervise(name, on_failure, Box::pin(task));
+    }
+
+    /// Starts a task that needs no cleanup. It is dropped when the scope is cancelled.
+    pub fn spawn_until_cancelled(
+        &self,
+        name: &'static str,
+        on_failure: OnFailure,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let task = until_cancelled(self.token(), Box::pin(task));
+        self.spawn(name, on_failure, task);
+    }
+
+    /// The task is boxed, or each of them would get its own copy of this code and of tokio's.
+    fn supervise(
+        &self,
+        name: &'static str,
+        on_failure: OnFailure,
+        task: BoxFuture<'static, Result<(), String>>,
+    ) {
         if self.inner.abort.is_cancelled() {
             tracing::debug!(
                 task = name,
@@ -134,7 +157,7 @@ impl Scope {
                 biased;
                 ended = guarded => match ended {
                     Ok(Ok(())) => None,
-                    Ok(Err(error)) => Some(FailureCause::Error(error.to_string())),
+                    Ok(Err(error)) => Some(FailureCause::Error(error)),
                     Err(panic) => Some(FailureCause::Panic(panic_text(panic.as_ref()))),
                 },
                 () = scope.inner.abort.cancelled() => Some(FailureCause::Aborted),
@@ -149,20 +172,6 @@ impl Scope {
                 scope.on_failure(on_failure, failed);
             }
             drop(ancestor_tokens);
-        });
-    }
-
-    /// Starts a task that needs no cleanup. It is dropped when the scope is cancelled.
-    pub fn spawn_until_cancelled(
-        &self,
-        name: &'static str,
-        on_failure: OnFailure,
-        task: impl Future<Output = ()> + Send + 'static,
-    ) {
-        let token = self.token();
-        self.spawn(name, on_failure, async move {
-            token.run_until_cancelled(task).await;
-            Ok::<(), !>(())
         });
     }
 
@@ -243,6 +252,11 @@ impl Scope {
             is_first
         });
     }
+}
+
+async fn until_cancelled(token: CancellationToken, task: BoxFuture<'static, ()>) -> Result<(), !> {
+    token.run_until_cancelled(task).await;
+    Ok(())
 }
 
 /// Returns the message of a panic that was caught.
