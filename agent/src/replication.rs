@@ -301,7 +301,10 @@ fn on_host_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> + Send {
     let (sender, result) = oneshot::channel();
-    let run = move || drop(sender.send(in_host_namespace(work)));
+
+    // With a box, all callers share one copy of the code that starts a thread.
+    let run: Box<dyn FnOnce() + Send> =
+        Box::new(move || drop(sender.send(in_host_namespace(work))));
     let started = std::thread::Builder::new()
         .name("volume copy".to_owned())
         .spawn(run)

@@ -76,11 +76,19 @@ pub(crate) fn in_namespace<T: Send>(
     namespace: &File,
     work: impl FnOnce() -> T + Send,
 ) -> io::Result<T> {
+    let mut result = None;
+    run_on_thread(namespace, Box::new(|| result = Some(work())))?;
+    Ok(result.expect("the thread has done the work"))
+}
+
+/// The work is boxed, or each caller would get its own copy of the code that starts a thread.
+fn run_on_thread(namespace: &File, work: Box<dyn FnOnce() + Send + '_>) -> io::Result<()> {
     // The thread ends afterwards, so all other work stays in the sandbox.
     thread::scope(|scope| {
         let worker = thread::Builder::new().spawn_scoped(scope, || {
             enter(namespace)?;
-            Ok(work())
+            work();
+            Ok(())
         })?;
         worker.join().unwrap_or_else(|it| panic::resume_unwind(it))
     })
