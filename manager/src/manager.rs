@@ -10,6 +10,7 @@ use crate::features::{
 use crate::grpc::DashboardAccess;
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
+use futures_util::future::BoxFuture;
 use runtime::supervisor::Scope;
 
 /// A running manager. It exists for as long as this node has that role.
@@ -20,7 +21,23 @@ pub struct Manager {
 
 impl Manager {
     /// A new manager asks the `bootstrap_managers` to add it to Raft.
-    pub async fn start(
+    ///
+    /// The future is boxed so that Raft and the features are compiled here, and not by the caller.
+    pub fn start(
+        scope: &Scope,
+        parts: Parts,
+        start: Start,
+        bootstrap_managers: Vec<String>,
+    ) -> BoxFuture<'_, Result<Manager, RaftNodeError>> {
+        Box::pin(Manager::start_parts(
+            scope,
+            parts,
+            start,
+            bootstrap_managers,
+        ))
+    }
+
+    async fn start_parts(
         scope: &Scope,
         parts: Parts,
         start: Start,
