@@ -8,7 +8,6 @@ pub(crate) mod logs;
 pub(crate) mod offline;
 pub(crate) mod operations;
 mod paths;
-mod reboot;
 pub(crate) mod session;
 mod settings;
 pub(crate) mod streams;
@@ -567,12 +566,6 @@ impl Agent {
             }
             Some(Request::Examine(request)) => return self.examine(requested.id, *request),
             Some(Request::ListWriters(_)) => return self.list_writers(requested.id),
-            Some(Request::Reboot(_)) if self.containers.docker().is_some() => {
-                let answers = self.session.answers.clone();
-                return self
-                    .streams
-                    .answer_in_session(requested.id, answers, reboot::begin());
-            }
             Some(Request::CheckPlace(place)) if let Some(subsystems) = &self.subsystems => {
                 let answer = subsystems.replications.check_place(place.clone());
                 return self.answer_in_session(requested.id, answer);

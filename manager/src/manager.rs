@@ -4,8 +4,8 @@ use crate::cluster::ClusterHandle;
 use crate::features::git::{self, GitPaths};
 use crate::features::measurements::{self, KeptMeasurements};
 use crate::features::{
-    alerts, backups, compose_takeovers, domains, floating_addresses, images, reboots, split_brain,
-    stacks, thefts,
+    alerts, backups, compose_takeovers, domains, floating_addresses, images, split_brain, stacks,
+    thefts,
 };
 use crate::grpc::DashboardAccess;
 use crate::grpc::local_role::{Backend, LocalRole};
@@ -51,7 +51,6 @@ impl Manager {
         cluster.spawn_while_leading("backups", |cluster, _| backups::run(cluster));
         cluster.spawn_while_leading("domains", |cluster, _| domains::run(cluster));
         cluster.spawn_while_leading("thefts", |cluster, _| thefts::run(cluster));
-        cluster.spawn_while_leading("reboots", |cluster, _| reboots::run(cluster));
         cluster.spawn_while_leading("floating addresses", floating_addresses::run);
         cluster.spawn_while_leading("split brain", split_brain::run);
         cluster.spawn_while_leading("alerts", alerts::run);

@@ -219,7 +219,6 @@ async fn with_images(
         | Request::Compose(_)
         | Request::Ping(_)
         | Request::CheckPlace(_)
-        | Request::Reboot(_)
         | Request::AccessTask(_)
         | Request::Usage(_)
         | Request::LoadHistory(_)

@@ -22,15 +22,6 @@ pub enum ManagerStatus {
     Joining,
 }
 
-/// The progress of `skep node reboot`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RebootStatus {
-    /// What happens now, while reboots are under way.
-    pub activity: Option<String>,
-    /// Why the last reboots were stopped.
-    pub failure: Option<String>,
-}
-
 /// A node that has no leader, and keeps its tasks running by itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OfflineStatus {

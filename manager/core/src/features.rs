@@ -15,6 +15,5 @@ pub mod image_search;
 pub mod log_reader;
 pub mod measurements;
 pub mod prefetch;
-pub mod reboots;
 pub mod spare_copies;
 pub mod split_brain;

@@ -29,7 +29,6 @@ pub mod obstacles;
 pub mod outcome;
 pub(crate) mod ports;
 pub mod rebalancing;
-pub mod reboots;
 mod recovery;
 pub mod registries;
 pub mod replications;
@@ -128,7 +127,6 @@ pub struct Tables {
     pub(crate) domains: Arc<domains::Domains>,
     pub(crate) floating_addresses: BTreeMap<Ipv4Addr, FloatingAddress>,
     pub(crate) dashboard: Option<Arc<dashboard::Dashboard>>,
-    pub(crate) reboots: Arc<reboots::Reboots>,
 }
 
 /// Lookup tables derived from [`Tables`].

@@ -21,7 +21,6 @@ mod node;
 mod operations;
 mod problems;
 mod rebalancing;
-pub mod reboots;
 mod receivers;
 mod replications;
 pub(crate) mod restore_points;

@@ -32,7 +32,6 @@ pub(crate) mod measurements;
 pub mod metrics;
 pub(crate) mod networks;
 pub(crate) mod nodes;
-pub(crate) mod reboots;
 pub(crate) mod registries;
 pub(crate) mod replications;
 pub(crate) mod reported_risks;

@@ -8,7 +8,7 @@ use common::status::backup::{BackupStatus, SnapshotView};
 use common::status::domains::{CertificateView, DomainOverview, DomainView};
 use common::status::image::{NewerImage, RemovedImages};
 use common::status::network::{AddressView, AttachedContainer};
-use common::status::node::{Liveness, ManagerStatus, OfflineStatus, OfflineTask, RebootStatus};
+use common::status::node::{Liveness, ManagerStatus, OfflineStatus, OfflineTask};
 use common::status::stack::{StackFile, StackVersionView, StackView};
 use common::status::usage::{NodeUsage, TaskUsage, Usage};
 
@@ -23,7 +23,6 @@ same_messages! {
     "node_usage": NodeUsage;
     "offline": OfflineStatus;
     "offline.task": OfflineTask;
-    "reboots": RebootStatus;
     "receiver": ReceiverView;
     "removed_images": RemovedImages;
     "snapshot": SnapshotView;

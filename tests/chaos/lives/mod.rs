@@ -131,7 +131,7 @@ impl Life<'_> {
             Step::UseKept(position) => self.type_on_kept("use", self.file.rows, position)?,
             Step::RemoveKept(position) => self.type_on_kept("rm", self.file.rows, position)?,
             Step::BackUp => self.back_up()?,
-            Step::RestoreCluster | Step::Recover | Step::RebootAll => {
+            Step::RestoreCluster | Step::Recover => {
                 anyhow::bail!("only the simulation plays it")
             }
             Step::FollowRemedies => self.follow_remedy()?,

@@ -13,7 +13,7 @@ pub(crate) mod removal;
 mod restore_points;
 mod restores;
 pub(crate) mod shutdown;
-pub(crate) mod standbys;
+mod standbys;
 pub(crate) mod target;
 
 use crate::planner::draft::Draft;

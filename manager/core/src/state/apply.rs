@@ -114,7 +114,6 @@ impl State {
             Change::Config(change) => self.change_config(change),
             Change::Volume(change) => self.change_volume(change),
             Change::Replication(change) => self.change_replication(change),
-            Change::Reboot(change) => self.change_reboots(change),
             Change::Backup(change) => self.change_backups(change),
             Change::Network(change) => self.change_network(change),
             Change::AddNode(node) => self.add_node(node),

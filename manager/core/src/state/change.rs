@@ -1,6 +1,5 @@
 //! Changes to the cluster state: the entries of the Raft log.
 
-use super::reboots::RebootChange;
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::BackupChange;
@@ -247,7 +246,6 @@ pub enum Change {
     Dashboard(DashboardChange),
     AddFloatingAddress(FloatingAddress),
     RemoveFloatingAddress(Ipv4Addr),
-    Reboot(RebootChange),
     /// Replaces what a stolen node had.
     Theft(TheftChange),
     /// Lets a new stack replace the containers of `docker compose`.

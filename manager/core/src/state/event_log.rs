@@ -1,7 +1,6 @@
 //! The event log: which changes are worth an entry, and how many entries are kept. Each manager
 //! derives it from the changes, so it needs no writes of its own.
 
-use super::reboots::RebootChange;
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::backups::{BackupChange, BackupPart};
@@ -192,7 +191,6 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         Change::Network(change) => of_network(state, change)?,
         Change::Volume(change) => of_volume(state, change)?,
         Change::Replication(change) => of_replication(state, change)?,
-        Change::Reboot(change) => of_reboot(state, change)?,
         Change::Backup(change) => of_backup(change)?,
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
         Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
@@ -498,16 +496,6 @@ fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
         | ReplicationChange::OrderLeases { .. }
         | ReplicationChange::ConfirmLeases { .. }
         | ReplicationChange::RequestDrain(_) => return None,
-    })
-}
-
-fn of_reboot(state: &State, change: &RebootChange) -> Option<Entry> {
-    Some(match change {
-        RebootChange::Start(_) => entry(ObjectKind::Cluster, "start", "reboots"),
-        RebootChange::Next(node) => entry(ObjectKind::Node, "reboot", &state.node(*node)?.name),
-        RebootChange::End { failure } => {
-            entry(ObjectKind::Cluster, "abort", "reboots").with(failure.as_ref()?)
-        }
     })
 }
 

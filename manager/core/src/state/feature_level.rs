@@ -44,7 +44,6 @@ fn feature_level(change: &Change) -> u32 {
         | Change::Volume(_)
         | Change::Replication(_)
         | Change::Backup(_)
-        | Change::Reboot(_)
         | Change::Theft(_)
         | Change::Domain(_)
         | Change::Dashboard(_)

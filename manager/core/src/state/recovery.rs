@@ -142,7 +142,6 @@ impl State {
         self.interrupt_home_changes();
         self.keep_all_copies();
         self.lift_all_leases();
-        self.tables.reboots = Arc::default();
         // They may have ended long ago, and must not start old containers on newer data.
         self.tables.compose_takeovers.clear();
         self.override_all_commits();

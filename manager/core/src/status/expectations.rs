@@ -6,8 +6,8 @@
 
 use super::{
     ClusterView, Quorum, backups, ca_rotation, compose_takeovers, data, deployment, domains,
-    failover, floating_addresses, git, kept_copies, machines, network, problems, reboots,
-    receivers, replications, restore_points, thefts,
+    failover, floating_addresses, git, kept_copies, machines, network, problems, receivers,
+    replications, restore_points, thefts,
 };
 use crate::state::deployments::Deployment;
 use crate::state::restore_points::RestorePoint;
@@ -60,7 +60,6 @@ pub(super) enum Expectation<'a> {
     Domains,
     /// The node serves the domains.
     Proxy(&'a Node),
-    Reboots,
     /// No stolen credential is still valid.
     Credentials,
     /// The receiver gets the alerts or heartbeats.
@@ -106,7 +105,6 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         domains: _,
         floating_addresses,
         dashboard: _,
-        reboots: _,
         thefts: _,
         alerts,
         // These matter only through the nodes and the services that use them.
@@ -135,7 +133,6 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         Expectation::Copyable,
         Expectation::Backups,
         Expectation::Domains,
-        Expectation::Reboots,
         Expectation::Credentials,
     ];
     all.extend(alerts.receivers.keys().map(Expectation::Receiver));
@@ -254,7 +251,6 @@ impl Expectation<'_> {
             Self::Domains => domains::problems(view),
             Self::Proxy(node) => Vec::from_iter(domains::problem_of_proxy(view, node)),
             Self::Receiver(name) => Vec::from_iter(receivers::problem(view, name)),
-            Self::Reboots => Vec::from_iter(reboots::problem(view, quorum)),
         }
     }
 
@@ -283,7 +279,6 @@ impl Expectation<'_> {
             | Self::Takeover(_)
             | Self::RestorePoint(..)
             | Self::Copyable
-            | Self::Reboots
             | Self::Credentials => Evidence::StoredResult,
             Self::Receiver(_) | Self::Repository(_) => Evidence::Attempts,
             Self::Schedule(service) => Evidence::Periodic {

@@ -268,17 +268,6 @@ fn a_standby_takes_over_although_it_was_shut_down_together_with_its_home() {
     assert!(with_automatic_failover(commands).starts_with("data on b: Promoting(Policy)"));
 }
 
-#[test]
-fn the_next_reboot_waits_for_the_node_and_its_standby() {
-    let first = format!("{WITH_STANDBY}\nadvance 1m\nreboot-all\nreboot-step\nadvance 1s");
-    let step = |commands| output_after("", &format!("{first}\n{commands}\nplan\nreboot-step"));
-
-    assert_eq!(step("advance 1m"), "None");
-    assert!(step("down a\nadvance 11m").contains("a is not ready"));
-    assert_eq!(step("down a\nup a\nadvance 1m\nb cut-off"), "None");
-    assert!(step("down a\nup a\nadvance 1m\nb synced").contains("Next"));
-}
-
 /// The previous standby can never sync again, and may have newer data than the machine.
 #[test]
 fn a_home_that_joins_again_gets_a_new_standby_and_the_previous_one_is_kept() {

@@ -5,7 +5,6 @@ use crate::error::Error;
 use crate::views::NodeView;
 use crate::watch::Watched;
 use common::node::{Availability, Role};
-use common::status::node::RebootStatus;
 use common::time::millis;
 use proto::v1;
 use std::collections::BTreeMap;
@@ -23,32 +22,6 @@ pub struct NodeChange {
 }
 
 impl Client {
-    /// Starts to reboot the nodes one at a time. `None` means all nodes.
-    pub async fn reboot_nodes(&self, names: Option<Vec<String>>) -> Result<(), Error> {
-        let request = v1::RebootNodesRequest {
-            all: names.is_none(),
-            nodes: names.unwrap_or_default(),
-        };
-        let response = self.control().await?.reboot_nodes(request).await?;
-        self.read(response);
-        Ok(())
-    }
-
-    pub async fn cancel_reboots(&self) -> Result<(), Error> {
-        let response = self.control().await?.cancel_reboots(v1::Empty {}).await?;
-        self.read(response);
-        Ok(())
-    }
-
-    pub async fn reboot_status(&self) -> Result<RebootStatus, Error> {
-        let response = self
-            .control()
-            .await?
-            .get_reboot_status(v1::Empty {})
-            .await?;
-        Ok(self.read(response).try_into()?)
-    }
-
     /// Lists nodes. No names mean all nodes.
     pub async fn nodes(&self, names: &[String]) -> Result<Answer<Vec<NodeView>>, Error> {
         let request = v1::ListNodesRequest {

@@ -160,12 +160,6 @@ table::calls! {
             = nodes::update, Users, Leader, Privileged;
         remove_node(RemoveNodeRequest) -> RemoveNodeResponse
             = nodes::remove, Users, Leader, Privileged;
-        reboot_nodes(RebootNodesRequest) -> Empty
-            = nodes::reboot, Users, Leader, Privileged;
-        cancel_reboots(Empty) -> Empty
-            = nodes::cancel_reboots, Users, Leader, Privileged;
-        get_reboot_status(Empty) -> RebootStatus
-            = nodes::reboot_status, Users, Leader, OnlyReads;
         list_nodes(ListNodesRequest) -> ListNodesResponse
             = nodes::list, Users, LeaderOrStale, OnlyReads;
         get_join_token(GetJoinTokenRequest) -> GetJoinTokenResponse

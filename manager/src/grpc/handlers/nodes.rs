@@ -1,9 +1,9 @@
 //! The calls of `skep node`.
 
 use super::convert::{confirmation, service_ids};
-use crate::features::{nodes, reboots};
+use crate::features::nodes;
 use crate::grpc::context::Context;
-use crate::grpc::errors::{Reply, invalid, not_found};
+use crate::grpc::errors::{Reply, not_found};
 use common::node::{Availability, Node, Role};
 use manager_core::requests::NodeUpdate;
 use manager_core::state::State;
@@ -53,34 +53,6 @@ pub(crate) async fn remove(
 
     let warnings = nodes::remove(call.cluster(), &given, request.force, confirmation).await?;
     Ok(v1::RemoveNodeResponse { warnings })
-}
-
-pub(crate) async fn reboot(call: &Context, request: v1::RebootNodesRequest) -> Reply<v1::Empty> {
-    if request.all != request.nodes.is_empty() {
-        return Err(invalid("name some nodes, or ask for all of them"));
-    }
-
-    let nodes = request
-        .nodes
-        .iter()
-        .map(|it| call.resolve_node(it))
-        .collect();
-    reboots::start(call.cluster(), nodes, call.contacted_node()).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn cancel_reboots(call: &Context, _: v1::Empty) -> Reply<v1::Empty> {
-    reboots::cancel(call.cluster()).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn reboot_status(call: &Context, _: v1::Empty) -> Reply<v1::RebootStatus> {
-    let quorum = call.cluster().quorum();
-    let found = call.cluster().read(move |view| v1::RebootStatus {
-        activity: status::reboots::activity(view, quorum),
-        failure: view.state.reboots().failure.clone(),
-    });
-    Ok(found.await?)
 }
 
 pub(crate) async fn list(

@@ -36,10 +36,10 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: packages::tampering,
     },
     Scenario {
-        name: "reboot-all",
-        description: "`skep node reboot --all` and `poweroff` lose no row of a busy service",
+        name: "shutdown",
+        description: "`reboot` and `poweroff` lose no row of a busy service",
         layout: shutdown::LAYOUT,
-        run: shutdown::reboot_all,
+        run: shutdown::reboot_and_power_off,
     },
     Scenario {
         name: "sandbox",

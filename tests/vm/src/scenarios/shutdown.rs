@@ -43,7 +43,7 @@ volumes:
 "#;
 
 /// There is only one manager, because emulated machines are too slow for elections.
-pub(super) fn reboot_all(lab: &Lab<'_>) {
+pub(super) fn reboot_and_power_off(lab: &Lab<'_>) {
     let manager = manager(lab);
     let home = worker(lab);
     form_cluster(lab);
@@ -53,12 +53,12 @@ pub(super) fn reboot_all(lab: &Lab<'_>) {
         .ok();
     wait_until_healthy(manager);
 
-    let boots = [home, manager].map(|it| (it, it.boot_id().ok()));
-    manager.shell("skep node reboot --all --detach").ok();
-    for (machine, boot_id) in boots {
+    for machine in [home, manager] {
+        let boot_id = machine.boot_id().ok();
+        machine.shell("systemctl reboot");
         machine.wait_rebooted(&boot_id);
+        wait_until_healthy(manager);
     }
-    wait_until_healthy(manager);
     check_rows(lab, "after the reboots");
 
     home.shell("systemctl poweroff");
@@ -94,7 +94,6 @@ fn wait_until_healthy(manager: &Machine) {
         ["2 of 2 ready", "1 of 1 in", " old)"]
             .iter()
             .all(|it| found.contains(it))
-            && !found.contains("reboot")
     });
 }
 

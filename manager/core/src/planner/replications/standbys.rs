@@ -166,7 +166,7 @@ fn replaced_at(draft: &Draft<'_>, standby: &Replication) -> Option<Timestamp> {
 }
 
 /// Whether it is a standby whose last sync has succeeded.
-pub(crate) fn is_in_sync(draft: &Draft<'_>, standby: &Replication) -> bool {
+pub(super) fn is_in_sync(draft: &Draft<'_>, standby: &Replication) -> bool {
     let Some(report) = draft.reported.replication_report(standby) else {
         return false;
     };

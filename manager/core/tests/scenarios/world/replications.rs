@@ -14,7 +14,6 @@
 //! a fills /srv/usb         the disk with this path of a task is almost full
 //! a read-only data         the disk of the volume has failed; without a volume, that of Docker
 //! a shuts-down             the node announces the shutdown of its machine
-//! reboot-all               starts the reboots; `reboot-step` commits and prints their next step
 //! b old-image              the node connects, and remembers no milestone
 //! a docker-run data        a container outside the cluster writes to the volume
 //! kept                     prints the kept copies, and whether they expire
@@ -33,11 +32,8 @@ use common::volume::replication::{
 };
 use common::volume::standby::{FailoverMode, StandbyPolicyUpdate};
 use common::volume::writers::{RunningWriter, WritableMount};
-use manager_core::features::reboots;
 use manager_core::planner::draft::Draft;
 use manager_core::requests::{kept_copies, replications};
-use manager_core::state::change::Change;
-use manager_core::status::Quorum;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -101,15 +97,6 @@ impl World {
                     ..HomeReport::default()
                 };
                 self.report_home(node, report);
-            }
-            ["reboot-all"] => {
-                let change = reboots::start(self.view(), Quorum::default(), &[], None);
-                self.commit(vec![Change::Reboot(change.expect("all is well"))]);
-            }
-            ["reboot-step"] => {
-                let change = reboots::next_step(self.view(), Quorum::default());
-                self.show(&[format!("{change:?}")]);
-                self.commit(change.into_iter().map(Change::Reboot).collect());
             }
             [node, "installed"] => self.report_installations(node, false),
             [node, "installed-over-data"] => self.report_installations(node, true),

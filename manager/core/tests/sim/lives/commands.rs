@@ -19,7 +19,7 @@ pub(super) const PLAYED: &str = "stack deploy, stack cancel, stack rollback, sta
     stack start, stack rm, service rollback, service scale, service rm, restart, join, rejoin, \
     node update, node drain, node promote, node demote, node rm, volume create, volume mv, \
     volume failover, volume restore, volume kept use, volume kept rm, volume update, volume rm, \
-    stack continue, stack follow, backup run, restore, recover, node reboot";
+    stack continue, stack follow, backup run, restore, recover";
 
 /// Reasons, each with its commands.
 const LEFT_OUT: &[(&str, &str)] = &[

@@ -19,7 +19,6 @@ use common::volume::standby::FailoverMode;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, TaskId};
 use manager_core::features::backups as backup_runs;
-use manager_core::features::reboots;
 use manager_core::leader::Disconnect;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
@@ -27,7 +26,6 @@ use manager_core::requests::{RequestError, git, recovery, volumes, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::Change;
-use manager_core::state::reboots::RebootChange;
 use manager_core::state::volume_groups;
 use manager_core::status;
 use std::collections::BTreeMap;
@@ -83,7 +81,6 @@ impl Life {
             Step::RestoreCluster => self.restore_cluster(),
             Step::FollowRemedies => self.follow_remedies(),
             Step::Recover => self.recover_without(self.node(Which::Home)),
-            Step::RebootAll => self.reboot_all(),
 
             Step::ComposeUp(on) => self.compose_up(self.node(on)),
             Step::EmptyVolume => {
@@ -695,48 +692,6 @@ impl Life {
         self.run_for(REPORT_SECONDS);
 
         self.run(&format!("volume failover {}", self.file.rows));
-    }
-
-    /// The reboots of a healthy cluster must reach their end.
-    fn reboot_all(&mut self) {
-        self.heal();
-        self.run_for(REPORT_SECONDS);
-
-        let is_healthy = self.problems().is_some_and(|it| it.is_empty());
-        let started = self
-            .world
-            .view()
-            .map(|it| reboots::start(it, QUORUM, &[], None));
-        let (true, Some(Ok(start))) = (is_healthy, started) else {
-            return;
-        };
-        self.tell("skep node reboot --all".to_owned());
-        self.world.request(vec![Change::Reboot(start)]);
-
-        for _ in 0..RECOVERY_ROUNDS * RECOVERY_ROUND_SECONDS {
-            if !self.world.log.state().reboots().is_under_way() {
-                return;
-            }
-
-            self.run_for(1);
-            let Some(step) = self
-                .world
-                .view()
-                .and_then(|it| reboots::next_step(it, QUORUM))
-            else {
-                continue;
-            };
-            self.world.request(vec![Change::Reboot(step.clone())]);
-
-            if let RebootChange::Next(node) = step {
-                self.shut_down(node);
-                self.run_for(10);
-                faults::power_on(&mut self.world);
-            }
-        }
-
-        let detail = format!("the reboots do not end: {:?}", self.problems());
-        self.world.report_violation(Rule::Replicas, detail);
     }
 
     fn swap_card(&mut self, node: NodeId, card: Card) {

@@ -28,7 +28,6 @@ pub(super) enum Step {
     FollowRemedies,
     /// The home dies, and the other one of two managers continues the cluster and the data.
     Recover,
-    RebootAll,
 
     /// Docker Compose runs the database, while skep does not.
     ComposeUp(Which),
@@ -207,7 +206,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::NewCard(node)],
         vec![Step::BreakDisk(node, fault)],
         vec![Step::Unplug(node)],
-        vec![Step::ShutDown(node), Step::RebootAll],
+        vec![Step::ShutDown(node)],
         vec![Step::Recover, skep("node promote NODE")],
         [Death::InLongBlackout, Death::ReadOnlyDisk, Death::Shutdown]
             .map(Step::LoseHome)

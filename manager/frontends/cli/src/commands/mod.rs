@@ -30,7 +30,6 @@ mod membership;
 mod network;
 mod node;
 mod offline;
-mod reboot;
 mod recovery;
 mod service;
 mod service_logs;

@@ -1,7 +1,6 @@
 //! `skep node …`.
 
 use super::confirmation::ConfirmFlag;
-use super::reboot::{self, Reboot};
 use super::recovery;
 use super::tasks::TaskListFlags;
 use super::thefts;
@@ -69,11 +68,6 @@ Examples:
         /// Name, ID or ID prefix of the node, or `self`
         node: String,
     },
-    /// Reboot nodes one at a time, and stop at the first problem
-    ///
-    /// The next node follows when all services run and all standbys are in sync. Data with
-    /// `failover: auto` moves to its standby first. Other services with data wait for their node.
-    Reboot(Reboot),
     /// Promote workers to managers
     Promote(RoleChange),
     /// Demote managers to workers
@@ -169,7 +163,6 @@ pub(super) async fn run(client: &Client, command: NodeCommand) -> Result<(), Cli
             };
             update(client, given).await
         }
-        NodeCommand::Reboot(given) => reboot::run(client, given).await,
         NodeCommand::Promote(given) => set_role(client, given, Role::Manager).await,
         NodeCommand::Demote(given) => set_role(client, given, Role::Worker).await,
         NodeCommand::Stolen { done } => thefts::list(client, done).await,
