@@ -5,7 +5,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 26] = [
+const FILES: [&str; 28] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
     "skep/v1/backups.proto",
@@ -25,6 +25,8 @@ const FILES: [&str; 26] = [
     "skep/v1/forecast.proto",
     "skep/v1/compose_projects.proto",
     "skep/v1/git.proto",
+    "skep/v1/stacks.proto",
+    "skep/v1/commands.proto",
     "skep/v1/control.proto",
     "skep/v1/images.proto",
     "skep/v1/inventory.proto",
@@ -36,11 +38,11 @@ const FILES: [&str; 26] = [
 
 /// Messages with secrets or keys. They have their own `Debug`, which hides these fields.
 const HIDDEN: [&str; 17] = [
-    ".skep.v1.AddReceiverRequest",
+    ".skep.v1.UnlockKey",
     ".skep.v1.OpenDashboardResponse",
     ".skep.v1.DashboardToken",
     ".skep.v1.Backup",
-    ".skep.v1.CreateConfigRequest",
+    ".skep.v1.NewConfig",
     ".skep.v1.ConfigView",
     ".skep.v1.GetSealingKeyResponse",
     ".skep.v1.Configs",
@@ -67,6 +69,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     std::fs::write(Path::new(&folder).join("schema.txt"), schema(&pool))?;
+    std::fs::write(Path::new(&folder).join("commands.rs"), commands(&pool)?)?;
 
     tonic_prost_build::configure()
         .btree_map(".")
@@ -145,4 +148,32 @@ fn fields(message: &DescriptorProto) -> String {
     let mut pairs: Vec<String> = names.map(pair).collect();
     pairs.dedup();
     pairs.concat()
+}
+
+/// Generates the conversion of `Command`, whose variants and fields have the same names in `common`
+/// as in the `.proto` file. It uses `oneofs!`: see `src/convert/field.rs`.
+fn commands(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
+    let command = pool.get_message_by_name("skep.v1.Command");
+    let command = command.ok_or("the message `Command` is missing")?;
+
+    let mut conversions = String::new();
+    let mut names = String::new();
+    for variant in command.child_messages() {
+        let name = variant.name();
+        let fields: Vec<String> = variant.fields().map(|it| it.name().to_owned()).collect();
+        let pattern = format!("{name} {{ {} }}", fields.join(", "));
+
+        let fields = fields.join(" ");
+        conversions += &format!("[{name}(command::{pattern})] = [{pattern}] {fields};\n");
+        names += &format!("Self::{name}(_) => {name:?},\n");
+    }
+
+    Ok(format!(
+        "oneofs! {{ command::Of = Command {{ {conversions} }} }}
+
+        impl command::Of {{
+            /// Returns the name of the command, for the audit log.
+            pub fn name(&self) -> &'static str {{ match self {{ {names} }} }}
+        }}"
+    ))
 }

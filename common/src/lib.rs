@@ -11,6 +11,7 @@ mod macros;
 
 pub mod backup;
 pub mod cluster;
+pub mod command;
 pub mod config;
 pub mod container;
 pub mod doctor;

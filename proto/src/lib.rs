@@ -38,5 +38,5 @@ pub mod v1 {
     tonic::include_proto!("skep.v1");
 }
 
-/// The status of a request that puts data at risk, and that the user has not confirmed.
+/// The status of a command that puts data at risk, and that the user has not confirmed.
 pub const NEEDS_CONFIRMATION: tonic::Code = tonic::Code::Aborted;

@@ -118,6 +118,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["planner"],
             &["requests"],
             &["status"],
+            &["commands"],
             &["leader"],
             &["features"],
         ],

@@ -16,7 +16,20 @@ pub fn local() -> TimeZone {
     }
 }
 
-pub fn own_name() -> Option<String> {
+/// Returns the zone with this name, or that of this machine if the name is empty. Its rule is empty
+/// if the machine doesn't have the zone.
+pub fn find(name: &str) -> TimeZone {
+    let name = match name {
+        "" => own_name().unwrap_or_else(|| "UTC".to_owned()),
+        given => given.to_owned(),
+    };
+    TimeZone {
+        rule: read_rule(&name).unwrap_or_default(),
+        name,
+    }
+}
+
+fn own_name() -> Option<String> {
     let path = std::fs::read_link("/etc/localtime").ok()?;
     let (_, name) = path.to_str()?.split_once("zoneinfo/")?;
     Some(name.to_owned())

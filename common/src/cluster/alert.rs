@@ -28,6 +28,13 @@ string_enum! {
     }
 }
 
+impl ReceiverKind {
+    /// Returns the name of a receiver that the user hasn't named.
+    pub fn default_name(self) -> Name {
+        self.as_str().parse().expect("each kind is a valid name")
+    }
+}
+
 /// A message to the receivers of alerts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {

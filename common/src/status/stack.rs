@@ -2,6 +2,7 @@
 
 use crate::service::ServiceSpec;
 use crate::stack::git::GitSource;
+use crate::stack::{NetworkPlan, ServicePlan, ServiceRevision};
 use crate::{Name, Stamp};
 use std::collections::BTreeMap;
 
@@ -40,4 +41,29 @@ pub struct StackFile {
     pub is_outdated: bool,
     /// The values of the variables in the text.
     pub variables: BTreeMap<String, String>,
+}
+
+/// What a deployment or a rollback changes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlanView {
+    pub services: Vec<ServicePlan>,
+    pub new_configs: Vec<Name>,
+    pub networks: Vec<NetworkPlan>,
+    /// What the user will have to confirm. It is empty once the deployment has been accepted.
+    pub risks: Vec<String>,
+}
+
+/// What a client needs to watch a deployment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeploymentView {
+    pub stack: Name,
+    /// It counts the deployments of the stack, and is 0 if nothing had to be stored.
+    pub number: u32,
+    /// A restore point, migrations or restores come before the rollout.
+    pub has_first_step: bool,
+    pub is_takeover: bool,
+    /// The jobs that run the migrations, as long as they exist.
+    pub jobs: Vec<Name>,
+    /// The deployed services. The list is empty until the rollout begins.
+    pub revisions: Vec<ServiceRevision>,
 }

@@ -30,7 +30,7 @@ pub mod volumes;
 pub mod writers;
 
 pub use edit::edit_service;
-pub use nodes::{NodeUpdate, remove_node, update_node};
+pub use nodes::{remove_node, update_node};
 pub use services::{
     CreatedService, Rollback, create_service, remove_services, roll_back, scale, update_service,
 };

@@ -14,7 +14,7 @@ pub mod data_leases;
 pub mod deployments;
 pub mod domains;
 mod event_log;
-mod feature_level;
+pub mod feature_level;
 mod floating_addresses;
 pub mod git;
 pub mod homes;

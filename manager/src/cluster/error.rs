@@ -1,6 +1,7 @@
 //! Why a commit or a query of the leader has failed.
 
 use crate::raft::ProposeError;
+use manager_core::state::feature_level::NodesTooOld;
 use manager_core::state::outcome::Conflict;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,8 +24,8 @@ pub enum ClusterError {
         "the change was not confirmed in time; it may still be made. Check before you repeat it"
     )]
     Unconfirmed,
-    #[error("this needs a newer skep: upgrade {nodes} first")]
-    NodesTooOld { nodes: String },
+    #[error(transparent)]
+    NodesTooOld(#[from] NodesTooOld),
     /// The batch was committed, but the state has refused it.
     #[error(transparent)]
     Refused(Conflict),

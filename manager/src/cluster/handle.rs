@@ -112,7 +112,7 @@ impl ClusterHandle {
             return Ok(());
         }
         self.check_quorum()?;
-        self.check_versions(&changes)?;
+        self.state().check_supported(&changes)?;
 
         let mut batch = Batch::new(self.now(), Atomicity::AllOrNothing, changes);
         batch.author.clone_from(&self.author);
@@ -134,15 +134,6 @@ impl ClusterHandle {
             return Err(ClusterError::NoQuorum);
         }
         Ok(())
-    }
-
-    /// Refuses changes that the version of skep on some node does not support.
-    pub(crate) fn check_versions(&self, changes: &[Change]) -> Result<(), ClusterError> {
-        let state = self.state();
-        match changes.iter().find_map(|it| state.nodes_too_old_for(it)) {
-            Some(nodes) => Err(ClusterError::NodesTooOld { nodes }),
-            None => Ok(()),
-        }
     }
 
     /// Resolves when there has been no quorum for [`QUORUM_GRACE`].

@@ -1,21 +1,21 @@
 //! Backups in a repository of restic. The leader follows `manager_core::features::backups`, and
 //! agents run restic: the home of a volume for its data, and the leader's own agent for the rest.
 
+use super::backup_files;
 use super::error::{OperationError, OperationResult};
-use super::risks::Confirmation;
-use super::{backup_files, replications, time_zones};
 use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
+use common::NodeId;
 use common::backup::{
     BackupJob, BackupRepository, BackupSettingsUpdate, BackupWork, Location, SavedSnapshot,
     SnapshotId,
 };
+use common::command::Risks;
 use common::formats::text::one_line;
 use common::secret::Secret;
-use common::{IdGen, NodeId};
 use manager_core::features::backups::{Assignment, Step, next_step};
-use manager_core::planner::draft::Draft;
-use manager_core::requests::backups::{self as requests, VolumeRestore};
+use manager_core::requests::backups as requests;
+use manager_core::requests::schedule::complete_zone;
 use manager_core::state::backups::{BackupChange, BackupPart, CheckResult, PartResult};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
@@ -77,17 +77,18 @@ pub(crate) async fn run(cluster: ClusterHandle) {
 pub(crate) async fn set_up(
     cluster: &ClusterHandle,
     update: BackupSettingsUpdate,
-    confirmation: Confirmation,
+    risks: Risks,
 ) -> OperationResult<Vec<String>> {
     let random = hex::encode(runtime::clock::random_bytes::<32>());
     let random = Secret::new(random.into_bytes());
 
     let mut settings = requests::update_settings(&cluster.state(), &update, random)?;
-    time_zones::resolve(&mut settings.zone)?;
+    let zone = runtime::time_zone::find(&settings.zone.name);
+    complete_zone(&mut settings.zone, &zone)?;
 
     let has_target = update.repository.is_some();
     if let Some(given) = update.repository {
-        if confirmation == Confirmation::Missing || cluster.state().backups().has_had_theft() {
+        if risks != Risks::Accept || cluster.state().backups().has_had_theft() {
             check_has_no_other_cluster(cluster, given).await?;
         }
 
@@ -278,15 +279,6 @@ fn result_of_check(checked: &OperationResult<CheckResult>) -> PartResult {
         Ok(check) => PartResult::checked(check.clone()),
         Err(error) => PartResult::failed(limited(&error.to_string())),
     }
-}
-
-pub(crate) async fn restore_volume(
-    cluster: &ClusterHandle,
-    given: VolumeRestore,
-    confirmation: Confirmation,
-) -> OperationResult {
-    let decide = move |draft: &Draft<'_>, ids: &mut IdGen| requests::restore(draft, &given, ids);
-    replications::propose(cluster, confirmation, decide).await
 }
 
 async fn carry_out(cluster: &ClusterHandle, assignment: &Assignment) -> PartResult {

@@ -1,8 +1,7 @@
-//! Issues, renews and revokes node certificates, and starts the rotation of the authority. The
-//! authority and the serial numbers are in the cluster state.
+//! Issues, renews and revokes node certificates. The authority and the serial numbers are in the
+//! cluster state.
 
 use super::ca::{self, CaError, Subject};
-use super::keys::new_shared_keys;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::NodeId;
 use common::cluster::{CertificateAuthority, KeyDigest};
@@ -129,27 +128,6 @@ pub fn revocation_before(subject: Subject, key: KeyDigest) -> Change {
         below: subject.serial,
         key,
     }
-}
-
-/// Checks that a rotation of the authority could start, and changes nothing.
-pub(crate) fn check_rotation(cluster: &ClusterHandle) -> Result<(), CertificateError> {
-    let changes = rotation(cluster)?;
-    Ok(cluster.check_versions(&changes)?)
-}
-
-pub(crate) async fn start_rotation(cluster: &ClusterHandle) -> Result<(), CertificateError> {
-    let changes = rotation(cluster)?;
-    Ok(cluster.commit(changes).await?)
-}
-
-/// The other keys are replaced too: a copy of the old authority's key comes from a manager's disk,
-/// which has all of them.
-fn rotation(cluster: &ClusterHandle) -> Result<Vec<Change>, CertificateError> {
-    let new = new_authority(cluster)?;
-
-    let mut changes = vec![Change::RotateCa { new }];
-    changes.extend(new_shared_keys());
-    Ok(changes)
 }
 
 pub(super) fn new_authority(

@@ -6,19 +6,16 @@ use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::container::{ContainerSpec, ImageShare};
 use common::formats::text::one_line;
-use common::stack::StackSpec;
 use common::stack::compose_project::ComposeProject;
 use common::{Name, NodeId};
 use futures_util::StreamExt as _;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
-use manager_core::requests::stacks::TakeoverPlan;
 use manager_core::state::compose_takeovers::{ComposeTakeover, ReplacedProject};
 use manager_core::state::lookup;
 use proto::v1::compose_request::Action;
 use proto::v1::{self, frame, open_stream::Request};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const LIST_LIMIT: Duration = Duration::from_secs(20);
@@ -40,37 +37,13 @@ pub(crate) async fn list(
     })
 }
 
-/// Looks for a project with the name of a new stack, and adapts the spec to it.
-pub(super) async fn plan(
+/// Returns the project with the name of a stack, with the details of its containers.
+pub(super) async fn find(
     cluster: &ClusterHandle,
-    spec: &mut StackSpec,
-    warnings: &mut Vec<String>,
-) -> OperationResult<Option<TakeoverPlan>> {
-    let state = cluster.state();
-    let stack = &spec.name;
-    if !TakeoverPlan::is_possible(&state, stack) {
-        return Ok(None);
-    }
-
-    let nodes = cluster.read(|view| TakeoverPlan::nodes_to_ask(view.state, view.reported));
-    let nodes = nodes.await?;
-    let questions = nodes
-        .iter()
-        .map(|it| projects_on(cluster, *it, stack.as_str()));
-    let answers = join_all(questions).await;
-
-    let mut found = BTreeMap::new();
-    for (node, answer) in nodes.iter().zip(answers) {
-        match answer {
-            Ok(mut projects) => found.extend(projects.pop().map(|it| (*node, it))),
-            // Each node looks for other writers again before it starts a task.
-            Err(error) => warnings.push(format!(
-                "cannot see whether Docker Compose runs {stack} on {}: {error}",
-                lookup::node_name(&state, *node)
-            )),
-        }
-    }
-    Ok(TakeoverPlan::new(&state, spec, found)?)
+    node: NodeId,
+    stack: &Name,
+) -> StreamResult<Option<ComposeProject>> {
+    Ok(projects_on(cluster, node, stack.as_str()).await?.pop())
 }
 
 /// Takes each takeover to its end, as long as this manager leads. None waits for another.

@@ -115,15 +115,6 @@ pub(crate) async fn log_out(cluster: &ClusterHandle, token: &str) -> OperationRe
     commit(cluster, DashboardChange::LogOut { token }).await
 }
 
-pub(crate) async fn end_login(cluster: &ClusterHandle, id: &str) -> OperationResult {
-    let change = requests::end_login(&cluster.state(), id, cluster.now())?;
-    commit(cluster, change).await
-}
-
-pub(crate) async fn stop(cluster: &ClusterHandle) -> OperationResult {
-    commit(cluster, DashboardChange::Stop).await
-}
-
 /// This needs no leader, so the dashboard can show that there is none.
 pub(crate) fn session(cluster: &ClusterHandle, token: &str) -> Option<Login> {
     let state = cluster.state();

@@ -1,12 +1,13 @@
 //! Demotes this manager to a worker before it leaves the cluster.
 
+use super::commands;
 use super::error::OperationError;
-use super::nodes;
 use crate::cluster::ClusterHandle;
 use crate::raft::Leadership;
 use crate::raft::channel_pool::CallError;
+use common::command::{Command, NodeUpdate, Risks};
 use common::node::Role;
-use manager_core::requests::NodeUpdate;
+use manager_core::commands::Caller;
 use proto::v1::{self, control_client::ControlClient, raft_client::RaftClient};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -61,29 +62,30 @@ pub async fn demote_self(cluster: &ClusterHandle) -> Result<(), DemotionError> {
 
 /// Sets this manager's role to worker. It may still be a Raft voter afterwards.
 async fn request_demotion(cluster: &ClusterHandle) -> Result<(), DemotionError> {
-    let node = cluster.node().to_string();
-
-    if cluster.raft_node().leads() {
-        let update = NodeUpdate {
+    let command = Command::UpdateNode {
+        node: cluster.node().to_string(),
+        update: NodeUpdate {
             role: Some(Role::Worker),
             ..NodeUpdate::default()
-        };
-        let (changes, _) = nodes::check_update(cluster, &node, update)?;
-        cluster
-            .commit(changes)
-            .await
-            .map_err(OperationError::from)?;
+        },
+    };
+
+    // The user has forced this manager to leave.
+    let risks = Risks::Accept;
+
+    if cluster.raft_node().leads() {
+        let caller = Caller { node: None, risks };
+        Box::pin(commands::execute(cluster, &command, caller)).await?;
         return Ok(());
     }
 
-    let request = v1::UpdateNodeRequest {
-        node,
-        role: Some(v1::Role::Worker.into()),
-        ..v1::UpdateNodeRequest::default()
-    };
+    let request = v1::ExecuteRequest::new(&command, risks);
     let mut client = ControlClient::new(connect_to_leader(cluster).await?);
 
-    match client.update_node(request).await.map_err(CallError::of) {
+    match Box::pin(client.execute(request))
+        .await
+        .map_err(CallError::of)
+    {
         Ok(_) => Ok(()),
         // The role is worker already.
         Err(error) if error.is_denied() => Ok(()),

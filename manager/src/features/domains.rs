@@ -7,13 +7,11 @@ mod dns;
 pub(crate) mod logs;
 mod secrets;
 
-use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
-use common::domains::{DomainName, DomainSettingsUpdate};
+use common::domains::DomainName;
 use manager_core::features::domains::{
     Step, acme_certificates, after_failure, after_success, next_import, next_step,
 };
-use manager_core::requests::domains as requests;
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use manager_core::state::domains::DomainChange;
@@ -97,19 +95,6 @@ fn interrupts(before: &State, now: &State) -> bool {
     now.domains().acme != before.domains().acme
         || now.domains().stolen_keys != before.domains().stolen_keys
         || next_import(now).is_some()
-}
-
-pub(crate) async fn configure(
-    cluster: &ClusterHandle,
-    update: DomainSettingsUpdate,
-) -> OperationResult {
-    let change = requests::configure(&cluster.state(), update)?;
-    Ok(cluster.commit(vec![change]).await?)
-}
-
-pub(crate) async fn retry(cluster: &ClusterHandle, name: DomainName) -> OperationResult {
-    let change = requests::retry(&cluster.state(), name)?;
-    Ok(cluster.commit(vec![change]).await?)
 }
 
 fn certify_locally(cluster: &ClusterHandle, state: &State, name: &DomainName) -> Vec<DomainChange> {

@@ -15,11 +15,6 @@ pub enum OperationError {
     /// The message has one line for each risk. The command line shows them and asks the user.
     #[error("{}", risks.join("\n"))]
     NeedsConfirmation { risks: Vec<String> },
-    #[error(
-        "the leader has no time zone `{name}`: use a name such as Europe/Berlin (`timedatectl \
-         list-timezones`), or install tzdata on the managers"
-    )]
-    UnknownTimeZone { name: String },
     /// The node that had to do a part of the work has failed.
     #[error("{node_name}: {cause}")]
     Node {

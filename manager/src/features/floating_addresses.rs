@@ -1,15 +1,12 @@
-//! Adds floating addresses, and checks from the leader's machine that the network delivers them.
+//! Checks from the leader's machine whether a floating address is free, and whether it is reachable.
 
-use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
 use crate::cluster::leader::LeaderHandle;
 use common::network::floating::{FloatingAddress, display_mac};
 use common::network::ports;
 use futures_util::future::join_all;
 use manager_core::leader::Input;
-use manager_core::requests::{RequestError, floating_addresses};
 use manager_core::state::State;
-use manager_core::state::change::Change;
 use manager_core::status;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -28,17 +25,8 @@ const ARP_TABLE: &str = "/proc/net/arp";
 /// The flags of an entry with a MAC address.
 const COMPLETE: &str = "0x2";
 
-pub(crate) async fn add(cluster: &ClusterHandle, floating: FloatingAddress) -> OperationResult {
-    let state = cluster.state();
-    let change = floating_addresses::add(&state, floating)?;
-
-    if state.floating_address(floating.address).is_none() {
-        check_unused(&state, floating).await?;
-    }
-    Ok(cluster.commit(vec![change]).await?)
-}
-
-async fn check_unused(state: &State, floating: FloatingAddress) -> OperationResult {
+/// Whether another device on the network has the address.
+pub(super) async fn is_in_use(state: &State, floating: FloatingAddress) -> bool {
     // A device with a firewall answers only ARP. An entry with the address's own MAC, or with that
     // of a node, is left over from an earlier time as a floating address.
     let address = floating.address;
@@ -48,21 +36,7 @@ async fn check_unused(state: &State, floating: FloatingAddress) -> OperationResu
         .collect();
     own_macs.push(display_mac(floating.own_mac()));
 
-    let answers = answers(address).await;
-    if answers || arp_entry(address.into()).is_some_and(|it| !own_macs.contains(&it)) {
-        let text = format!(
-            "another device uses {address}: choose a free address outside the range of your DHCP \
-             server"
-        );
-        return Err(RequestError::Conflict(text).into());
-    }
-    Ok(())
-}
-
-pub(crate) async fn remove(cluster: &ClusterHandle, address: Ipv4Addr) -> OperationResult {
-    Ok(cluster
-        .commit(vec![Change::RemoveFloatingAddress(address)])
-        .await?)
+    answers(address).await || arp_entry(address.into()).is_some_and(|it| !own_macs.contains(&it))
 }
 
 /// Reports the results of probes to the leader loop. Sleeps while there is no address.

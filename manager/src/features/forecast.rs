@@ -6,6 +6,7 @@ use common::forecast::Forecast;
 use manager_core::features::forecast::{self, ClusterCopy, Managers};
 use manager_core::state::change::Change;
 use manager_core::state::lookup;
+use manager_core::status::ClusterView;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -14,10 +15,6 @@ const WARNINGS_LIMIT: Duration = Duration::from_secs(2);
 
 /// Forecasts take turns, so that any number of clients keep at most one processor busy.
 static TURN: Semaphore = Semaphore::const_new(1);
-
-/// The cluster before a command, with which the result of its changes is compared. It is empty if
-/// the leader has not answered, because no command must fail for lack of a warning.
-pub(super) struct Baseline(Option<Box<ClusterCopy>>);
 
 /// Returns the forecast for the given node, or else for the cluster.
 pub(crate) async fn get(cluster: &ClusterHandle, given: Option<&str>) -> OperationResult<Forecast> {
@@ -33,24 +30,32 @@ pub(crate) async fn get(cluster: &ClusterHandle, given: Option<&str>) -> Operati
     Ok(computed.await?)
 }
 
-impl Baseline {
-    pub(super) async fn take(cluster: &ClusterHandle) -> Baseline {
-        Baseline(optional(copy(cluster)).await)
+/// Returns the warnings about changes that make the forecast worse. `before` is the cluster without
+/// them. No command fails for lack of a warning.
+pub(super) async fn warnings(
+    cluster: &ClusterHandle,
+    before: ClusterView<'_>,
+    changes: Vec<Change>,
+) -> Vec<String> {
+    // Only the leader has the reports about images and standbys.
+    if changes.is_empty() || cluster.leader().is_none() {
+        return Vec::new();
     }
 
-    /// Returns the warnings about changes that make the forecast worse.
-    pub(super) async fn warnings(self, changes: Vec<Change>) -> Vec<String> {
-        let Some(copy) = self.0 else {
-            return Vec::new();
-        };
-
-        let computed = compute(move || forecast::warnings(&copy, changes));
-        optional(computed).await.unwrap_or_default()
+    let copy = Box::new(ClusterCopy::new(before, managers(cluster)));
+    let computed = compute(move || forecast::warnings(&copy, changes));
+    match tokio::time::timeout(WARNINGS_LIMIT, computed).await {
+        Ok(Ok(warnings)) => warnings,
+        Ok(Err(_)) | Err(_) => Vec::new(),
     }
 }
 
-async fn optional<T>(work: impl Future<Output = Result<T, ClusterError>>) -> Option<T> {
-    tokio::time::timeout(WARNINGS_LIMIT, work).await.ok()?.ok()
+fn managers(cluster: &ClusterHandle) -> Managers {
+    let raft = cluster.raft_node().voters();
+    Managers {
+        voters: raft.voters,
+        responding: raft.answering,
+    }
 }
 
 async fn copy(cluster: &ClusterHandle) -> Result<Box<ClusterCopy>, ClusterError> {
@@ -59,11 +64,7 @@ async fn copy(cluster: &ClusterHandle) -> Result<Box<ClusterCopy>, ClusterError>
         return Err(ClusterError::NotLeader);
     }
 
-    let raft = cluster.raft_node().voters();
-    let managers = Managers {
-        voters: raft.voters,
-        responding: raft.answering,
-    };
+    let managers = managers(cluster);
     cluster
         .read(move |view| Box::new(ClusterCopy::new(view, managers)))
         .await

@@ -3,10 +3,9 @@
 //! Each look is a child process, which deploys through the socket like a user's command line. So
 //! the daemon never holds a checkout, a build context or a decrypted file.
 
-use super::error::OperationResult;
 use crate::cluster::ClusterHandle;
 use common::formats::text::one_line;
-use common::stack::git::{GitKeys, GitSource, RepositoryCheck, RepositoryView};
+use common::stack::git::{GitSource, RepositoryCheck, RepositoryView};
 use manager_core::features::git::{Look, Polling};
 use manager_core::state::git::Repository;
 use manager_core::state::{State, lookup};
@@ -44,20 +43,6 @@ impl GitPaths {
             }
         }
     }
-}
-
-pub(crate) async fn follow(
-    cluster: &ClusterHandle,
-    source: GitSource,
-    keys: GitKeys,
-) -> OperationResult {
-    let change = requests::git::follow(&cluster.state(), source, keys)?;
-    Ok(cluster.commit(vec![change]).await?)
-}
-
-pub(crate) async fn unfollow(cluster: &ClusterHandle, source: &GitSource) -> OperationResult {
-    let changes = requests::git::unfollow(&cluster.state(), source)?;
-    Ok(cluster.commit(changes).await?)
 }
 
 pub(crate) async fn run(cluster: ClusterHandle, paths: GitPaths) {

@@ -3,7 +3,7 @@
 use super::ca::{self, CaError, Subject};
 use super::certificates;
 use super::error::{OperationError, OperationResult};
-use super::keys::{new_ids, new_join_secret};
+use super::keys::new_ids;
 use super::retry::retry_on_conflict;
 use crate::cluster::voters::{self, VoterError};
 use crate::cluster::{ClusterError, ClusterHandle};
@@ -96,13 +96,6 @@ pub fn token(cluster: &ClusterHandle, role: Role) -> Result<JoinToken, ClusterEr
     };
     token.secret.copy_from_slice(secret.reveal());
     Ok(token)
-}
-
-pub(crate) async fn rotate_token(cluster: &ClusterHandle, role: Role) -> Result<(), ClusterError> {
-    let secret = new_join_secret();
-    cluster
-        .commit(vec![Change::SetJoinSecret { role, secret }])
-        .await
 }
 
 pub(crate) fn check_token(cluster: &ClusterHandle, secret: &[u8]) -> Result<ValidToken, JoinError> {

@@ -2,9 +2,9 @@
 
 use common::IdGen;
 use common::cluster::token::SECRET_LENGTH;
-use common::node::Role;
 use common::secret::Secret;
-use manager_core::state::change::Change;
+use manager_core::commands::NewKeys;
+use runtime::autolock::new_unlock_key;
 use runtime::clock::random_bytes;
 
 const PEER_KEY_BYTES: usize = 32;
@@ -18,19 +18,13 @@ pub fn new_peer_key() -> Secret {
     Secret::new(random_bytes::<PEER_KEY_BYTES>().to_vec())
 }
 
-/// Returns the changes that replace both join tokens and the key of the datagrams.
-pub(super) fn new_shared_keys() -> Vec<Change> {
-    let new_token = |role| Change::SetJoinSecret {
-        role,
-        secret: new_join_secret(),
-    };
-    vec![
-        new_token(Role::Worker),
-        new_token(Role::Manager),
-        Change::SetPeerKey {
-            key: new_peer_key(),
-        },
-    ]
+pub(super) fn new_keys() -> NewKeys {
+    NewKeys {
+        worker_token: new_join_secret(),
+        manager_token: new_join_secret(),
+        peer_key: new_peer_key(),
+        unlock_key: new_unlock_key(),
+    }
 }
 
 pub(super) fn new_ids() -> IdGen {

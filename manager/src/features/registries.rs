@@ -1,23 +1,10 @@
 //! Logins to registries. Managers store the credentials encrypted and never decrypt them.
 
-use crate::cluster::{ClusterError, ClusterHandle};
 use common::NodeId;
 use common::image::ImageRef;
-use common::image::registry::{Registry, RegistryLogin};
+use common::image::registry::RegistryLogin;
 use manager_core::state::State;
-use manager_core::state::change::Change;
 use proto::v1;
-
-/// Stores or replaces a login. `None` means that the user logs out.
-pub(crate) async fn set_login(
-    cluster: &ClusterHandle,
-    registry: Registry,
-    login: Option<RegistryLogin>,
-) -> Result<(), ClusterError> {
-    cluster
-        .commit(vec![Change::SetLogin { registry, login }])
-        .await
-}
 
 /// Returns the login with which a node may pull an image.
 pub(super) fn for_pull(state: &State, node: NodeId, image: &ImageRef) -> Option<v1::SealedLogin> {

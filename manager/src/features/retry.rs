@@ -12,14 +12,18 @@ pub(super) async fn retry_on_conflict<T, F>(attempt: impl Fn() -> F) -> Operatio
 where
     F: Future<Output = OperationResult<T>>,
 {
-    for _ in 1..ATTEMPTS_MAX {
+    let mut number = 1;
+    loop {
         match attempt().await {
-            Err(OperationError::Cluster(ClusterError::Refused(conflict)))
-                if can_pass(&conflict) => {}
+            Err(OperationError::Cluster(error)) if may_retry(&error, number) => number += 1,
             result => return result,
         }
     }
-    attempt().await
+}
+
+/// Whether another attempt should follow the one with this number, which counts from 1.
+pub(super) fn may_retry(error: &ClusterError, attempt: u32) -> bool {
+    attempt < ATTEMPTS_MAX && matches!(error, ClusterError::Refused(it) if can_pass(it))
 }
 
 /// Whether the changes refer to objects as they no longer are, so that changes derived from a newer
@@ -40,13 +44,14 @@ fn can_pass(conflict: &Conflict) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use manager_core::state::feature_level::NodesTooOld;
     use std::cell::Cell;
 
     #[tokio::test]
     async fn only_a_lost_race_is_tried_again() {
-        let too_old = ClusterError::NodesTooOld {
+        let too_old = ClusterError::NodesTooOld(NodesTooOld {
             nodes: "rasp1".to_owned(),
-        };
+        });
         let cases = [
             (ClusterError::Refused(Conflict::Outdated), ATTEMPTS_MAX),
             (ClusterError::Refused(Conflict::LastManager), 1),

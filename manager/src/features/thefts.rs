@@ -2,17 +2,11 @@
 //! when that is safe.
 
 use super::certificates::{self, CertificateError};
-use super::error::{OperationError, OperationResult};
-use super::retry::retry_on_conflict;
-use super::risks::Confirmation;
 use super::{dashboard, keys};
 use crate::cluster::ClusterHandle;
 use common::node::Role;
-use manager_core::requests::replications::Proposal;
-use manager_core::requests::thefts as requests;
 use manager_core::state::change::Change;
 use manager_core::state::thefts::TheftChange;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 const COMMIT_RETRY: Duration = Duration::from_secs(2);
@@ -34,42 +28,9 @@ pub(crate) async fn run(cluster: ClusterHandle) {
     }
 }
 
-pub(crate) async fn report(
-    cluster: &ClusterHandle,
-    nodes: &[String],
-    force: bool,
-    confirmation: Confirmation,
-) -> OperationResult {
-    // Without a quorum, the state still shows a stolen manager as running.
-    cluster.check_quorum()?;
-
-    let attempt = || async {
-        let connected = cluster.streams().connected_nodes();
-        let Proposal { changes, risks } =
-            requests::report(&cluster.state(), nodes, force, &connected)?;
-        if confirmation != Confirmation::Given {
-            return Err(OperationError::NeedsConfirmation { risks });
-        }
-        Ok(cluster.commit(changes).await?)
-    };
-    retry_on_conflict(attempt).await
-}
-
-pub(crate) async fn finish_steps(
-    cluster: &ClusterHandle,
-    numbers: BTreeSet<u32>,
-) -> OperationResult {
-    let changes = numbers.into_iter().map(TheftChange::FinishStep);
-    Ok(cluster.commit(changes.map(Change::Theft).collect()).await?)
-}
-
-pub(crate) fn check_keys_replaced(cluster: &ClusterHandle) -> OperationResult {
-    Ok(requests::check_keys_replaced(&cluster.state())?)
-}
-
 async fn replace_keys(cluster: &ClusterHandle, role: Role) -> Result<(), CertificateError> {
     // A worker can have either join token in the history of its shell.
-    let mut changes = keys::new_shared_keys();
+    let mut changes = keys::new_keys().replace_shared_keys();
 
     let mut authority = None;
     if role == Role::Manager {

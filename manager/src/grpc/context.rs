@@ -5,6 +5,8 @@ use super::headers::{AUTHOR, CONTACTED_NODE, ON_BEHALF, READ_ONLY};
 use super::local_role::{Backend, LocalRole};
 use crate::cluster::ClusterHandle;
 use common::NodeId;
+use common::command::Risks;
+use manager_core::commands::{self, Caller};
 use runtime::net::Client;
 use std::str::FromStr;
 use tokio::sync::watch;
@@ -84,12 +86,13 @@ impl Context {
         self.header(CONTACTED_NODE)
     }
 
-    /// Replaces `self` by the node on which the user ran the command.
+    pub(super) fn caller(&self, risks: Risks) -> Caller {
+        let node = self.contacted_node();
+        Caller { node, risks }
+    }
+
     pub(super) fn resolve_node(&self, given: &str) -> String {
-        match self.contacted_node() {
-            Some(node) if given == "self" => node.to_string(),
-            Some(_) | None => given.to_owned(),
-        }
+        commands::resolve_node(self.contacted_node(), given)
     }
 
     /// Whether the caller is a read-only login to the dashboard.

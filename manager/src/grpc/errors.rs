@@ -46,7 +46,7 @@ fn cluster_code(error: &ClusterError) -> Code {
         | ClusterError::NoQuorum
         | ClusterError::QuorumLost => Code::Unavailable,
         ClusterError::Unconfirmed => Code::DeadlineExceeded,
-        ClusterError::NodesTooOld { .. } | ClusterError::Refused(_) => Code::FailedPrecondition,
+        ClusterError::NodesTooOld(_) | ClusterError::Refused(_) => Code::FailedPrecondition,
         ClusterError::Storage { .. } | ClusterError::LeaderPanicked { .. } => Code::Internal,
     }
 }
@@ -77,7 +77,6 @@ impl From<OperationError> for Status {
             OperationError::Request(cause) => request_code(cause),
             OperationError::Cluster(cause) => cluster_code(cause),
             OperationError::NeedsConfirmation { .. } => proto::NEEDS_CONFIRMATION,
-            OperationError::UnknownTimeZone { .. } => Code::InvalidArgument,
             OperationError::Node { .. } => Code::FailedPrecondition,
         };
         Status::new(code, error.to_string())
@@ -87,7 +86,6 @@ impl From<OperationError> for Status {
 impl From<ReceiverError> for Status {
     fn from(error: ReceiverError) -> Status {
         let code = match &error {
-            ReceiverError::InvalidUrl { .. } => Code::InvalidArgument,
             ReceiverError::NotFound { .. } => Code::NotFound,
             ReceiverError::Cluster(cause) => cluster_code(cause),
         };

@@ -47,14 +47,6 @@ oneofs! {
     }
 }
 
-impl fmt::Debug for v1::AddReceiverRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AddReceiverRequest")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
-
 impl fmt::Debug for v1::OpenDashboardResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OpenDashboardResponse")

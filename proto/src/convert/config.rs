@@ -33,7 +33,7 @@ macro_rules! hidden {
 }
 
 hidden! {
-    CreateConfigRequest ConfigView GetSealingKeyResponse Configs DeliveredConfig MapUpdate
+    NewConfig ConfigView GetSealingKeyResponse Configs DeliveredConfig MapUpdate UnlockKey
     CheckLoginRequest SealedLogin BuildOptions Backup SecretBytes CertifiedKey Piece EncodedMap
 }
 
@@ -68,7 +68,7 @@ macro_rules! config_messages {
 }
 
 config_messages! {
-    CreateConfigRequest = NewConfig { name = name, labels = labels, stack = stack, digest = digest }
+    NewConfig = NewConfig { name = name, labels = labels, stack = stack, digest = digest }
     DeliveredConfig = DeliveredConfig { file = id, name = name }
 }
 

@@ -56,7 +56,7 @@ fn configs_and_secrets() {
         ConfigContent::Secret(vec![1; 40].into()),
     ];
     for content in contents.clone() {
-        round_trips::<v1::CreateConfigRequest, _>(&new_config(content));
+        round_trips::<v1::NewConfig, _>(&new_config(content));
     }
     for content in [None, Some(Vec::new().into()), Some(vec![1, 2].into())] {
         let NewConfig {
@@ -113,16 +113,16 @@ fn configs_and_secrets() {
 
 #[test]
 fn debug_output_hides_the_content() {
-    let wire = v1::CreateConfigRequest::from(&new_config(ConfigContent::Config(vec![1].into())));
-    assert_eq!(format!("{wire:?}"), "CreateConfigRequest(…)");
+    let wire = v1::NewConfig::from(&new_config(ConfigContent::Config(vec![1].into())));
+    assert_eq!(format!("{wire:?}"), "NewConfig(…)");
     let key = v1::GetSealingKeyResponse { key: vec![1] };
     assert_eq!(format!("{key:?}"), "GetSealingKeyResponse(…)");
 }
 
 #[test]
 fn invalid_messages_are_rejected() {
-    let good = v1::CreateConfigRequest::from(&new_config(ConfigContent::Config(vec![1].into())));
-    let with = |change: fn(&mut v1::CreateConfigRequest)| {
+    let good = v1::NewConfig::from(&new_config(ConfigContent::Config(vec![1].into())));
+    let with = |change: fn(&mut v1::NewConfig)| {
         let mut wire = good.clone();
         change(&mut wire);
         NewConfig::try_from(wire).map_err(|it| it.field)

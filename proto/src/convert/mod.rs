@@ -6,6 +6,7 @@
 mod alert;
 mod autoscaling;
 mod backup;
+mod command;
 mod config;
 mod container;
 mod doctor;
@@ -27,6 +28,8 @@ mod task_frames;
 mod views;
 mod volume;
 
+#[cfg(test)]
+mod command_round_trip;
 #[cfg(test)]
 mod config_round_trip;
 #[cfg(test)]

@@ -9,7 +9,7 @@ use common::status::domains::{CertificateView, DomainOverview, DomainView};
 use common::status::image::{NewerImage, RemovedImages};
 use common::status::network::{AddressView, AttachedContainer};
 use common::status::node::{Liveness, ManagerStatus, OfflineStatus, OfflineTask};
-use common::status::stack::{StackFile, StackVersionView, StackView};
+use common::status::stack::{DeploymentView, PlanView, StackFile, StackVersionView, StackView};
 use common::status::usage::{NodeUsage, TaskUsage, Usage};
 
 same_messages! {
@@ -17,12 +17,14 @@ same_messages! {
     "backups": BackupStatus;
     "certificate": CertificateView;
     "dashboard_login": DashboardLoginView;
+    "deployment": DeploymentView;
     "domain": DomainView;
     "login": LoginView;
     "newer_image": NewerImage;
     "node_usage": NodeUsage;
     "offline": OfflineStatus;
     "offline.task": OfflineTask;
+    "plan": PlanView;
     "receiver": ReceiverView;
     "removed_images": RemovedImages;
     "snapshot": SnapshotView;

@@ -10,7 +10,9 @@ use crate::torture::LoopbackCluster;
 use agent::{Agent, Observed, lock};
 use anyhow::{Context as _, ensure};
 use common::Name;
+use common::command::{Command, Risks, StackRequest};
 use common::container::ContainerSpec;
+use common::image::ResolveImage;
 use common::network::watch::watch_each_other;
 use common::network::{Attachment, NetworkSpec, Port, PortMode, Protocol};
 use common::service::{Mode, ServiceSpec, TaskSpec};
@@ -387,7 +389,6 @@ impl Bench<'_> {
     async fn join(&mut self, nodes: u32) -> anyhow::Result<()> {
         let request = v1::GetJoinTokenRequest {
             role: v1::Role::Worker.into(),
-            rotate: false,
         };
         let answer = self
             .control()
@@ -416,7 +417,7 @@ impl Bench<'_> {
         let control = self.control().await?;
         let deploy_one = async |first_tasks: &[u32]| {
             let request = self.request(self.services(first_tasks, version)?)?;
-            control.clone().deploy_stack(request).await?;
+            Box::pin(control.clone().execute(request)).await?;
             Ok(())
         };
 
@@ -434,7 +435,7 @@ impl Bench<'_> {
         Arc::make_mut(&mut service.task).constraints = vec![on_workers];
 
         let request = self.request(vec![service])?;
-        self.control().await?.deploy_stack(request).await?;
+        Box::pin(self.control().await?.execute(request)).await?;
         Ok(())
     }
 
@@ -475,7 +476,7 @@ impl Bench<'_> {
     }
 
     /// Makes a stack of the services, with a network if the workload has some.
-    fn request(&self, mut services: Vec<ServiceSpec>) -> anyhow::Result<v1::DeployStackRequest> {
+    fn request(&self, mut services: Vec<ServiceSpec>) -> anyhow::Result<v1::ExecuteRequest> {
         let name: Name = format!("bench-{}", services[0].name).parse()?;
 
         let mut network = NetworkSpec::new(format!("{name}_default").parse()?);
@@ -496,11 +497,16 @@ impl Bench<'_> {
             networks: network.iter().map(Into::into).collect(),
             ..Default::default()
         };
-        Ok(v1::DeployStackRequest {
-            spec: Some(spec),
-            resolve_image: v1::ResolveImage::Never.into(),
-            ..Default::default()
-        })
+        let stack = Box::new(StackRequest {
+            spec: spec.try_into()?,
+            resolve_image: ResolveImage::Never,
+            own_images: Vec::new(),
+            git: None,
+        });
+        Ok(v1::ExecuteRequest::new(
+            &Command::DeployStack { stack },
+            Risks::Refuse,
+        ))
     }
 
     fn begin(&self) -> Start {

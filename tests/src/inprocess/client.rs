@@ -1,5 +1,9 @@
 //! An async client for a daemon's socket, with the requests of the command line.
 
+use common::command::{Command, NodeUpdate, Receipt, Replicas, Reply, Risks};
+use common::container::ContainerSpec;
+use common::image::ResolveImage;
+use common::service::{Mode, ServiceSpec, TaskSpec};
 use std::path::{Path, PathBuf};
 
 use common::ConfigId;
@@ -79,62 +83,30 @@ impl Client {
     }
 
     pub async fn token(&self, role: v1::Role) -> Answer<String> {
-        self.get_token(v1::GetJoinTokenRequest {
-            role: role.into(),
-            rotate: false,
-        })
-        .await
+        let request = v1::GetJoinTokenRequest { role: role.into() };
+        let answer = self.control().await?.get_join_token(request).await?;
+        Ok(answer.into_inner().token)
     }
 
     /// Replaces the join token. The old one becomes invalid.
     pub async fn rotated_token(&self, role: v1::Role) -> Answer<String> {
-        self.get_token(v1::GetJoinTokenRequest {
-            role: role.into(),
-            rotate: true,
-        })
-        .await
+        let rotation = Command::RotateJoinToken {
+            role: role.try_into()?,
+        };
+        self.execute(rotation).await?;
+
+        self.token(role).await
     }
 
-    async fn get_token(&self, request: v1::GetJoinTokenRequest) -> Answer<String> {
-        Ok(self
-            .control()
-            .await?
-            .get_join_token(request)
-            .await?
-            .into_inner()
-            .token)
+    /// Sends a command, and confirms no risk.
+    pub async fn execute(&self, command: Command) -> Answer<Reply> {
+        let request = v1::ExecuteRequest::new(&command, Risks::Refuse);
+        let answer = Box::pin(self.control().await?.execute(request)).await?;
+        Ok(Receipt::try_from(answer.into_inner())?.reply)
     }
 
     pub async fn create(&self, service: &str, replicas: u32) -> Answer<u64> {
-        let container = v1::ContainerSpec {
-            image: super::node::IMAGE.to_owned(),
-            ..Default::default()
-        };
-        let spec = v1::ServiceSpec {
-            name: service.to_owned(),
-            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated {
-                replicas,
-            })),
-            task: Some(v1::TaskSpec {
-                container: Some(container),
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
-        let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::CreateServiceRequest {
-            cannot_ask: false,
-            spec: Some(spec),
-            resolve_image,
-            is_confirmed: false,
-        };
-        Ok(self
-            .control()
-            .await?
-            .create_service(request)
-            .await?
-            .into_inner()
-            .id)
+        self.create_service(service, replicas, &[]).await
     }
 
     /// Creates a service with one task, which uses these configs and secrets.
@@ -143,47 +115,40 @@ impl Client {
         service: &str,
         config_refs: &[ConfigRef],
     ) -> Answer<u64> {
-        let config_refs = config_refs.iter().map(v1::ConfigRef::from).collect();
-        let image = super::node::IMAGE.to_owned();
-        let container = v1::ContainerSpec {
-            image,
-            config_refs,
-            ..Default::default()
+        self.create_service(service, 1, config_refs).await
+    }
+
+    async fn create_service(
+        &self,
+        name: &str,
+        replicas: u32,
+        config_refs: &[ConfigRef],
+    ) -> Answer<u64> {
+        let name = name.parse().expect("a valid name");
+        let image = super::node::IMAGE.parse().expect("a valid image");
+        let container = ContainerSpec {
+            config_refs: config_refs.to_vec(),
+            ..ContainerSpec::of_image(image)
         };
-        let spec = v1::ServiceSpec {
-            name: service.to_owned(),
-            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated {
-                replicas: 1,
-            })),
-            task: Some(v1::TaskSpec {
-                container: Some(container),
-                ..Default::default()
-            }),
-            ..Default::default()
+        let spec = ServiceSpec::new(
+            name,
+            Mode::Replicated { replicas },
+            TaskSpec::of_container(container),
+        );
+
+        let command = Command::CreateService {
+            spec: Box::new(spec),
+            resolve_image: ResolveImage::Never,
         };
-        let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::CreateServiceRequest {
-            cannot_ask: false,
-            spec: Some(spec),
-            resolve_image,
-            is_confirmed: false,
+        let Reply::Service(created) = self.execute(command).await? else {
+            panic!("the reply has no service");
         };
-        Ok(self
-            .control()
-            .await?
-            .create_service(request)
-            .await?
-            .into_inner()
-            .id)
+        Ok(created.service.0)
     }
 
     pub async fn remove_service(&self, service: &str) -> Answer<()> {
-        let request = v1::RemoveServicesRequest {
-            services: vec![service.to_owned()],
-        };
-        self.control()
-            .await?
-            .remove_services(request)
+        let services = vec![service.to_owned()];
+        self.execute(Command::RemoveServices { services })
             .await
             .map(drop)
     }
@@ -194,15 +159,11 @@ impl Client {
     }
 
     pub async fn create_config(&self, new: &NewConfig) -> Answer<ConfigId> {
-        let request = v1::CreateConfigRequest::from(new);
-        Ok(ConfigId(
-            self.control()
-                .await?
-                .create_config(request)
-                .await?
-                .into_inner()
-                .id,
-        ))
+        let config = new.clone();
+        let Reply::Config(id) = self.execute(Command::CreateConfig { config }).await? else {
+            panic!("the reply has no config");
+        };
+        Ok(id)
     }
 
     pub async fn configs(&self, kind: ConfigKind) -> Answer<Vec<v1::ConfigView>> {
@@ -222,28 +183,16 @@ impl Client {
     }
 
     pub async fn remove_config(&self, kind: ConfigKind, name: &str) -> Answer<()> {
-        let kind = v1::ConfigKind::from(kind).into();
         let configs = vec![name.to_owned()];
-        let request = v1::RemoveConfigsRequest { kind, configs };
-        self.control()
-            .await?
-            .remove_configs(request)
+        self.execute(Command::RemoveConfigs { kind, configs })
             .await
             .map(drop)
     }
 
-    pub async fn scale(&self, service: &str, replicas: u32) -> Answer<()> {
-        let scale = v1::scale_services_request::Scale {
-            service: service.to_owned(),
-            replicas,
-        };
-        let request = v1::ScaleServicesRequest {
-            scales: vec![scale],
-            is_confirmed: false,
-        };
-        self.control()
-            .await?
-            .scale_services(request)
+    pub async fn scale(&self, service: &str, count: u32) -> Answer<()> {
+        let service = service.to_owned();
+        let replicas = vec![Replicas { service, count }];
+        self.execute(Command::ScaleServices { replicas })
             .await
             .map(drop)
     }
@@ -298,36 +247,32 @@ impl Client {
     }
 
     pub async fn set_role(&self, node: &str, role: v1::Role) -> Answer<()> {
-        let role = Some(role.into());
-        self.update(v1::UpdateNodeRequest {
-            node: node.to_owned(),
-            role,
-            ..Default::default()
-        })
-        .await
+        let update = NodeUpdate {
+            role: Some(role.try_into()?),
+            ..NodeUpdate::default()
+        };
+        self.update_node(node, update).await
     }
 
     pub async fn put_label(&self, node: &str, label: &str, value: &str) -> Answer<()> {
-        let labels_put = [(label.to_owned(), value.to_owned())].into();
-        let node = node.to_owned();
-        self.update(v1::UpdateNodeRequest {
-            node,
-            labels_put,
-            ..Default::default()
-        })
-        .await
+        let update = NodeUpdate {
+            labels_put: [(label.to_owned(), value.to_owned())].into(),
+            ..NodeUpdate::default()
+        };
+        self.update_node(node, update).await
     }
 
-    async fn update(&self, request: v1::UpdateNodeRequest) -> Answer<()> {
-        self.control().await?.update_node(request).await.map(drop)
+    pub async fn update_node(&self, node: &str, update: NodeUpdate) -> Answer<()> {
+        let node = node.to_owned();
+        self.execute(Command::UpdateNode { node, update })
+            .await
+            .map(drop)
     }
 
     pub async fn remove_node(&self, node: &str, force: bool) -> Answer<()> {
-        let request = v1::RemoveNodeRequest {
-            node: node.to_owned(),
-            force,
-            is_confirmed: false,
-        };
-        self.control().await?.remove_node(request).await.map(drop)
+        let node = node.to_owned();
+        self.execute(Command::RemoveNode { node, force })
+            .await
+            .map(drop)
     }
 }

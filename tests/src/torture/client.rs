@@ -1,5 +1,9 @@
 //! A blocking client that sends the requests of the command line without starting a process.
 
+use common::command::{Command, NodeUpdate, Replicas, Risks};
+use common::container::ContainerSpec;
+use common::image::ResolveImage;
+use common::service::{Mode, ServiceSpec, TaskSpec};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -111,7 +115,6 @@ impl Client {
     pub fn manager_token(&self) -> Result<String, RequestError> {
         let request = v1::GetJoinTokenRequest {
             role: v1::Role::Manager.into(),
-            ..Default::default()
         };
         self.call(async |channel| ControlClient::new(channel).get_join_token(request).await)
             .map(|it| it.into_inner().token)
@@ -119,59 +122,43 @@ impl Client {
 
     /// Creates a service with one task, which stays pending because all nodes are drained.
     pub fn create(&self, service: &str) -> Result<(), RequestError> {
-        let spec = v1::ServiceSpec {
-            name: service.to_owned(),
-            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated {
-                replicas: 1,
-            })),
-            task: Some(v1::TaskSpec {
-                container: Some(v1::ContainerSpec {
-                    image: "box:1".to_owned(),
-                    ..Default::default()
-                }),
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
-        let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::CreateServiceRequest {
-            cannot_ask: false,
-            spec: Some(spec),
-            resolve_image,
-            is_confirmed: false,
-        };
-        self.call(async |channel| ControlClient::new(channel).create_service(request).await)
-            .map(drop)
+        let name = service.parse().expect("a valid name");
+        let container = ContainerSpec::of_image("box:1".parse().expect("a valid image"));
+        let spec = ServiceSpec::new(
+            name,
+            Mode::Replicated { replicas: 1 },
+            TaskSpec::of_container(container),
+        );
+
+        self.execute(&Command::CreateService {
+            spec: Box::new(spec),
+            resolve_image: ResolveImage::Never,
+        })
     }
 
-    pub fn scale(&self, service: &str, replicas: u32) -> Result<(), RequestError> {
-        let scale = v1::scale_services_request::Scale {
-            service: service.to_owned(),
-            replicas,
-        };
-        let request = v1::ScaleServicesRequest {
-            scales: vec![scale],
-            is_confirmed: false,
-        };
-        self.call(async |channel| ControlClient::new(channel).scale_services(request).await)
-            .map(drop)
+    pub fn scale(&self, service: &str, count: u32) -> Result<(), RequestError> {
+        let service = service.to_owned();
+        let replicas = vec![Replicas { service, count }];
+        self.execute(&Command::ScaleServices { replicas })
     }
 
     pub fn remove(&self, service: &str) -> Result<(), RequestError> {
-        let request = v1::RemoveServicesRequest {
-            services: vec![service.to_owned()],
-        };
-        self.call(async |channel| ControlClient::new(channel).remove_services(request).await)
-            .map(drop)
+        let services = vec![service.to_owned()];
+        self.execute(&Command::RemoveServices { services })
     }
 
     pub fn put_label(&self, node: &str, label: &str, value: u32) -> Result<(), RequestError> {
-        let request = v1::UpdateNodeRequest {
-            node: node.to_owned(),
+        let node = node.to_owned();
+        let update = NodeUpdate {
             labels_put: [(label.to_owned(), value.to_string())].into(),
-            ..Default::default()
+            ..NodeUpdate::default()
         };
-        self.call(async |channel| ControlClient::new(channel).update_node(request).await)
+        self.execute(&Command::UpdateNode { node, update })
+    }
+
+    fn execute(&self, command: &Command) -> Result<(), RequestError> {
+        let request = v1::ExecuteRequest::new(command, Risks::Refuse);
+        self.call(async |channel| Box::pin(ControlClient::new(channel).execute(request)).await)
             .map(drop)
     }
 

@@ -1,6 +1,9 @@
 //! Alerts reach real receivers once, while leaders are killed and a receiver refuses.
 
-use proto::v1::{self, ReceiverKind};
+use common::cluster::alert::ReceiverKind;
+use common::command::Command;
+use common::secret::Secret;
+use proto::v1;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -35,14 +38,14 @@ impl Receiver {
                 .flatten()
                 .for_each(|it| drop(answer(&own, &it)))
         });
-        let request = v1::AddReceiverRequest {
-            name: name.to_owned(),
-            kind: kind.into(),
-            url,
+        let command = Command::AddReceiver {
+            name: name.parse().expect("a valid name"),
+            kind,
+            url: Secret::new(url.into()),
         };
-        let mut control = cluster.client(0).control().await.expect("it answers");
-        control
-            .add_receiver(request)
+        cluster
+            .client(0)
+            .execute(command)
             .await
             .expect("the URL is valid");
         receiver

@@ -1,5 +1,6 @@
 //! Permissions, expiry and renewal of node certificates.
 
+use common::command::{Command, Risks};
 use std::time::Duration;
 
 use common::WallTime;
@@ -76,13 +77,12 @@ async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
     let no_agent = tokio_stream::empty::<v1::AgentMessage>();
     let token = v1::GetJoinTokenRequest {
         role: v1::Role::Manager.into(),
-        rotate: true,
     };
-    let remove = v1::RemoveNodeRequest {
+    let remove = Command::RemoveNode {
         node: "n1".to_owned(),
         force: true,
-        is_confirmed: false,
     };
+    let remove = v1::ExecuteRequest::new(&remove, Risks::Refuse);
     let learner = v1::AddLearnerRequest {
         address: "127.0.0.1:1".to_owned(),
         ..Default::default()
@@ -96,10 +96,13 @@ async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
                 .map(drop),
         ),
         (
-            "rotate a token",
+            "read a token",
             control.get_join_token(token).await.map(drop),
         ),
-        ("remove a node", control.remove_node(remove).await.map(drop)),
+        (
+            "remove a node",
+            Box::pin(control.execute(remove)).await.map(drop),
+        ),
         (
             "append",
             raft.append(v1::RaftMessage::default()).await.map(drop),
@@ -471,17 +474,13 @@ async fn after_a_rotation_the_old_authority_is_worthless() {
 
     cluster.node(3).kill();
     cluster.node(4).kill();
-    let mut control = cluster
-        .client(0)
-        .control()
-        .await
-        .expect("the manager answers");
-    control
-        .rotate_ca(v1::RotateCaRequest::default())
+    let client = cluster.client(0);
+    client
+        .execute(Command::RotateCa { is_dry_run: false })
         .await
         .expect("the rotation starts");
-    control
-        .rotate_ca(v1::RotateCaRequest::default())
+    client
+        .execute(Command::RotateCa { is_dry_run: false })
         .await
         .expect_err("one at a time");
     let waits_for =

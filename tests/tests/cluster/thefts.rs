@@ -4,6 +4,7 @@ use crate::certificates::{authority, ca_status, connect, identity};
 use common::NodeId;
 use common::cluster::Cluster as Keys;
 use common::cluster::token::JoinToken;
+use common::command::{Command, NodeUpdate, Risks};
 use manager::features::ca::{self, Subject};
 use proto::v1::{self, ca_client::CaClient, control_client::ControlClient};
 use runtime::identity::{Identity, member_of, request_certificate};
@@ -126,30 +127,36 @@ async fn switch_off(cluster: &mut Cluster, position: usize) {
 
 /// Makes the node hang without counting as down, so that a rotation waits for it.
 async fn hold_up(cluster: &mut Cluster, position: usize) {
-    let request = v1::UpdateNodeRequest {
-        node: cluster.nodes()[position].name().to_owned(),
-        down_after_millis: Some(600_000),
-        ..Default::default()
+    let update = NodeUpdate {
+        down_after: Some(Duration::from_mins(10)),
+        ..NodeUpdate::default()
     };
-    control(cluster)
-        .await
-        .update_node(request)
-        .await
-        .expect("it is a node");
+    let command = Command::UpdateNode {
+        node: cluster.nodes()[position].name().to_owned(),
+        update,
+    };
+    Box::pin(
+        control(cluster)
+            .await
+            .execute(v1::ExecuteRequest::new(&command, Risks::Refuse)),
+    )
+    .await
+    .expect("it is a node");
     cluster.node(position).hang();
 }
 
 async fn report(cluster: &Cluster, node: &str) {
-    let request = v1::ReportTheftRequest {
+    let command = Command::ReportTheft {
         nodes: vec![node.to_owned()],
         force: false,
-        is_confirmed: true,
     };
-    control(cluster)
-        .await
-        .report_theft(request)
-        .await
-        .expect("the node is down");
+    Box::pin(
+        control(cluster)
+            .await
+            .execute(v1::ExecuteRequest::new(&command, Risks::Accept)),
+    )
+    .await
+    .expect("the node is down");
 }
 
 async fn wait_for_new_keys(cluster: &mut Cluster) {

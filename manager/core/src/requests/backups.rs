@@ -13,11 +13,12 @@ use crate::state::{State, homes};
 use common::backup::{
     BackupRepository, BackupSettings, BackupSettingsUpdate, Snapshot, SnapshotId,
 };
+use common::command::VolumeRestore;
 use common::secret::Secret;
 use common::time::calendar::rfc3339;
 use common::volume::replication::Restore;
 use common::volume::{VolumeHolderPhase, VolumeName};
-use common::{IdGen, Name, NodeId, WallTime};
+use common::{IdGen, Name, NodeId};
 use std::collections::BTreeSet;
 
 const NOT_SET_UP: &str = "there is no target for backups: run `skep backup setup TARGET`";
@@ -25,17 +26,6 @@ pub(crate) const HELD: &str = "backups are on hold, because a thief can read the
 pub(crate) const HELD_REMEDY: &str = "first restore the volumes that you need from it. Then run \
     `skep backup setup TARGET` with an empty folder or bucket, a new passphrase, and a new key \
     for its server";
-
-/// A user's request to restore a volume from a backup.
-#[derive(Debug, Clone, Default)]
-pub struct VolumeRestore {
-    pub volume: String,
-    pub snapshot: Option<SnapshotId>,
-    pub not_after: Option<WallTime>,
-    /// With it, the snapshot becomes a new volume, and the given one stays as it is.
-    pub new_name: Option<Name>,
-    pub node: Option<String>,
-}
 
 pub fn settings(state: &State) -> Answer<&BackupSettings> {
     match &state.backups().settings {

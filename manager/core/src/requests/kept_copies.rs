@@ -105,7 +105,7 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
 }
 
 /// A path at which a kept copy is going to be used.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     pub node: NodeId,
     pub path: String,

@@ -4,21 +4,10 @@ use super::{Answer, configs, conflict, invalid};
 use crate::state::change::Change;
 use crate::state::{State, lookup};
 use common::NodeId;
-use common::node::{Availability, Node, NodeKind, Role};
-use std::collections::BTreeMap;
+use common::command::NodeUpdate;
+use common::node::{Node, NodeKind, Role};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The settings of a node that a user changes.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeUpdate {
-    pub availability: Option<Availability>,
-    pub role: Option<Role>,
-    pub labels_put: BTreeMap<String, String>,
-    pub labels_remove: Vec<String>,
-    /// Zero resets it to the default.
-    pub down_after: Option<Duration>,
-}
 
 /// Returns the changes and warnings. `answers` says whether a node responds to the leader.
 pub fn update_node(

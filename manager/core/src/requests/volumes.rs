@@ -9,22 +9,13 @@ use crate::state::homes::{self, Tie};
 use crate::state::lookup::{self, NotFound};
 use crate::state::replications::ReplicationChange;
 use common::NodeId;
+use common::command::VolumeRemoval;
 use common::container::VolumeMount;
 use common::service::Service;
 use common::volume::kept::Kept;
 use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::{Home, HomeReason, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeSet;
-
-/// A user's request to remove volumes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VolumeRemoval {
-    pub volumes: Vec<String>,
-    /// Remove the volumes only from these nodes, or from all nodes if this is empty.
-    pub nodes: Vec<String>,
-    /// Remove the records immediately, without waiting until the nodes have removed the data.
-    pub forget: bool,
-}
 
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
     let name = VolumeName::new(given.trim_end_matches('/'));

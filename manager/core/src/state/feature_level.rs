@@ -8,10 +8,21 @@ use crate::state::State;
 use crate::state::change::Change;
 use common::node::{Node, Role};
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("this needs a newer skep: upgrade {nodes} first")]
+pub struct NodesTooOld {
+    pub nodes: String,
+}
+
 impl State {
-    /// Returns the names of the nodes that need an upgrade before this change, if there are any.
-    pub fn nodes_too_old_for(&self, change: &Change) -> Option<String> {
-        self.nodes_below_level(feature_level(change), change)
+    /// Refuses changes that the version of skep on some node doesn't support.
+    pub fn check_supported(&self, changes: &[Change]) -> Result<(), NodesTooOld> {
+        let too_old = |change| self.nodes_below_level(feature_level(change), change);
+
+        match changes.iter().find_map(too_old) {
+            Some(nodes) => Err(NodesTooOld { nodes }),
+            None => Ok(()),
+        }
     }
 
     /// Returns the names of the nodes that take part in the change, but do not have this level.

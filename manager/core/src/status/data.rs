@@ -5,13 +5,14 @@ use super::operations::Operation;
 use super::{ClusterView, causes, kept_copies};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::{self, Decision, failed_disks, target};
-use crate::requests::backups::{self, VolumeRestore};
+use crate::requests::backups;
 use crate::requests::replications::{
     check_movable, check_target, choose_standby, failover_loss, helps_to_cancel,
 };
 use crate::state::lookup::node_name;
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::backup::SnapshotId;
+use common::command::VolumeRestore;
 use common::formats::text::quoted;
 use common::formats::units::display_duration;
 use common::status::problem::{Problem, ProblemKind, Severity, Subject};

@@ -3,6 +3,7 @@
 use super::operations::{Operation, progress_of_service};
 use super::{ClusterView, Goal, combined, compose_takeovers, restore_points};
 use crate::requests::stacks;
+use crate::state::State;
 use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
 use crate::state::lookup::{self, NotFound};
 use common::Name;
@@ -10,6 +11,7 @@ use common::service::{Service, ServicePhase};
 use common::stack::ServiceRevision;
 use common::status::Progress;
 use common::status::problem::{Problem, ProblemKind, Subject};
+use common::status::stack::DeploymentView;
 
 /// The step of a deployment that a client waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +29,49 @@ pub struct StepStatus<'a> {
     /// The jobs of the migrations or the services of the rollout, and what each has to reach.
     pub services: Vec<(&'a Service, Goal)>,
     pub progress: Progress,
+}
+
+/// Returns the latest deployment of a stack, whichever client has started it.
+pub fn latest(state: &State, stack: &Name) -> Option<DeploymentView> {
+    let is_takeover = state.compose_takeover(stack).is_some();
+
+    let Some(deployment) = state.deployment(stack) else {
+        // A takeover that has failed outlives its stack.
+        return is_takeover.then(|| DeploymentView {
+            is_takeover,
+            ..not_stored(stack, Vec::new())
+        });
+    };
+
+    let jobs = state.jobs_of(deployment);
+    let is_rolling_out = matches!(deployment.step, DeploymentStep::Rollout(_));
+    let revisions = match &deployment.step {
+        DeploymentStep::Rollout(revisions) => revisions.clone(),
+        DeploymentStep::Migration(_)
+        | DeploymentStep::Stopped(_)
+        | DeploymentStep::DataRollback(_) => Vec::new(),
+    };
+
+    Some(DeploymentView {
+        stack: stack.clone(),
+        number: deployment.number,
+        has_first_step: !deployment.jobs.is_empty() || !is_rolling_out,
+        is_takeover,
+        jobs: jobs.iter().map(|job| job.spec.name.clone()).collect(),
+        revisions,
+    })
+}
+
+/// Returns the view of a deployment that the state doesn't have, because it has no further step.
+pub(crate) fn not_stored(stack: &Name, revisions: Vec<ServiceRevision>) -> DeploymentView {
+    DeploymentView {
+        stack: stack.clone(),
+        number: 0,
+        has_first_step: false,
+        is_takeover: false,
+        jobs: Vec::new(),
+        revisions,
+    }
 }
 
 /// Returns the status of a step. Fails if the stack or one of its services has been removed.

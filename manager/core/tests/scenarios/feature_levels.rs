@@ -38,7 +38,7 @@ fn a_change_of_a_higher_level_names_the_managers_that_need_an_upgrade() {
     ]);
     let change = Change::SetUnlockKey { key: None };
 
-    assert_eq!(state.nodes_too_old_for(&change), None);
+    assert_eq!(state.check_supported(std::slice::from_ref(&change)), Ok(()));
     let too_old = state.nodes_below_level(NEXT_LEVEL, &change);
     assert_eq!(too_old.as_deref(), Some("n2, n3"));
 }

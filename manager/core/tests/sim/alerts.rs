@@ -1,9 +1,10 @@
 //! A receiver of alerts, and the leader's periodic check for problems.
 
 use crate::world::World;
-use common::cluster::alert::{Receiver, ReceiverKind};
+use common::cluster::alert::ReceiverKind;
+use common::command::Command;
+use common::secret::Secret;
 use manager_core::features::alert_monitor::AlertMonitor;
-use manager_core::state::alerts::AlertChange;
 use manager_core::state::change::Change;
 use manager_core::status::{self, ClusterView, Quorum};
 
@@ -15,16 +16,11 @@ pub(crate) struct Alerts {
 }
 
 pub(crate) fn add_receiver(world: &mut World) {
-    let name = "phone".parse().expect("a valid name");
-    let receiver = Receiver {
+    world.execute(&Command::AddReceiver {
+        name: "phone".parse().expect("a valid name"),
         kind: ReceiverKind::Ntfy,
-        url: <_>::default(),
-        host: String::new(),
-    };
-    world.request(vec![Change::Alert(AlertChange::SetReceiver {
-        name,
-        receiver: Some(receiver),
-    })]);
+        url: Secret::default(),
+    });
 }
 
 pub(crate) fn check(world: &mut World) {

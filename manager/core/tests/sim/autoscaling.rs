@@ -1,6 +1,7 @@
 //! A service with autoscaling, and the loads that the agents report.
 
-use crate::ticks::{create, spec};
+use crate::ticks::spec;
+use crate::users::create;
 use crate::world::World;
 use common::node::load::{Load, NodeLoad};
 use common::service::Mode;

@@ -6,9 +6,10 @@ use crate::databases::{self, KINDS, Kind};
 use crate::world::World;
 use crate::{faults, users};
 use common::NodeId;
+use common::command::NodeUpdate;
 use common::node::Availability;
 use common::task::{Slot, TaskState};
-use manager_core::requests::{self, NodeUpdate, risks};
+use manager_core::requests::{self, risks};
 use manager_core::state::change::Change;
 use std::sync::Arc;
 

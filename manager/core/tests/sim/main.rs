@@ -12,6 +12,8 @@ mod alerts;
 mod autoscaling;
 mod bootstrap;
 mod checks;
+mod commands;
+mod compose;
 mod compose_takeovers;
 mod data_table;
 mod databases;

@@ -1,12 +1,12 @@
 //! A job that runs every minute.
 
-use crate::ticks::{create, spec};
+use crate::ticks::spec;
+use crate::users::create;
 use crate::world::World;
+use common::command::Command;
 use common::service::schedule::{MissedRuns, Overlap, Schedule};
 use common::service::{Mode, RestartCondition};
 use common::{ServiceId, WallTime};
-use manager_core::state::change::Change;
-use manager_core::state::schedule::ScheduleChange;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -45,10 +45,7 @@ pub(crate) fn pause(world: &mut World) {
     };
 
     if !service.schedule.is_paused {
-        let change = ScheduleChange::Pause;
-        world.request(vec![Change::Schedule {
-            service: service.id,
-            change,
-        }]);
+        let job = "cron".to_owned();
+        world.execute(&Command::PauseSchedule { job });
     }
 }

@@ -3,12 +3,10 @@
 
 use crate::world::{SimEvent, World};
 use crate::{alerts, autoscaling, bootstrap, schedules};
+use common::NodeId;
+use common::command::Command;
 use common::container::ContainerSpec;
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::{IdGen, NodeId};
-use manager_core::requests::{self, RequestError};
-use manager_core::state::State;
-use manager_core::state::change::Change;
 
 const TICK_MS: u64 = 1_000;
 const ALERT_CHECK_MS: u64 = 2_000;
@@ -35,37 +33,23 @@ pub(crate) fn tick(world: &mut World) {
 }
 
 fn act_as_user(world: &mut World) {
+    let job = "cron".to_owned();
+    let service = "scaled".to_owned();
+
     match world.rng.below(100) {
         0 | 1 if !world.schedules.is_off => schedules::create_job(world),
         2 | 3 => autoscaling::create_service(world),
         4 => alerts::add_receiver(world),
         5..=12 => world.autoscaled_millicores = world.rng.below(3_000) as u32,
-        13..=18 => request(world, "cron", requests::schedule::run_now),
-        19 => request(world, "cron", requests::schedule::pause),
-        20..=22 => request(world, "cron", requests::schedule::resume),
-        23..=25 => request(world, "scaled", requests::autoscaling::resume),
+        13..=18 => world.execute(&Command::RunJob { job }),
+        19 => world.execute(&Command::PauseSchedule { job }),
+        20..=22 => world.execute(&Command::ResumeSchedule { job }),
+        23..=25 => world.execute(&Command::ResumeAutoscaling { service }),
         _ => {}
-    }
-}
-
-fn request(
-    world: &mut World,
-    service: &str,
-    ask: fn(&State, &str) -> Result<Change, RequestError>,
-) {
-    if let Ok(change) = ask(world.log.state(), service) {
-        world.request(vec![change]);
     }
 }
 
 pub(crate) fn spec(world: &mut World, name: &str, mode: Mode) -> ServiceSpec {
     let task = TaskSpec::of_container(ContainerSpec::of_image(bootstrap::any_image(world)));
     ServiceSpec::new(name.parse().expect("a valid name"), mode, task)
-}
-
-pub(crate) fn create(world: &mut World, spec: ServiceSpec) {
-    let mut ids = IdGen::from_seed(world.rng.next_u64());
-    if let Ok(created) = requests::create_service(world.log.state(), spec, &mut ids) {
-        world.request(created.changes);
-    }
 }

@@ -4,7 +4,9 @@ use crate::bootstrap::{self, MANAGERS, STEADY_NODE};
 use crate::databases;
 use crate::machine::Membership;
 use crate::world::World;
+use common::command::{Command, NodeUpdate, Replicas, StackRequest, VolumeRemoval};
 use common::container::{Access, ContainerSpec, ImageShare, Mount, MountSource, VolumeMount};
+use common::image::ResolveImage;
 use common::network::{
     AddressPool, Attachment, EndpointMode, NetworkSpec, Port, PortMode, Protocol,
 };
@@ -12,12 +14,11 @@ use common::node::resources::Resources;
 use common::node::{Availability, NodeSpec};
 use common::secret::Secret;
 use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
-use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
+use common::service::{Dependency, DependencyCondition, Mode, Service, ServiceSpec, TaskSpec};
+use common::stack::StackSpec;
+use common::stack::git::GitDeployment;
 use common::volume::{VolumeName, VolumePolicy};
 use common::{IdGen, NodeId};
-use manager_core::requests;
-use manager_core::requests::networks;
-use manager_core::requests::volumes::{self, VolumeRemoval};
 use manager_core::state::change::Change;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,10 +66,36 @@ pub(crate) fn create_service(world: &mut World) {
         endpoint,
         ..plain
     };
-    let mut ids = IdGen::from_seed(world.rng.next_u64());
-    if let Ok(created) = requests::create_service(world.log.state(), spec, &mut ids) {
-        world.request(created.changes);
+    create(world, spec);
+}
+
+pub(crate) fn create(world: &mut World, spec: ServiceSpec) {
+    world.execute(&Command::CreateService {
+        spec: Box::new(spec),
+        resolve_image: ResolveImage::Never,
+    });
+}
+
+/// Returns the command that gives a service this spec.
+pub(crate) fn update(service: &Service, spec: ServiceSpec) -> Command {
+    Command::UpdateService {
+        id: service.id,
+        version: service.version,
+        old: Box::new(service.spec.clone()),
+        new: Box::new(spec),
+        resolve_image: ResolveImage::Never,
     }
+}
+
+/// Returns the command that deploys a stack.
+pub(crate) fn deploy(spec: StackSpec, git: Option<GitDeployment>) -> Command {
+    let stack = Box::new(StackRequest {
+        spec,
+        resolve_image: ResolveImage::Never,
+        own_images: Vec::new(),
+        git,
+    });
+    Command::DeployStack { stack }
 }
 
 /// Adds random networks and published ports. Creates missing networks.
@@ -116,17 +143,14 @@ fn create_network(world: &mut World, name: &str) {
             taken: [].into(),
         }];
     }
-    let mut ids = IdGen::from_seed(world.rng.next_u64());
-    if let Ok((_, changes)) = networks::create(world.log.state(), spec, &mut ids) {
-        world.request(changes);
-    }
+    world.execute(&Command::CreateNetwork { spec });
 }
 
 pub(crate) fn remove_network(world: &mut World) {
     let name = ["net0", "net1", "ingress"][world.rng.below(3) as usize].to_owned();
-    if let Ok(changes) = networks::remove(world.log.state(), &[name]) {
-        world.request(changes);
-    }
+    world.execute(&Command::RemoveNetworks {
+        networks: vec![name],
+    });
 }
 
 /// A service with a smaller number, to avoid circular dependencies. It may not exist.
@@ -189,9 +213,11 @@ pub(crate) fn remove_volume(world: &mut World) {
         nodes: Vec::new(),
         forget: false,
     };
-    if let Ok(changes) = volumes::remove(world.log.state(), &removal) {
+    let mut ids = IdGen::from_seed(0);
+    let decided = world.decide_with_consent(&Command::RemoveVolumes { removal }, &mut ids);
+    if let Some(Ok(decision)) = decided {
         world.ledger.forget(VolumeName::new(name).source());
-        world.request(changes);
+        world.request(decision.changes);
     }
 }
 
@@ -275,11 +301,7 @@ pub(crate) fn update_service(world: &mut World) {
             task.force += 1;
         }
     }
-    if let Ok((changes, _)) =
-        requests::update_service(world.log.state(), service.id, service.version, spec)
-    {
-        world.request(changes);
-    }
+    world.execute(&update(&service, spec));
 }
 
 pub(crate) fn roll_back(world: &mut World) {
@@ -291,9 +313,10 @@ pub(crate) fn roll_back(world: &mut World) {
     if previous.is_some_and(|it| it.spec.task.container.image == bootstrap::bad_image()) {
         return;
     }
-    if let Ok(rollback) = requests::roll_back(state, &name, None) {
-        world.request(vec![rollback.change]);
-    }
+    world.execute(&Command::RollBackService {
+        service: name,
+        to: None,
+    });
 }
 
 fn some_service(world: &mut World) -> Option<String> {
@@ -311,9 +334,11 @@ pub(crate) fn scale(world: &mut World) {
     if !databases::may_scale(world, &name, replicas) {
         return;
     }
-    if let Ok(changes) = requests::scale(world.log.state(), &[(name, replicas)]) {
-        world.request(changes);
-    }
+    let replicas = vec![Replicas {
+        service: name,
+        count: replicas,
+    }];
+    world.execute(&Command::ScaleServices { replicas });
 }
 
 pub(crate) fn remove_service(world: &mut World) {
@@ -327,10 +352,8 @@ pub(crate) fn remove_service(world: &mut World) {
         .active_services()
         .map(|it| it.spec.name.to_string())
         .collect();
-    let names = if world.one_in(3) { all } else { vec![name] };
-    if let Ok(changes) = requests::remove_services(world.log.state(), &names) {
-        world.request(changes);
-    }
+    let services = if world.one_in(3) { all } else { vec![name] };
+    world.execute(&Command::RemoveServices { services });
 }
 
 /// Drains or pauses an active node, or makes a node active again.
@@ -348,29 +371,28 @@ pub(crate) fn toggle_availability(world: &mut World, id: NodeId) {
         Availability::Active | Availability::Pause | Availability::Drain => Availability::Active,
     };
     if availability != node.spec.availability {
-        let spec = NodeSpec {
-            availability,
-            ..node.spec.clone()
+        let update = NodeUpdate {
+            availability: Some(availability),
+            ..NodeUpdate::default()
         };
-        let change = Change::SetNodeSpec {
-            node: id,
-            base: node.version,
-            spec,
-        };
-        world.request(vec![change]);
+        world.execute(&Command::UpdateNode {
+            node: id.to_string(),
+            update,
+        });
     }
 }
 
 /// Removes a node in any state, except managers, which would have to be demoted first.
 pub(crate) fn remove_node(world: &mut World, id: NodeId) {
-    if id.0 <= MANAGERS {
+    if id.0 <= MANAGERS || world.log.state().was_removed(id) {
         return;
     }
-    if let Ok(changes) = requests::remove_node(world.log.state(), &id.to_string(), true) {
-        world.request(changes);
-        if world.log.state().was_removed(id) {
-            world.machine_mut(id).membership = Membership::Removed;
-        }
+    world.execute(&Command::RemoveNode {
+        node: id.to_string(),
+        force: true,
+    });
+    if world.log.state().was_removed(id) {
+        world.machine_mut(id).membership = Membership::Removed;
     }
 }
 

@@ -4,6 +4,7 @@ use crate::agent;
 use crate::alerts::Alerts;
 use crate::bootstrap;
 use crate::checks::{self, Rule, Violation};
+use crate::compose;
 use crate::databases::Ledger;
 use crate::engine;
 use crate::faults;
@@ -68,6 +69,7 @@ pub(crate) struct World {
     pub(crate) unplaced_by_restore: BTreeSet<TaskId>,
     /// The service name and slot of at-most-one tasks.
     pub(crate) at_most_one: BTreeMap<TaskId, (String, Slot)>,
+    pub(crate) compose: Option<compose::Project>,
     pub(crate) ledger: Ledger,
     pub(crate) schedules: Schedules,
     /// The load that the replicas of the autoscaled service share.
@@ -207,6 +209,7 @@ impl World {
             attempts: BTreeMap::new(),
             unplaced_by_restore: BTreeSet::new(),
             at_most_one: BTreeMap::new(),
+            compose: None,
             ledger: Ledger::default(),
             schedules: Schedules::default(),
             autoscaled_millicores: 0,
@@ -384,7 +387,7 @@ impl World {
             .expect("machines are never removed")
     }
 
-    /// A user request. It is lost if there is no leader with a quorum.
+    /// Commits the changes of a command. They are lost if there is no leader with a quorum.
     pub(crate) fn request(&mut self, changes: Vec<Change>) {
         let has_leader = self
             .leader

@@ -5,8 +5,9 @@
 use crate::connection::Client;
 use crate::error::Error;
 use crate::event::Event;
+use common::command::{Command, Risks};
 use common::secret::Secret;
-use proto::v1::{self, autolock_request::Action};
+use proto::v1;
 
 /// Whether the data on the managers' disks is encrypted with an unlock key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,21 +19,18 @@ pub enum Autolock {
 impl Client {
     /// Returns the unlock key if autolock is on afterwards. If it was on already, the key stays.
     pub async fn set_autolock(&self, setting: Autolock) -> Result<Option<Secret>, Error> {
-        let action = match setting {
-            Autolock::On => Action::Enable,
-            Autolock::Off => Action::Disable,
-        };
-        self.autolock(action).await
+        let is_on = setting == Autolock::On;
+        self.change_autolock(&Command::SetAutolock { is_on }).await
     }
 
     /// Returns `None` if autolock is off.
     pub async fn unlock_key(&self) -> Result<Option<Secret>, Error> {
-        self.autolock(Action::Unspecified).await
+        Ok(self.read_unlock_key().await?.unlock_key.map(Secret::new))
     }
 
     /// Replaces the unlock key, and returns the new one. Returns `None` if autolock is off.
     pub async fn rotate_unlock_key(&self) -> Result<Option<Secret>, Error> {
-        self.autolock(Action::Rotate).await
+        self.change_autolock(&Command::RotateUnlockKey).await
     }
 
     /// Lets the daemon start its manager, which is locked after a restart.
@@ -46,18 +44,20 @@ impl Client {
         Ok(())
     }
 
-    async fn autolock(&self, action: Action) -> Result<Option<Secret>, Error> {
-        let request = v1::AutolockRequest {
-            action: action.into(),
-        };
-        let response = self.control().await?.autolock(request).await?;
+    async fn change_autolock(&self, command: &Command) -> Result<Option<Secret>, Error> {
+        self.execute(command, Risks::Refuse).await?;
 
-        let answer = self.read(response);
-        let is_change = action != Action::Unspecified;
-        if is_change && !answer.managers_down.is_empty() {
+        // The key comes from the state, because another user may have replaced it since.
+        let answer = self.read_unlock_key().await?;
+        if !answer.managers_down.is_empty() {
             let managers = answer.managers_down;
             self.report(Event::UnlockKeyNotDelivered { managers });
         }
         Ok(answer.unlock_key.map(Secret::new))
+    }
+
+    async fn read_unlock_key(&self) -> Result<v1::UnlockKey, Error> {
+        let response = self.control().await?.get_unlock_key(v1::Empty {}).await?;
+        Ok(self.read(response))
     }
 }

@@ -47,23 +47,4 @@ impl Client {
             nodes_down: status.down,
         })
     }
-
-    /// Fails if the managers would refuse [`Client::rotate_ca`]. It changes nothing.
-    pub async fn check_ca_rotation(&self) -> Result<(), Error> {
-        let request = v1::RotateCaRequest { dry_run: true };
-        let response = self.control().await?.rotate_ca(request).await?;
-
-        self.read(response);
-        Ok(())
-    }
-
-    /// Starts to replace the CA, all certificates and the join tokens. [`Client::ca_status`] shows
-    /// the progress.
-    pub async fn rotate_ca(&self) -> Result<(), Error> {
-        let request = v1::RotateCaRequest { dry_run: false };
-        let response = self.control().await?.rotate_ca(request).await?;
-
-        self.read(response);
-        Ok(())
-    }
 }

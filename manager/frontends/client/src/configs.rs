@@ -3,6 +3,7 @@
 
 use crate::connection::{Answer, Client};
 use crate::error::Error;
+use common::command::{Command, Reply, Risks};
 use common::config::{ConfigKind, NewConfig};
 use common::status::config::ConfigView;
 use common::{ConfigId, Name};
@@ -66,44 +67,17 @@ impl Client {
     }
 
     pub(crate) async fn create_sealed_config(&self, config: &NewConfig) -> Result<ConfigId, Error> {
-        let request = v1::CreateConfigRequest::from(config);
-        let response = self.control().await?.create_config(request).await?;
-
-        Ok(ConfigId(self.read(response).id))
-    }
-
-    /// Replaces the labels. Nothing else of a config or a secret can change.
-    pub async fn set_config_labels(
-        &self,
-        config: &ConfigView,
-        labels: BTreeMap<String, String>,
-    ) -> Result<(), Error> {
-        let request = v1::SetConfigLabelsRequest {
-            kind: v1::ConfigKind::from(config.kind).into(),
-            config: config.id.to_string(),
-            labels,
+        let config = config.clone();
+        let command = Command::CreateConfig { config };
+        let Reply::Config(id) = self.execute(&command, Risks::Refuse).await? else {
+            return Err(Error::UnexpectedReply);
         };
-        let response = self.control().await?.set_config_labels(request).await?;
-
-        self.read(response);
-        Ok(())
+        Ok(id)
     }
 
     /// Compares the digests, because the managers never return the content of a secret.
     pub async fn has_content(&self, config: &ConfigView, content: &[u8]) -> Result<bool, Error> {
         Ok(self.sealing_key().await?.digest(content) == config.digest)
-    }
-
-    /// Removes all of them or none. It fails if a service uses one.
-    pub async fn remove_configs(&self, kind: ConfigKind, names: &[String]) -> Result<(), Error> {
-        let request = v1::RemoveConfigsRequest {
-            kind: v1::ConfigKind::from(kind).into(),
-            configs: names.to_vec(),
-        };
-        let response = self.control().await?.remove_configs(request).await?;
-
-        self.read(response);
-        Ok(())
     }
 
     /// Returns the key that encrypts secrets and logins. Managers store it, but decrypt nothing.

@@ -67,22 +67,6 @@ pub struct Answer<T> {
     pub is_stale: bool,
 }
 
-/// What the managers do with a change that puts data at risk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Risks {
-    /// They change nothing, and the call fails with [`Error::Unconfirmed`].
-    Refuse,
-    /// Like `Refuse`, but data that a service shares with another program is only a warning.
-    CannotAsk,
-    Accept,
-}
-
-impl Risks {
-    pub(crate) fn are_accepted(self) -> bool {
-        self == Risks::Accept
-    }
-}
-
 /// Whether a call skips a safeguard, as with `--force`. Each call describes which one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Force {

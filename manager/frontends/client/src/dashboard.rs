@@ -90,20 +90,4 @@ impl Client {
             .await?;
         Ok(convert_all(self.read(response).logins)?)
     }
-
-    pub async fn end_dashboard_login(&self, id: &str) -> Result<(), Error> {
-        let request = v1::EndDashboardLoginRequest { id: id.to_owned() };
-        let response = self.control().await?.end_dashboard_login(request).await?;
-
-        self.read(response);
-        Ok(())
-    }
-
-    /// Stops the dashboard, and ends all logins.
-    pub async fn stop_dashboard(&self) -> Result<(), Error> {
-        let response = self.control().await?.stop_dashboard(v1::Empty {}).await?;
-
-        self.read(response);
-        Ok(())
-    }
 }

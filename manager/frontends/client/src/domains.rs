@@ -4,7 +4,6 @@ use crate::connection::Client;
 use crate::error::Error;
 use common::Name;
 use common::domains::traffic::{LoggedRequest, Traffic};
-use common::domains::{DomainName, DomainSettingsUpdate};
 use common::status::domains::DomainOverview;
 use proto::v1;
 use std::collections::BTreeMap;
@@ -71,23 +70,5 @@ impl Client {
     pub async fn domains(&self) -> Result<DomainOverview, Error> {
         let response = self.control().await?.list_domains(v1::Empty {}).await?;
         Ok(self.read(response).try_into()?)
-    }
-
-    pub async fn configure_domains(&self, update: &DomainSettingsUpdate) -> Result<(), Error> {
-        let request = v1::DomainSettingsUpdate::from(update);
-        let response = self.control().await?.configure_domains(request).await?;
-
-        self.read(response);
-        Ok(())
-    }
-
-    /// Ends the wait after a failed order.
-    pub async fn retry_certificate(&self, name: &DomainName) -> Result<(), Error> {
-        let name = name.to_string();
-        let request = v1::RetryCertificateRequest { name };
-        let response = self.control().await?.retry_certificate(request).await?;
-
-        self.read(response);
-        Ok(())
     }
 }

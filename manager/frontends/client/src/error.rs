@@ -52,6 +52,11 @@ pub enum Error {
     Malformed(#[from] Malformed),
     #[error("the response contains no service")]
     NoServiceInResponse,
+    #[error(
+        "the daemon's reply does not fit the command: compare the versions of client and daemon \
+         with `skep version`"
+    )]
+    UnexpectedReply,
     /// The managers have given up a change. `exit_code` is that of a job's process.
     #[error("{reason}")]
     NotConverged {
@@ -191,6 +196,7 @@ impl Error {
             | Error::Unconfirmed { .. }
             | Error::Malformed(_)
             | Error::NoServiceInResponse
+            | Error::UnexpectedReply
             | Error::NotConverged { .. }
             | Error::Unreadable { .. }
             | Error::InvalidFile { .. }

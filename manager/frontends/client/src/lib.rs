@@ -30,8 +30,8 @@
 //! }
 //! ```
 //!
-//! Each call is a method of the client, so callers need no gRPC. Arguments and results are types of
-//! `common` or of this crate.
+//! [`Client::execute`] sends a command, and each other call is a method of the client, so callers
+//! need no gRPC. Arguments and results are types of `common` or of this crate.
 
 pub mod access;
 mod addresses;
@@ -40,6 +40,7 @@ mod autolock;
 mod backups;
 pub mod build;
 mod ca;
+mod commands;
 pub mod configs;
 mod connection;
 mod dashboard;
@@ -66,13 +67,13 @@ mod volumes;
 mod watch;
 
 pub use autolock::Autolock;
-pub use backups::VolumeRestore;
 pub use build::Build;
 pub use ca::{CaStatus, RotationStep};
+pub use common::command::Risks;
 pub use connection::address::{Address, BadAddress, DEFAULT_SOCKET, Destination};
 pub use connection::passwords::{AskPassword, PasswordQuestion};
 pub use connection::ssh;
-pub use connection::{Answer, Calls, Client, Force, Risks};
+pub use connection::{Answer, Calls, Client, Force};
 pub use dashboard::{Access, DashboardInvitation, DashboardOptions};
 pub use domains::{RequestLog, ServedRequest};
 pub use error::{Error, ErrorKind};
@@ -82,9 +83,7 @@ pub use images::push::{ImageArchive, PushProgress, Pushed};
 pub use logs::{LastLines, LogLine, LogOptions, LogSource, Logs};
 pub use membership::{DaemonStatus, Initialized, Invitation, Joined, LeaveReport, Membership};
 pub use monitoring::{Events, LoadOf, Measure};
-pub use nodes::NodeChange;
 pub use recovery::{Backup, Recovery, RecoverySource, Rejoin};
-pub use services::{Replicas, RolledBack};
+pub use services::RolledBack;
 pub use thefts::{TheftStatus, TheftStep};
-pub use volumes::{NewVolume, VolumeRemoval};
 pub use watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Watch, WatchStatus, Watched};

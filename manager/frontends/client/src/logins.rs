@@ -7,6 +7,7 @@ pub use docker_config::docker_login;
 use crate::connection::{Answer, Client};
 use crate::error::Error;
 use crate::event::Event;
+use common::command::{Command, Risks};
 use common::image::ImageRef;
 use common::image::registry::{Registry, RegistryCredentials};
 use common::status::access::LoginView;
@@ -51,24 +52,12 @@ impl Client {
                 source,
             })?;
 
-        let request = v1::LoginRequest {
-            registry: registry.to_string(),
+        let command = Command::Login {
+            registry: registry.clone(),
             user: credentials.user.clone(),
-            sealed: sealed.bytes().to_vec(),
+            sealed,
         };
-        let response = self.control().await?.login(request).await?;
-
-        self.read(response);
-        Ok(())
-    }
-
-    pub async fn logout(&self, registry: &Registry) -> Result<(), Error> {
-        let request = v1::LogoutRequest {
-            registry: registry.to_string(),
-        };
-        let response = self.control().await?.logout(request).await?;
-
-        self.read(response);
+        self.execute(&command, Risks::Refuse).await?;
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 
 use crate::connection::{Client, Force};
 use crate::error::Error;
+use common::command::{Command, Risks};
 use common::node::{Availability, Role};
 use common::status::node::OfflineStatus;
 use common::{Name, NodeId};
@@ -126,21 +127,7 @@ impl Client {
     pub async fn join_token(&self, role: Role) -> Result<Invitation, Error> {
         let request = v1::GetJoinTokenRequest {
             role: v1::Role::from(role).into(),
-            rotate: false,
         };
-        self.get_join_token(request).await
-    }
-
-    /// Replaces the join token for a role, and returns the new one.
-    pub async fn rotate_join_token(&self, role: Role) -> Result<Invitation, Error> {
-        let request = v1::GetJoinTokenRequest {
-            role: v1::Role::from(role).into(),
-            rotate: true,
-        };
-        self.get_join_token(request).await
-    }
-
-    async fn get_join_token(&self, request: v1::GetJoinTokenRequest) -> Result<Invitation, Error> {
         let response = self.control().await?.get_join_token(request).await?;
 
         let answer = self.read(response);
@@ -148,6 +135,14 @@ impl Client {
             token: answer.token,
             manager: answer.address,
         })
+    }
+
+    /// Replaces the join token for a role, and returns the new one.
+    pub async fn rotate_join_token(&self, role: Role) -> Result<Invitation, Error> {
+        let command = Command::RotateJoinToken { role };
+        self.execute(&command, Risks::Refuse).await?;
+
+        self.join_token(role).await
     }
 
     pub async fn daemon_status(&self) -> Result<DaemonStatus, Error> {

@@ -4,6 +4,7 @@ use crate::connection::Client;
 use crate::error::Error;
 use crate::views::{NetworkView, convert_all};
 use common::NetworkId;
+use common::command::{Command, Reply, Risks};
 use common::network::NetworkSpec;
 use proto::v1;
 
@@ -19,32 +20,20 @@ impl Client {
     }
 
     pub async fn create_network(&self, spec: &NetworkSpec) -> Result<NetworkId, Error> {
-        let request = v1::CreateNetworkRequest {
-            spec: Some(v1::NetworkSpec::from(spec)),
+        let command = Command::CreateNetwork { spec: spec.clone() };
+        let Reply::Network(id) = self.execute(&command, Risks::Refuse).await? else {
+            return Err(Error::UnexpectedReply);
         };
-        let response = self.control().await?.create_network(request).await?;
-
-        Ok(NetworkId(self.read(response).id))
-    }
-
-    /// Removes all of them or none. It fails if a service uses one.
-    pub async fn remove_networks(&self, names: &[String]) -> Result<(), Error> {
-        let request = v1::RemoveNetworksRequest {
-            networks: names.to_vec(),
-        };
-        let response = self.control().await?.remove_networks(request).await?;
-
-        self.read(response);
-        Ok(())
+        Ok(id)
     }
 
     /// Removes the networks that no service uses, except for `keep`. Returns their names.
     pub async fn prune_networks(&self, keep: &[NetworkId]) -> Result<Vec<String>, Error> {
-        let request = v1::PruneNetworksRequest {
-            keep: keep.iter().map(|it| it.0).collect(),
+        let keep = keep.to_vec();
+        let command = Command::PruneNetworks { keep };
+        let Reply::Pruned { networks } = self.execute(&command, Risks::Refuse).await? else {
+            return Err(Error::UnexpectedReply);
         };
-        let response = self.control().await?.prune_networks(request).await?;
-
-        Ok(self.read(response).networks)
+        Ok(networks.iter().map(ToString::to_string).collect())
     }
 }

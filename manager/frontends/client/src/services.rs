@@ -1,22 +1,16 @@
 //! Calls for services and their tasks. A name can also be an ID, or a prefix of an ID.
 
-use crate::connection::{Answer, Client, Risks};
+use crate::connection::{Answer, Client};
 use crate::error::Error;
 use crate::views::ServiceView;
 use crate::watch::Watched;
 use common::ServiceId;
+use common::command::{Command, Replicas, Reply, Risks};
 use common::image::ResolveImage;
 use common::service::{Service, ServiceSpec};
 use common::status::TaskView;
 use proto::v1;
 use std::sync::Arc;
-
-/// The new number of replicas of a service.
-#[derive(Debug, Clone)]
-pub struct Replicas {
-    pub service: String,
-    pub count: u32,
-}
 
 /// A rollback of a service that the managers have begun.
 #[derive(Debug, Clone)]
@@ -71,17 +65,14 @@ impl Client {
         resolve_image: ResolveImage,
         risks: Risks,
     ) -> Result<ServiceId, Error> {
-        let request = v1::CreateServiceRequest {
-            spec: Some(v1::ServiceSpec::from(spec)),
-            resolve_image: v1::ResolveImage::from(resolve_image).into(),
-            is_confirmed: risks.are_accepted(),
-            cannot_ask: risks == Risks::CannotAsk,
+        let command = Command::CreateService {
+            spec: Box::new(spec.clone()),
+            resolve_image,
         };
-        let response = self.control().await?.create_service(request).await?;
-
-        let created = self.read(response);
-        self.report_warnings(created.warnings);
-        Ok(ServiceId(created.id))
+        let Reply::Service(created) = self.execute(&command, risks).await? else {
+            return Err(Error::UnexpectedReply);
+        };
+        Ok(created.service)
     }
 
     /// Gives a service a new spec. It fails if the service has changed since the caller read it.
@@ -92,25 +83,22 @@ impl Client {
         resolve_image: ResolveImage,
         risks: Risks,
     ) -> Result<Watched, Error> {
-        let request = v1::UpdateServiceRequest {
-            id: service.id.0,
-            version: service.version.0,
-            old: Some(v1::ServiceSpec::from(&service.spec)),
-            new: Some(v1::ServiceSpec::from(spec)),
-            resolve_image: v1::ResolveImage::from(resolve_image).into(),
-            is_confirmed: risks.are_accepted(),
-            cannot_ask: risks == Risks::CannotAsk,
+        let command = Command::UpdateService {
+            id: service.id,
+            version: service.version,
+            old: Box::new(service.spec.clone()),
+            new: Box::new(spec.clone()),
+            resolve_image,
         };
-        let response = Box::pin(self.control().await?.update_service(request)).await?;
-
-        let updated = self.read(response);
-        self.report_warnings(updated.warnings);
+        let Reply::Service(revision) = self.execute(&command, risks).await? else {
+            return Err(Error::UnexpectedReply);
+        };
 
         // If only the replica count changes, the wait does not fail with an earlier update.
         if differ_only_in_mode(&service.spec, spec) {
             return Ok(Watched::replicas(service.id));
         }
-        Ok(watched(service.id, updated.reached))
+        Ok(Watched::revisions(&[revision]))
     }
 
     /// Replaces all tasks of a service, and changes no setting.
@@ -129,19 +117,18 @@ impl Client {
         version: Option<u32>,
         risks: Risks,
     ) -> Result<RolledBack, Error> {
-        let request = v1::RollBackServiceRequest {
+        let command = Command::RollBackService {
             service: name.to_owned(),
             to: version,
-            is_confirmed: risks.are_accepted(),
         };
-        let response = self.control().await?.roll_back_service(request).await?;
+        let Reply::RolledBack { revision, to } = self.execute(&command, risks).await? else {
+            return Err(Error::UnexpectedReply);
+        };
 
-        let answer = self.read(response);
-        let service = ServiceId(answer.id);
         Ok(RolledBack {
-            service,
-            version: answer.to,
-            watched: watched(service, answer.reached),
+            service: revision.service,
+            version: to,
+            watched: Watched::revisions(&[revision]),
         })
     }
 
@@ -151,61 +138,24 @@ impl Client {
         replicas: &[Replicas],
         risks: Risks,
     ) -> Result<Vec<ServiceId>, Error> {
-        let scale = |replicas: &Replicas| v1::scale_services_request::Scale {
-            service: replicas.service.clone(),
-            replicas: replicas.count,
+        let replicas = replicas.to_vec();
+        let command = Command::ScaleServices { replicas };
+        let Reply::Scaled { services } = self.execute(&command, risks).await? else {
+            return Err(Error::UnexpectedReply);
         };
-        let request = v1::ScaleServicesRequest {
-            scales: replicas.iter().map(scale).collect(),
-            is_confirmed: risks.are_accepted(),
-        };
-        let response = self.control().await?.scale_services(request).await?;
-
-        Ok(self.read(response).ids.into_iter().map(ServiceId).collect())
-    }
-
-    pub async fn remove_services(&self, names: &[String]) -> Result<(), Error> {
-        let request = v1::RemoveServicesRequest {
-            services: names.to_vec(),
-        };
-        let response = self.control().await?.remove_services(request).await?;
-
-        self.read(response);
-        Ok(())
-    }
-
-    /// Lets the leader scale a service again, after a user has scaled it.
-    pub async fn resume_autoscaling(&self, name: &str) -> Result<(), Error> {
-        let response = self
-            .control()
-            .await?
-            .resume_autoscaling(named(name))
-            .await?;
-
-        self.read(response);
-        Ok(())
+        Ok(services)
     }
 
     /// Runs a scheduled job now, and returns the number of the run.
     pub async fn run_job(&self, name: &str) -> Result<u32, Error> {
-        let response = self.control().await?.run_job(named(name)).await?;
-        Ok(self.read(response).run)
-    }
-
-    /// Stops further scheduled runs of a job.
-    pub async fn pause_schedule(&self, name: &str) -> Result<(), Error> {
-        let response = self.control().await?.pause_schedule(named(name)).await?;
-
-        self.read(response);
-        Ok(())
-    }
-
-    /// Lets a paused job run on its schedule again.
-    pub async fn resume_schedule(&self, name: &str) -> Result<(), Error> {
-        let response = self.control().await?.resume_schedule(named(name)).await?;
-
-        self.read(response);
-        Ok(())
+        let job = name.to_owned();
+        let Reply::Run(number) = self
+            .execute(&Command::RunJob { job }, Risks::Refuse)
+            .await?
+        else {
+            return Err(Error::UnexpectedReply);
+        };
+        Ok(number)
     }
 
     /// Lists the current and previous tasks of services. No names mean all services.
@@ -235,23 +185,10 @@ impl Client {
     }
 }
 
-fn named(service: &str) -> v1::ServiceName {
-    v1::ServiceName {
-        service: service.to_owned(),
-    }
-}
-
 fn differ_only_in_mode(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let with_old_mode = ServiceSpec {
         mode: old.mode,
         ..new.clone()
     };
     new != old && with_old_mode == *old
-}
-
-fn watched(service: ServiceId, reached: Option<v1::ServiceRevision>) -> Watched {
-    match reached {
-        Some(revision) => Watched::revisions(vec![revision]),
-        None => Watched::replicas(service),
-    }
 }

@@ -28,11 +28,12 @@ pub use git::folder_for_keys;
 pub use pasted::PastedFile;
 pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 
-use crate::connection::{Answer, Client, Risks};
+use crate::connection::{Answer, Client};
 use crate::error::Error;
 use crate::views::{NodeView, ServiceView, convert_all};
 use crate::watch::Watched;
 use common::Name;
+use common::command::{Command, Risks};
 use common::stack::compose_project::ComposeProject;
 use common::status::stack::{StackFile, StackVersionView, StackView};
 use proto::v1;
@@ -132,39 +133,30 @@ impl Client {
         target: RollbackTarget,
         risks: Risks,
     ) -> Result<Accepted, Error> {
-        let (RollbackTarget::Version(to) | RollbackTarget::RestorePoint(to)) = target;
-        let request = v1::RollBackStackRequest {
-            stack: stack.to_string(),
-            to,
-            with_data: matches!(target, RollbackTarget::RestorePoint(_)),
-            is_confirmed: risks.are_accepted(),
+        let stack = stack.clone();
+        let command = match target {
+            RollbackTarget::Version(to) => Command::RollBackStack { stack, to },
+            RollbackTarget::RestorePoint(point) => Command::RollBackStackWithData { stack, point },
         };
-        let response = self.control().await?.roll_back_stack(request).await?;
 
-        Accepted::read(self.read(response))
-    }
-
-    /// Lets an upgrade go on without the restore point for which it waits.
-    pub async fn skip_restore_point(&self, stack: &Name) -> Result<(), Error> {
-        let request = deployment::request(stack);
-        self.read(self.control().await?.skip_restore_point(request).await?);
-        Ok(())
+        Accepted::read(self.send(&command, risks).await?)
     }
 
     /// Ends the tasks of a stack. Its services, addresses and data stay.
     pub async fn stop_stack(&self, stack: &Name, risks: Risks) -> Result<Watched, Error> {
-        let request = v1::StopStackRequest {
-            stack: stack.to_string(),
-            is_confirmed: risks.are_accepted(),
+        let command = Command::StopStack {
+            stack: stack.clone(),
         };
-        self.read(self.control().await?.stop_stack(request).await?);
+        self.execute(&command, risks).await?;
 
         self.watched_stack(stack).await
     }
 
     pub async fn start_stack(&self, stack: &Name) -> Result<Watched, Error> {
-        let request = deployment::request(stack);
-        self.read(self.control().await?.start_stack(request).await?);
+        let command = Command::StartStack {
+            stack: stack.clone(),
+        };
+        self.execute(&command, Risks::Refuse).await?;
 
         self.watched_stack(stack).await
     }
@@ -181,17 +173,6 @@ impl Client {
             .map(|it| it.service.id.to_string())
             .collect();
         Ok(Watched::replicas_of(&ids))
-    }
-
-    /// Removes stacks, but keeps their volumes. Their tasks may still be stopping afterwards.
-    pub async fn remove_stacks(&self, stacks: &[Name]) -> Result<(), Error> {
-        let request = v1::RemoveStacksRequest {
-            stacks: stacks.iter().map(ToString::to_string).collect(),
-        };
-        let response = self.control().await?.remove_stacks(request).await?;
-
-        self.read(response);
-        Ok(())
     }
 }
 

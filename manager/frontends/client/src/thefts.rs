@@ -1,6 +1,6 @@
 //! Calls for stolen nodes.
 
-use crate::connection::{Client, Force, Risks};
+use crate::connection::Client;
 use crate::error::Error;
 use proto::v1;
 
@@ -22,25 +22,6 @@ pub struct TheftStep {
 }
 
 impl Client {
-    /// Removes the nodes, and starts to replace their keys. No names stand for a copy of the
-    /// cluster state.
-    pub async fn report_theft(
-        &self,
-        names: &[String],
-        force: Force,
-        risks: Risks,
-    ) -> Result<(), Error> {
-        let request = v1::ReportTheftRequest {
-            nodes: names.to_vec(),
-            force: force == Force::Yes,
-            is_confirmed: risks.are_accepted(),
-        };
-        let response = self.control().await?.report_theft(request).await?;
-
-        self.read(response);
-        Ok(())
-    }
-
     pub async fn theft_status(&self) -> Result<TheftStatus, Error> {
         let response = self.control().await?.get_theft_status(v1::Empty {}).await?;
 
@@ -54,13 +35,5 @@ impl Client {
             is_replacing_keys: status.is_replacing_keys,
             steps: status.steps.into_iter().map(read).collect(),
         })
-    }
-
-    pub async fn finish_theft_steps(&self, numbers: Vec<u32>) -> Result<(), Error> {
-        let request = v1::FinishTheftStepsRequest { numbers };
-        let response = self.control().await?.finish_theft_steps(request).await?;
-
-        self.read(response);
-        Ok(())
     }
 }

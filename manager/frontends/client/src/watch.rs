@@ -3,8 +3,9 @@
 use crate::connection::Client;
 use crate::error::Error;
 use crate::views::{WatchedService, convert_all};
-use common::ServiceId;
+use common::stack::ServiceRevision;
 use common::status::Progress;
+use common::{NodeId, ServiceId};
 use proto::v1;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -41,12 +42,12 @@ pub struct Watch {
 impl Watched {
     /// Waits for a service that was just created.
     pub fn created(service: ServiceId) -> Watched {
-        let first = v1::ServiceRevision {
-            service: service.0,
+        let first = ServiceRevision {
+            service,
             number: 1,
             is_under_way: false,
         };
-        Watched::revisions(vec![first])
+        Watched::revisions(&[first])
     }
 
     /// Waits only for the number of replicas. An earlier update that has failed is no failure.
@@ -68,9 +69,9 @@ impl Watched {
     }
 
     /// The list must not be empty, because the managers would then watch all services.
-    pub(crate) fn revisions(revisions: Vec<v1::ServiceRevision>) -> Watched {
+    pub(crate) fn revisions(revisions: &[ServiceRevision]) -> Watched {
         Watched(v1::WatchRequest {
-            revisions,
+            revisions: revisions.iter().map(Into::into).collect(),
             ..Default::default()
         })
     }
@@ -83,12 +84,12 @@ impl Watched {
     }
 
     /// Waits until the node runs no task, and the tasks that can move run on other nodes.
-    pub(crate) fn drain(node: u64, moving_services: &[u64]) -> Watched {
-        let services = moving_services.iter().map(|it| ServiceId(*it).to_string());
+    pub(crate) fn drain(node: NodeId, moving_services: &[ServiceId]) -> Watched {
+        let services = moving_services.iter().map(ToString::to_string);
         Watched(v1::WatchRequest {
             services: services.collect(),
             only_replicas: true,
-            drained_node: Some(node),
+            drained_node: Some(node.0),
             ..Default::default()
         })
     }

@@ -5,11 +5,13 @@
 
 use crate::error::PageError;
 use crate::fields::Fields;
-use client::{Client, NodeChange, PrunedImages, Replicas, Risks, VolumeRestore};
+use client::{Client, PrunedImages, Risks};
 use common::cluster::alert::ReceiverKind;
+use common::command::{Command, NodeUpdate, Replicas, VolumeRestore};
 use common::formats::units::display_bytes;
 use common::image::ResolveImage;
 use common::node::Availability;
+use common::secret::Secret;
 use common::volume::standby::StandbyPolicyUpdate;
 use std::sync::Arc;
 
@@ -93,100 +95,99 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
         .choice("action", Action::VALUES)
         .ok_or(PageError::NoSuchAction)?;
     let subject = form.text("subject");
-    let subjects = [subject.to_owned()];
     let risks = risks(form);
+    let name = subject.to_owned();
     let version = || form.has("value").then(|| form.parse("value")).transpose();
 
-    match action {
-        Action::Scale => {
-            let replicas = Replicas {
-                service: subject.to_owned(),
+    let command = match action {
+        Action::Scale => Command::ScaleServices {
+            replicas: vec![Replicas {
+                service: name,
                 count: form.parse("value")?,
-            };
-            client.scale_services(&[replicas], risks).await?;
-        }
-        Action::Restart => {
-            let service = client.service(subject).await?.value.service;
-            Box::pin(client.restart_service(&service, risks)).await?;
-        }
-        Action::RollBack => drop(client.roll_back_service(subject, version()?, risks).await?),
+            }],
+        },
+        Action::Restart => return Box::pin(restart(client, subject, risks)).await,
+        Action::RollBack => Command::RollBackService {
+            service: name,
+            to: version()?,
+        },
         Action::LimitMemory => {
-            Box::pin(limit_memory(client, subject, form.parse("value")?, risks)).await?
+            return Box::pin(limit_memory(client, subject, form.parse("value")?, risks)).await;
         }
-        Action::ResumeAutoscaling => client.resume_autoscaling(subject).await?,
-        Action::RemoveService => {
-            client.remove_services(&subjects).await?;
-            return Ok(Next::Overview);
-        }
+        Action::ResumeAutoscaling => Command::ResumeAutoscaling { service: name },
+        Action::RemoveService => Command::RemoveServices {
+            services: vec![name],
+        },
 
-        Action::RunJob => drop(client.run_job(subject).await?),
-        Action::PauseSchedule => client.pause_schedule(subject).await?,
-        Action::ResumeSchedule => client.resume_schedule(subject).await?,
+        Action::RunJob => Command::RunJob { job: name },
+        Action::PauseSchedule => Command::PauseSchedule { job: name },
+        Action::ResumeSchedule => Command::ResumeSchedule { job: name },
 
-        Action::RollBackStack => {
-            let target = client::stack::RollbackTarget::Version(version()?);
-            client
-                .roll_back_stack(&form.parse("subject")?, target, risks)
-                .await?;
-        }
-        Action::StopStack => drop(client.stop_stack(&form.parse("subject")?, risks).await?),
-        Action::StartStack => drop(client.start_stack(&form.parse("subject")?).await?),
-        Action::RemoveStack => {
-            client.remove_stacks(&[form.parse("subject")?]).await?;
-            return Ok(Next::Overview);
-        }
+        Action::RollBackStack => Command::RollBackStack {
+            stack: form.parse("subject")?,
+            to: version()?,
+        },
+        Action::StopStack => Command::StopStack {
+            stack: form.parse("subject")?,
+        },
+        Action::StartStack => Command::StartStack {
+            stack: form.parse("subject")?,
+        },
+        Action::RemoveStack => Command::RemoveStacks { stacks: vec![name] },
 
-        Action::Drain => set_availability(client, subject, Availability::Drain, risks).await?,
-        Action::Activate => set_availability(client, subject, Availability::Active, risks).await?,
-        Action::MoveDataAndDrain => client.empty_node(subject, risks).await?,
+        Action::Drain => set_availability(name, Availability::Drain),
+        Action::Activate => set_availability(name, Availability::Active),
+        Action::MoveDataAndDrain => Command::EmptyNode { node: name },
 
-        Action::MoveVolume => {
-            client
-                .move_volume(subject, form.text("value"), risks)
-                .await?
-        }
-        Action::CancelMove => client.cancel_volume_move(subject).await?,
+        Action::MoveVolume => Command::MoveVolume {
+            volume: name,
+            node: form.text("value").to_owned(),
+        },
+        Action::CancelMove => Command::CancelVolumeMove { volume: name },
         Action::FailOver => return fail_over(client, subject, risks).await,
-        Action::AcceptLoss => client.accept_lost_writes(subject).await?,
-        Action::AddStandby => {
-            let update = StandbyPolicyUpdate {
+        Action::AcceptLoss => Command::AcceptLostWrites { volume: name },
+        Action::AddStandby => Command::SetStandbyPolicy {
+            volume: Some(name),
+            update: Some(StandbyPolicyUpdate {
                 copies: Some(1),
                 ..StandbyPolicyUpdate::default()
-            };
-            client
-                .set_standby_policy(Some(subject), Some(update))
-                .await?;
-        }
-        Action::UseKeptCopy => client.use_kept_copy(subject, risks).await?,
-        Action::RemoveKeptCopy => client.remove_kept_copy(subject, risks).await?,
-        Action::Restore => {
-            let restore = VolumeRestore {
-                volume: subject.to_owned(),
+            }),
+        },
+        Action::UseKeptCopy => Command::UseKeptCopy { id: name },
+        Action::RemoveKeptCopy => Command::RemoveKeptCopy { id: name },
+        Action::Restore => Command::RestoreVolume {
+            restore: VolumeRestore {
+                volume: name,
                 snapshot: Some(form.parse("snapshot")?),
                 node: Some(form.parse("node")?),
                 ..VolumeRestore::default()
-            };
-            client.restore_volume(&restore, risks).await?;
+            },
+        },
+        Action::BackUp => {
+            client.start_backup().await?;
+            return Ok(Next::SamePage);
         }
-        Action::BackUp => drop(client.start_backup().await?),
         Action::PruneImages => return prune_images(client).await,
 
-        Action::AddReceiver => {
-            let kind = form
-                .choice("kind", ReceiverKind::VALUES)
-                .ok_or(PageError::NoSuchAction)?;
-            let name = if form.has("name") {
-                form.text("name")
-            } else {
-                kind.as_str()
-            };
-            client
-                .add_receiver(name, kind, form.text("value").trim())
-                .await?;
-        }
-        Action::TestReceiver => return test_receivers(client, &subjects).await,
-        Action::RemoveReceiver => client.remove_receivers(&subjects).await?,
+        Action::AddReceiver => add_receiver(form)?,
+        Action::TestReceiver => return test_receivers(client, &[name]).await,
+        Action::RemoveReceiver => Command::RemoveReceivers {
+            names: vec![form.parse("subject")?],
+        },
+    };
+    client.execute(&command, risks).await?;
+
+    // The page of a removed object no longer exists.
+    if matches!(action, Action::RemoveService | Action::RemoveStack) {
+        return Ok(Next::Overview);
     }
+    Ok(Next::SamePage)
+}
+
+async fn restart(client: &Client, name: &str, risks: Risks) -> Result<Next, PageError> {
+    let service = client.service(name).await?.value.service;
+
+    client.restart_service(&service, risks).await?;
     Ok(Next::SamePage)
 }
 
@@ -195,7 +196,7 @@ async fn limit_memory(
     name: &str,
     mebibytes: u32,
     risks: Risks,
-) -> Result<(), PageError> {
+) -> Result<Next, PageError> {
     let service = client.service(name).await?.value.service;
 
     let mut spec = service.spec.clone();
@@ -204,21 +205,28 @@ async fn limit_memory(
     client
         .update_service(&service, &spec, ResolveImage::Never, risks)
         .await?;
-    Ok(())
+    Ok(Next::SamePage)
 }
 
-async fn set_availability(
-    client: &Client,
-    node: &str,
-    availability: Availability,
-    risks: Risks,
-) -> Result<(), PageError> {
-    let change = NodeChange {
+fn set_availability(node: String, availability: Availability) -> Command {
+    let update = NodeUpdate {
         availability: Some(availability),
-        ..NodeChange::default()
+        ..NodeUpdate::default()
     };
-    client.update_node(node, &change, risks).await?;
-    Ok(())
+    Command::UpdateNode { node, update }
+}
+
+fn add_receiver(form: &Fields) -> Result<Command, PageError> {
+    let kind = form.choice("kind", ReceiverKind::VALUES);
+    let kind = kind.ok_or(PageError::NoSuchAction)?;
+    let name = if form.has("name") {
+        form.parse("name")?
+    } else {
+        kind.default_name()
+    };
+
+    let url = Secret::new(form.text("value").trim().into());
+    Ok(Command::AddReceiver { name, kind, url })
 }
 
 /// Starts the failover of the volume in each line. The managers ask before each failover, so the

@@ -6,6 +6,7 @@ use crate::filters::Filters;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use client::configs::ConfigHeader;
 use client::{Client, docker_json};
+use common::command::{Command, Risks};
 use common::config::ConfigKind;
 use common::service::placeholder::files::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use common::status::config::ConfigView;
@@ -76,12 +77,21 @@ pub(crate) async fn update(
     }
 
     let labels = labels(spec)?;
-    client.set_config_labels(&config, labels).await?;
+    let command = Command::SetConfigLabels {
+        kind: config.kind,
+        config: config.id.to_string(),
+        labels,
+    };
+    client.execute(&command, Risks::Refuse).await?;
     Ok(docker_socket::empty(StatusCode::OK))
 }
 
 pub(crate) async fn remove(client: &Client, kind: ConfigKind, name: &str) -> Answer {
-    client.remove_configs(kind, &[name.to_owned()]).await?;
+    let command = Command::RemoveConfigs {
+        kind,
+        configs: vec![name.to_owned()],
+    };
+    client.execute(&command, Risks::Refuse).await?;
     Ok(docker_socket::empty(StatusCode::NO_CONTENT))
 }
 

@@ -6,6 +6,7 @@ use crate::filters::Filters;
 use client::docker_json::{self, NETWORK_SCOPE};
 use client::views::NetworkView;
 use client::{Client, ErrorKind};
+use common::command::{Command, Risks};
 use common::network::{AddressPool, INGRESS, NETWORK_LABEL, NetworkDriver, NetworkSpec};
 use docker_socket::{Bridges, Call, Query};
 use http::StatusCode;
@@ -126,10 +127,13 @@ pub(crate) async fn remove(client: &Client, call: Call, name: &str) -> Answer {
         return Ok(call.forward().await?);
     };
 
+    let networks = vec![view.network.id.to_string()];
+    let command = Command::RemoveNetworks { networks };
+
     // The managers remove the network of a stack by themselves, after its last service.
-    match client.remove_networks(&[view.network.id.to_string()]).await {
+    match client.execute(&command, Risks::Refuse).await {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        Ok(()) | Err(_) => Ok(docker_socket::empty(StatusCode::NO_CONTENT)),
+        Ok(_) | Err(_) => Ok(docker_socket::empty(StatusCode::NO_CONTENT)),
     }
 }
 

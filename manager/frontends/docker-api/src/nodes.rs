@@ -4,7 +4,8 @@ use crate::error::{Answer, Error, check_version, ok, only, value};
 use crate::fields::Fields;
 use crate::filters::Filters;
 use client::views::NodeView;
-use client::{Client, NodeChange, Risks, docker_json};
+use client::{Client, Risks, docker_json};
+use common::command::{Command, NodeUpdate};
 use common::node::{Availability, Role};
 use docker_socket::Call;
 use http::StatusCode;
@@ -49,7 +50,7 @@ pub(crate) async fn update(client: &Client, call: &mut Call, name: &str) -> Answ
     let availability = spec.choice("Availability", Availability::VALUES)?;
     let role = spec.choice("Role", Role::VALUES)?;
 
-    let change = NodeChange {
+    let change = NodeUpdate {
         availability: availability.filter(|it| *it != node.spec.availability),
         role: role.filter(|it| *it != node.spec.role),
         labels_remove: removed.cloned().collect(),
@@ -62,8 +63,11 @@ pub(crate) async fn update(client: &Client, call: &mut Call, name: &str) -> Answ
 }
 
 pub(crate) async fn remove(client: &Client, call: &Call, name: &str) -> Answer {
-    let force = call.query.is_set("force").into();
-    client.remove_node(name, force, Risks::Refuse).await?;
+    let command = Command::RemoveNode {
+        node: name.to_owned(),
+        force: call.query.is_set("force"),
+    };
+    client.execute(&command, Risks::Refuse).await?;
     Ok(docker_socket::empty(StatusCode::OK))
 }
 

@@ -7,6 +7,7 @@ use crate::{render, spec, with_warnings};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use client::views::ServiceView;
 use client::{Client, Risks};
+use common::command::Command;
 use common::image::ResolveImage;
 use common::image::registry::{IDENTITY_TOKEN_USER, RegistryCredentials};
 use common::secret::Secret;
@@ -107,7 +108,10 @@ pub(crate) async fn update(client: &Client, call: &mut Call, name: &str) -> Answ
 }
 
 pub(crate) async fn remove(client: &Client, name: &str) -> Answer {
-    client.remove_services(&[name.to_owned()]).await?;
+    let command = Command::RemoveServices {
+        services: vec![name.to_owned()],
+    };
+    client.execute(&command, Risks::Refuse).await?;
     Ok(docker_socket::empty(StatusCode::OK))
 }
 

@@ -1,4 +1,4 @@
-//! Adds, removes, lists and tests the receivers of alerts.
+//! Lists and tests the receivers of alerts, and checks their URLs.
 
 use super::delivery;
 use super::smtp::Envelope;
@@ -8,42 +8,21 @@ use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
 use common::secret::Secret;
 use common::status::alert::ReceiverView;
 use futures_util::future::join_all;
-use manager_core::state::alerts::AlertChange;
-use manager_core::state::change::Change;
 use manager_core::status::ClusterView;
 use url::{Position, Url};
 
 #[derive(Debug, thiserror::Error)]
+#[error("expected a URL such as {example}")]
+pub(crate) struct InvalidUrl {
+    example: &'static str,
+}
+
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiverError {
-    #[error("expected a URL such as {example}")]
-    InvalidUrl { example: &'static str },
     #[error("no such receiver: {name} (see `skep alert ls`)")]
     NotFound { name: String },
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-}
-
-pub(crate) async fn add(
-    cluster: &ClusterHandle,
-    name: Name,
-    kind: ReceiverKind,
-    url: &str,
-) -> Result<(), ReceiverError> {
-    let receiver = Some(parse(kind, url)?);
-    let change = AlertChange::SetReceiver { name, receiver };
-    Ok(cluster.commit(vec![Change::Alert(change)]).await?)
-}
-
-pub(crate) async fn remove(cluster: &ClusterHandle, names: Vec<Name>) -> Result<(), ClusterError> {
-    let removal = |name| {
-        Change::Alert(AlertChange::SetReceiver {
-            name,
-            receiver: None,
-        })
-    };
-    cluster
-        .commit(names.into_iter().map(removal).collect())
-        .await
 }
 
 pub(crate) fn list(view: ClusterView<'_>) -> Vec<ReceiverView> {
@@ -100,14 +79,15 @@ pub(crate) async fn test(
     Ok(join_all(tests).await)
 }
 
-fn parse(kind: ReceiverKind, text: &str) -> Result<Receiver, ReceiverError> {
-    match Url::parse(text) {
+/// Checks that the URL has all that its kind of receiver needs.
+pub(crate) fn parse(kind: ReceiverKind, given: Secret) -> Result<Receiver, InvalidUrl> {
+    match Url::parse(&String::from_utf8_lossy(given.reveal())) {
         Ok(url) if is_complete(kind, &url) => Ok(Receiver {
             kind,
-            url: Secret::new(text.into()),
+            url: given,
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
         }),
-        Ok(_) | Err(_) => Err(ReceiverError::InvalidUrl {
+        Ok(_) | Err(_) => Err(InvalidUrl {
             example: example_url(kind),
         }),
     }

@@ -2,7 +2,6 @@
 
 pub(crate) mod builds;
 pub(crate) mod copies;
-pub(crate) mod outdated;
 pub(crate) mod push;
 pub(crate) mod removal;
 pub(crate) mod reports;

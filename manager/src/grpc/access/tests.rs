@@ -31,7 +31,7 @@ fn callers_have_access_by_the_table() {
     let callers = [Caller::Local, Caller::Unknown, worker, manager, expired];
     let expected = [
         (
-            "/skep.v1.Control/CreateService",
+            "/skep.v1.Control/Execute",
             [true, false, false, true, false],
         ),
         (
@@ -43,19 +43,11 @@ fn callers_have_access_by_the_table() {
             [true, false, false, true, false],
         ),
         (
-            "/skep.v1.Control/CreateConfig",
-            [true, false, false, true, false],
-        ),
-        (
             "/skep.v1.Control/ListConfigs",
             [true, false, false, true, false],
         ),
         (
             "/skep.v1.Control/GetSealingKey",
-            [true, false, false, true, false],
-        ),
-        (
-            "/skep.v1.Control/PruneNetworks",
             [true, false, false, true, false],
         ),
         (
@@ -158,10 +150,9 @@ fn a_read_only_login_changes_nothing_and_gets_no_key() {
     for (call, is_allowed) in [
         ("ListServices", true),
         ("ListProblems", true),
-        ("UpdateService", false),
-        ("CreateConfig", false),
+        ("Execute", false),
         ("GetJoinToken", false),
-        ("Autolock", false),
+        ("GetUnlockKey", false),
         ("OpenDashboard", false),
     ] {
         let path = format!("/skep.v1.Control/{call}");

@@ -1,10 +1,8 @@
 //! The calls about problems, and about the receivers of alerts.
 
-use super::convert::{read_name, read_names};
 use crate::features::alerts::receivers;
 use crate::grpc::context::Context;
 use crate::grpc::errors::Reply;
-use common::cluster::alert::ReceiverKind;
 use common::status::alert::ReceiverView;
 use manager_core::status;
 use proto::v1;
@@ -15,19 +13,6 @@ pub(crate) async fn list_problems(call: &Context, _: v1::Empty) -> Reply<v1::Clu
         .cluster()
         .read(move |view| status::cluster(view, quorum));
     Ok(v1::ClusterStatus::from(&status.await?))
-}
-
-pub(crate) async fn add(call: &Context, request: v1::AddReceiverRequest) -> Reply<v1::Empty> {
-    let kind = ReceiverKind::try_from(request.kind())?;
-    let name = read_name(&request.name)?;
-
-    receivers::add(call.cluster(), name, kind, &request.url).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn remove(call: &Context, request: v1::ReceiverNames) -> Reply<v1::Empty> {
-    receivers::remove(call.cluster(), read_names(&request.names)?).await?;
-    Ok(v1::Empty {})
 }
 
 pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListReceiversResponse> {

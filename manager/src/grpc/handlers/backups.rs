@@ -1,11 +1,9 @@
-//! The calls of `skep backup` and `skep volume restore`.
+//! The calls of `skep backup`.
 
-use super::convert::confirmation;
 use crate::features::{backup_files, backups};
 use crate::grpc::context::Context;
-use crate::grpc::errors::{Reply, invalid, refused};
-use common::WallTime;
-use manager_core::requests::backups::VolumeRestore;
+use crate::grpc::errors::{Reply, refused};
+use common::command::Risks;
 use manager_core::status::{FailureDetail, backup_status};
 use proto::v1;
 use tonic::Status;
@@ -24,10 +22,10 @@ pub(crate) async fn set_up(
     call: &Context,
     request: v1::SetUpBackupsRequest,
 ) -> Reply<v1::SetUpBackupsResponse> {
+    let risks = Risks::try_from(request.risks())?;
     let update = request.update.unwrap_or_default().try_into()?;
-    let confirmation = confirmation(request.is_confirmed);
 
-    let warnings = Box::pin(backups::set_up(call.cluster(), update, confirmation)).await?;
+    let warnings = Box::pin(backups::set_up(call.cluster(), update, risks)).await?;
     Ok(v1::SetUpBackupsResponse { warnings })
 }
 
@@ -45,24 +43,6 @@ pub(crate) async fn find_lost(call: &Context, _: v1::Empty) -> Reply<v1::Snapsho
     let lost = Box::pin(backups::find_lost(call.cluster(), backups::LIST_LIMIT)).await?;
     let ids = lost.iter().map(ToString::to_string).collect();
     Ok(v1::SnapshotIds { ids })
-}
-
-pub(crate) async fn restore_volume(
-    call: &Context,
-    request: v1::RestoreVolumeRequest,
-) -> Reply<v1::Empty> {
-    let snapshot = request.snapshot.map(|it| it.parse()).transpose();
-    let new_name = request.new_name.map(|it| it.parse()).transpose();
-    let given = VolumeRestore {
-        volume: request.volume,
-        snapshot: snapshot.map_err(invalid)?,
-        not_after: request.not_after_millis.map(WallTime),
-        new_name: new_name.map_err(invalid)?,
-        node: request.node.map(|it| call.resolve_node(&it)),
-    };
-
-    backups::restore_volume(call.cluster(), given, confirmation(request.is_confirmed)).await?;
-    Ok(v1::Empty {})
 }
 
 pub(crate) async fn status(call: &Context, _: v1::Empty) -> Reply<v1::BackupStatus> {

@@ -56,12 +56,3 @@ pub(crate) async fn status(call: &Context, _: v1::Empty) -> Reply<v1::CaStatus> 
         down: down.map(|it| it.name.to_string()).collect(),
     })
 }
-
-pub(crate) async fn rotate(call: &Context, request: v1::RotateCaRequest) -> Reply<v1::Empty> {
-    if request.dry_run {
-        certificates::check_rotation(call.cluster())?;
-    } else {
-        certificates::start_rotation(call.cluster()).await?;
-    }
-    Ok(v1::Empty {})
-}

@@ -1,41 +1,12 @@
 //! The calls of `skep config` and `skep secret`.
 
-use crate::features::configs;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
-use common::config::{ConfigKind, NewConfig};
+use common::config::ConfigKind;
 use common::status::config::ConfigView;
 use manager_core::state::lookup;
 use proto::v1;
 use std::collections::BTreeSet;
-
-pub(crate) async fn create(
-    call: &Context,
-    request: v1::CreateConfigRequest,
-) -> Reply<v1::CreateConfigResponse> {
-    let id = configs::create(call.cluster(), NewConfig::try_from(request)?).await?;
-    Ok(v1::CreateConfigResponse { id: id.0 })
-}
-
-pub(crate) async fn set_labels(
-    call: &Context,
-    request: v1::SetConfigLabelsRequest,
-) -> Reply<v1::Empty> {
-    let kind = ConfigKind::try_from(request.kind())?;
-    configs::set_labels(call.cluster(), kind, &request.config, request.labels).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn remove(
-    call: &Context,
-    request: v1::RemoveConfigsRequest,
-) -> Reply<v1::RemoveConfigsResponse> {
-    let kind = ConfigKind::try_from(request.kind())?;
-    let removed = configs::remove(call.cluster(), kind, &request.configs).await?;
-
-    let ids = removed.iter().map(|it| it.0).collect();
-    Ok(v1::RemoveConfigsResponse { ids })
-}
 
 pub(crate) async fn list(
     call: &Context,

@@ -62,16 +62,3 @@ pub(crate) async fn list_logins(
         logins: found.iter().map(Into::into).collect(),
     })
 }
-
-pub(crate) async fn end_login(
-    call: &Context,
-    request: v1::EndDashboardLoginRequest,
-) -> Reply<v1::Empty> {
-    dashboard::end_login(call.cluster(), &request.id).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn stop(call: &Context, _: v1::Empty) -> Reply<v1::Empty> {
-    dashboard::stop(call.cluster()).await?;
-    Ok(v1::Empty {})
-}

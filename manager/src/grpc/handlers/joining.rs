@@ -2,11 +2,11 @@
 
 use super::convert::read_name;
 use crate::features::joining::{self, Applicant};
-use crate::features::thefts;
 use crate::grpc::context::Context;
-use crate::grpc::errors::{Reply, invalid};
+use crate::grpc::errors::{Reply, invalid, refused};
 use crate::grpc::headers::SOURCE;
 use common::node::{NodeKind, Role};
+use manager_core::requests::thefts;
 use proto::v1;
 use std::net::{IpAddr, SocketAddr};
 
@@ -18,10 +18,7 @@ pub(crate) async fn token(
     let role = Role::try_from(request.role())?;
 
     // A token with the stolen CA would make a machine send the new secret to the thief.
-    thefts::check_keys_replaced(cluster)?;
-    if request.rotate {
-        joining::rotate_token(cluster, role).await?;
-    }
+    thefts::check_keys_replaced(&cluster.state()).map_err(refused)?;
 
     Ok(v1::GetJoinTokenResponse {
         token: joining::token(cluster, role)?.to_string(),

@@ -4,9 +4,9 @@
 pub(super) mod addresses;
 pub(super) mod alerts;
 pub(super) mod autolock;
-pub(super) mod autoscaling;
 pub(super) mod backups;
 pub(super) mod ca;
+pub(super) mod commands;
 pub(super) mod configs;
 mod convert;
 pub(super) mod dashboard;
@@ -24,7 +24,6 @@ pub(super) mod nodes;
 pub(super) mod outdated;
 pub(super) mod raft;
 pub(super) mod registries;
-pub(super) mod schedule;
 pub(super) mod services;
 pub(super) mod stacks;
 pub(super) mod status_stream;

@@ -1,38 +1,10 @@
-//! The calls of `skep network`.
+//! The call that lists networks.
 
-use super::convert::read_spec;
-use crate::features::networks;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
-use common::NetworkId;
 use common::network::Network;
 use manager_core::state::{State, lookup};
 use proto::v1::{self, network_view::AttachedContainer};
-
-pub(crate) async fn create(
-    call: &Context,
-    request: v1::CreateNetworkRequest,
-) -> Reply<v1::CreateNetworkResponse> {
-    let id = networks::create(call.cluster(), read_spec(request.spec)?).await?;
-    Ok(v1::CreateNetworkResponse { id: id.0 })
-}
-
-pub(crate) async fn remove(call: &Context, request: v1::RemoveNetworksRequest) -> Reply<v1::Empty> {
-    networks::remove(call.cluster(), &request.networks).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn prune(
-    call: &Context,
-    request: v1::PruneNetworksRequest,
-) -> Reply<v1::PruneNetworksResponse> {
-    let keep: Vec<NetworkId> = request.keep.into_iter().map(NetworkId).collect();
-    let removed = networks::prune(call.cluster(), &keep).await?;
-
-    Ok(v1::PruneNetworksResponse {
-        networks: removed.iter().map(ToString::to_string).collect(),
-    })
-}
 
 pub(crate) async fn list(
     call: &Context,

@@ -1,59 +1,13 @@
-//! The calls of `skep node`.
+//! The call that lists nodes.
 
-use super::convert::{confirmation, service_ids};
-use crate::features::nodes;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
-use common::node::{Availability, Node, Role};
-use manager_core::requests::NodeUpdate;
+use common::node::Node;
 use manager_core::state::State;
 use manager_core::state::lookup::{self, NotFound};
 use manager_core::status::{self, NodeView};
 use proto::v1::{self, node_view::ManagerStatus};
 use std::sync::Arc;
-use std::time::Duration;
-
-pub(crate) async fn update(
-    call: &Context,
-    request: v1::UpdateNodeRequest,
-) -> Reply<v1::UpdateNodeResponse> {
-    let given = call.resolve_node(&request.node);
-    let confirmation = confirmation(request.is_confirmed);
-    let update = read_update(request)?;
-
-    let updated = nodes::update(call.cluster(), &given, update, confirmation).await?;
-    Ok(v1::UpdateNodeResponse {
-        id: updated.id.0,
-        warnings: updated.warnings,
-        moving_services: service_ids(updated.moving_services),
-    })
-}
-
-fn read_update(request: v1::UpdateNodeRequest) -> Reply<NodeUpdate> {
-    let mut update = NodeUpdate::default();
-    if request.availability.is_some() {
-        update.availability = Some(Availability::try_from(request.availability())?);
-    }
-    if request.role.is_some() {
-        update.role = Some(Role::try_from(request.role())?);
-    }
-
-    update.labels_put = request.labels_put;
-    update.labels_remove = request.labels_remove;
-    update.down_after = request.down_after_millis.map(Duration::from_millis);
-    Ok(update)
-}
-
-pub(crate) async fn remove(
-    call: &Context,
-    request: v1::RemoveNodeRequest,
-) -> Reply<v1::RemoveNodeResponse> {
-    let given = call.resolve_node(&request.node);
-    let confirmation = confirmation(request.is_confirmed);
-
-    let warnings = nodes::remove(call.cluster(), &given, request.force, confirmation).await?;
-    Ok(v1::RemoveNodeResponse { warnings })
-}
 
 pub(crate) async fn list(
     call: &Context,

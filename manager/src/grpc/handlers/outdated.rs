@@ -1,22 +1,16 @@
 //! The call of `skep outdated`: which services have a newer image.
 
-use crate::features::images::outdated;
-use crate::features::images::versions::Resolver;
-use crate::features::services;
+use crate::features::commands;
 use crate::grpc::context::Context;
-use crate::grpc::errors::{Reply, not_found};
+use crate::grpc::errors::Reply;
+use common::command::Risks;
+use manager_core::commands::newer_images;
 use proto::v1;
 
 pub(crate) async fn list_newer(call: &Context, _: v1::Empty) -> Reply<v1::ListNewerImagesResponse> {
-    let cluster = call.cluster();
-    let services = services::select(&cluster.state(), &[]).map_err(not_found)?;
-    let mut resolver = Resolver::new(cluster);
+    let caller = call.caller(Risks::Refuse);
+    let newer = commands::evaluate(call.cluster(), caller, newer_images).await?;
 
-    let mut images = Vec::new();
-    for service in services {
-        if let Some(newer) = outdated::find_newer(&mut resolver, &service).await? {
-            images.push((&newer).into());
-        }
-    }
+    let images = newer.iter().map(Into::into).collect();
     Ok(v1::ListNewerImagesResponse { images })
 }

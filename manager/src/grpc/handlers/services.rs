@@ -1,15 +1,11 @@
-//! The calls of `skep service`. `manager_core::status` determines the status in the lists.
+//! The calls that list services and tasks. `manager_core::status` determines their status.
 
-use super::convert::{confirmation, read_spec, service_ids};
-use crate::features::risks::Confirmation;
-use crate::features::services::{self, Edit};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, not_found};
-use common::image::ResolveImage;
+use common::service::Service;
 use common::status::Diagnosis;
 use common::task::Task;
-use common::{ServiceId, Version};
 use manager_core::state::State;
 use manager_core::state::lookup::{self, NotFound};
 use manager_core::status::{self, ClusterView, Goal};
@@ -18,95 +14,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub(crate) async fn create(
-    call: &Context,
-    request: v1::CreateServiceRequest,
-) -> Reply<v1::CreateServiceResponse> {
-    let resolve = ResolveImage::try_from(request.resolve_image())?;
-    let spec = read_spec(request.spec)?;
-    let confirmation = if request.cannot_ask {
-        Confirmation::Impossible
-    } else {
-        confirmation(request.is_confirmed)
-    };
-
-    let created = services::create(call.cluster(), spec, resolve, confirmation).await?;
-    Ok(v1::CreateServiceResponse {
-        id: created.id.0,
-        warnings: created.warnings,
-    })
-}
-
-pub(crate) async fn update(
-    call: &Context,
-    request: v1::UpdateServiceRequest,
-) -> Reply<v1::UpdateServiceResponse> {
-    let resolve = ResolveImage::try_from(request.resolve_image())?;
-    let edit = Edit {
-        id: ServiceId(request.id),
-        base: Version(request.version),
-        new: read_spec(request.new)?,
-        old: read_spec(request.old)?,
-    };
-    let confirmation = if request.cannot_ask {
-        Confirmation::Impossible
-    } else {
-        confirmation(request.is_confirmed)
-    };
-
-    let updated = services::update(call.cluster(), edit, resolve, confirmation).await?;
-    Ok(v1::UpdateServiceResponse {
-        warnings: updated.warnings,
-        reached: updated.reached.as_ref().map(Into::into),
-    })
-}
-
-pub(crate) async fn roll_back(
-    call: &Context,
-    request: v1::RollBackServiceRequest,
-) -> Reply<v1::RollBackServiceResponse> {
-    let confirmation = confirmation(request.is_confirmed);
-    let rolled_back =
-        services::roll_back(call.cluster(), &request.service, request.to, confirmation).await?;
-
-    Ok(v1::RollBackServiceResponse {
-        id: rolled_back.id.0,
-        to: rolled_back.to,
-        reached: rolled_back.reached.as_ref().map(Into::into),
-    })
-}
-
-pub(crate) async fn scale(
-    call: &Context,
-    request: v1::ScaleServicesRequest,
-) -> Reply<v1::ScaleServicesResponse> {
-    let scales = request.scales.into_iter();
-    let replicas: Vec<_> = scales.map(|it| (it.service, it.replicas)).collect();
-    let confirmation = confirmation(request.is_confirmed);
-
-    let scaled = services::scale(call.cluster(), &replicas, confirmation).await?;
-    Ok(v1::ScaleServicesResponse {
-        ids: service_ids(scaled),
-    })
-}
-
-pub(crate) async fn remove(
-    call: &Context,
-    request: v1::RemoveServicesRequest,
-) -> Reply<v1::RemoveServicesResponse> {
-    let removed = services::remove(call.cluster(), &request.services).await?;
-    Ok(v1::RemoveServicesResponse {
-        ids: service_ids(removed),
-    })
-}
-
 pub(crate) async fn list(
     call: &Context,
     request: v1::ListServicesRequest,
 ) -> Reply<v1::ListServicesResponse> {
     let given = request.services;
     let found = call.cluster().read(move |view| {
-        let selected = services::select(view.state, &given)?.into_iter();
+        let selected = select(view.state, &given)?.into_iter();
         let with_status = selected.map(|it| (status::service(view, &it, Goal::Spec), it));
         Ok(with_status.collect::<Vec<_>>())
     });
@@ -153,6 +67,25 @@ pub(crate) async fn list_tasks(
     })
 }
 
+/// Returns the given services, each once. If none is given, returns all active ones by name.
+pub(super) fn select(state: &State, given: &[String]) -> Result<Vec<Arc<Service>>, NotFound> {
+    if given.is_empty() {
+        let mut services: Vec<Arc<Service>> = state.active_services().cloned().collect();
+        services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
+        return Ok(services);
+    }
+
+    let mut services = Vec::new();
+    let mut seen = BTreeSet::new();
+    for name in given {
+        let service = lookup::service(state, name)?;
+        if seen.insert(service.id) {
+            services.push(Arc::clone(service));
+        }
+    }
+    Ok(services)
+}
+
 /// Returns the tasks of these services and on these nodes, or all tasks if none is given. They are
 /// sorted by service and slot, the newest first.
 fn select_tasks<'a>(
@@ -195,7 +128,7 @@ pub(crate) async fn diagnose(
 /// The target is a service or one of its slots. An empty one stands for all services.
 fn diagnose_target(view: ClusterView<'_>, target: &str) -> Result<Vec<Diagnosis>, NotFound> {
     if target.is_empty() {
-        let all = services::select(view.state, &[])?;
+        let all = select(view.state, &[])?;
         let diagnoses = all.iter().map(|it| status::diagnose(view, it, None));
         return Ok(diagnoses.collect());
     }

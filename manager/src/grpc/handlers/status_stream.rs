@@ -2,8 +2,8 @@
 //! receive it, so a slow client skips intermediate ones.
 
 use super::convert::read_name;
+use super::services;
 use crate::cluster::{ClusterError, ClusterHandle};
-use crate::features::services;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Replies, Reply, not_found};
 use common::service::Service;

@@ -8,7 +8,7 @@ use super::plan::StackPlan;
 use super::restore_points::left_out;
 use super::{deployment, services, stop_services};
 use crate::planner::draft::Draft;
-use crate::requests::backups::{self, VolumeRestore};
+use crate::requests::backups;
 use crate::requests::replications::Proposal;
 use crate::requests::{Answer, conflict, kept_copies};
 use crate::state::change::Change;
@@ -18,6 +18,7 @@ use crate::state::deployments::{
 use crate::state::restore_points::{PointCopy, RestorePoint, has_other_image};
 use crate::state::stack_history::StackVersion;
 use crate::state::{State, volume_groups};
+use common::command::VolumeRestore;
 use common::formats::text::joined;
 use common::stack::PlannedAction;
 use common::status::Progress;

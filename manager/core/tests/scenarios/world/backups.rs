@@ -15,12 +15,13 @@
 
 use super::World;
 use common::backup::{BackupRepository, BackupSettings, BackupWork, SavedSnapshot, SnapshotId};
+use common::command::VolumeRestore;
 use common::secret::Secret;
 use common::service::autoscaling::Autoscale;
 use common::volume::PathState;
 use manager_core::features::backups::{Assignment, Step, next_step};
 use manager_core::planner::draft::Draft;
-use manager_core::requests::backups::{self, VolumeRestore};
+use manager_core::requests::backups;
 use manager_core::requests::recovery::recover;
 use manager_core::requests::thefts;
 use manager_core::state::backups::{BackupChange, CheckResult, PartResult};

@@ -13,9 +13,10 @@
 
 use super::World;
 use common::NodeId;
+use common::command::VolumeRemoval;
 use common::stack::StackSpec;
 use common::volume::{PathState, VolumeName};
-use manager_core::requests::volumes::{self, VolumeRemoval};
+use manager_core::requests::volumes;
 use manager_core::requests::{risks, stacks};
 use manager_core::state::change::Change;
 use manager_core::status;

@@ -48,6 +48,7 @@ mod settings;
 
 use super::invariants;
 use cluster::{exited, target_state};
+use common::command::VolumeRemoval;
 use common::config::Blob;
 use common::formats::units::{parse_bytes, parse_cpus, parse_duration};
 use common::image::platform::Platform;
@@ -69,7 +70,6 @@ use manager_core::planner::draft::Draft;
 use manager_core::planner::pending_reason::PendingReason;
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests;
-use manager_core::requests::volumes::VolumeRemoval;
 use manager_core::state::change::Change;
 use manager_core::state::outcome::Event;
 use manager_core::state::{State, homes};

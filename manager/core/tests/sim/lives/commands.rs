@@ -1,17 +1,11 @@
 //! The commands that the owner types, and why the others are left out.
 
 use super::file::name;
-use common::IdGen;
-use common::container::VolumeMount;
+use crate::users;
+use common::command::{Command, NewVolume, NodeUpdate, Replicas, VolumeRemoval, VolumeRestore};
 use common::node::{Availability, Role};
-use manager_core::planner::draft::Draft;
-use manager_core::requests::backups::{self, VolumeRestore};
-use manager_core::requests::volumes::{self, VolumeRemoval};
-use manager_core::requests::{self, NodeUpdate, RequestError, kept_copies, replications, stacks};
-use manager_core::state::change::Change;
-use manager_core::state::lookup;
-use manager_core::status;
-use std::collections::BTreeSet;
+use manager_core::state::State;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Each of these must succeed in some life.
@@ -58,11 +52,6 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
 ];
 
-/// The refusal of a command that the lives do not have.
-pub(super) const NOT_PLAYED: &str = "it changes nothing";
-
-type Changes = Result<Vec<Change>, RequestError>;
-
 /// Another test makes sure that the reference has all commands of the program.
 #[test]
 fn each_command_is_played_or_left_out_for_a_reason() {
@@ -84,119 +73,137 @@ fn each_command_is_played_or_left_out_for_a_reason() {
     assert_eq!(listed, existing);
 }
 
-/// Returns the changes of a command, without the word `skep`.
-pub(super) fn request(
-    view: status::ClusterView<'_>,
-    draft: &Draft<'_>,
-    words: &[&str],
-    ids: &mut IdGen,
-) -> Changes {
-    let state = view.state;
-    if let Some(removal) = volume_removal(words) {
-        return volumes::remove(state, &removal);
-    }
+/// Translates the words after `skep`, as the command line does. Returns `None` for a command that
+/// the lives don't have.
+pub(super) fn parse(state: &State, words: &[&str]) -> Option<Command> {
+    let text = |word: &str| word.to_owned();
 
-    let mut restore = |volume: &str, node: Option<&str>, snapshot: Option<&str>| {
-        let given = VolumeRestore {
-            volume: volume.to_owned(),
-            snapshot: snapshot.map(|it| it.parse().expect("it is the ID of a snapshot")),
-            node: node.map(str::to_owned),
-            ..VolumeRestore::default()
-        };
-        backups::restore(draft, &given, ids).map(|it| it.changes)
-    };
-    let update_node = |node, role, availability| {
-        let update = NodeUpdate {
-            role,
-            availability,
-            ..NodeUpdate::default()
-        };
-        requests::update_node(state, node, update, |it| state.is_up(it)).map(|(changes, _)| changes)
-    };
-
-    match *words {
-        ["node", "promote", node] => update_node(node, Some(Role::Manager), None),
-        ["node", "demote", node] => update_node(node, Some(Role::Worker), None),
-        ["node", "drain", node] => update_node(node, None, Some(Availability::Drain)),
-        ["node", "drain", "--move-volumes", node] => {
-            Ok(replications::drain_with_volumes(draft, node, ids)?.changes)
-        }
+    let command = match *words {
+        ["node", "promote", node] => set_role(node, Role::Manager),
+        ["node", "demote", node] => set_role(node, Role::Worker),
+        ["node", "drain", node] => set_availability(node, Availability::Drain),
+        ["node", "drain", "--move-volumes", node] => Command::EmptyNode { node: text(node) },
         ["node", "update", "--availability", "active", node] => {
-            update_node(node, None, Some(Availability::Active))
+            set_availability(node, Availability::Active)
         }
-        ["node", "rm", "--force", node] => requests::remove_node(state, node, true),
-        ["rejoin", "--name", node] => Ok(replications::fail_over_for_rejoin(
-            draft,
-            lookup::node(state, node)?.id,
-        )),
+        ["node", "rm", "--force", node] => Command::RemoveNode {
+            node: text(node),
+            force: true,
+        },
 
         ["restart", service] | ["service", "update", "--force", service] => {
-            let service = lookup::service(state, service)?;
+            let service = state.service_named(service)?;
             let mut spec = service.spec.clone();
             Arc::make_mut(&mut spec.task).force += 1;
-            Ok(requests::update_service(state, service.id, service.version, spec)?.0)
+            users::update(service, spec)
         }
-        ["service", "rm", service] => requests::remove_services(state, &[service.to_owned()]),
-        ["service", "rollback", service] => {
-            Ok(vec![requests::roll_back(state, service, None)?.change])
-        }
+        ["service", "rm", service] => Command::RemoveServices {
+            services: vec![text(service)],
+        },
+        ["service", "rollback", service] => Command::RollBackService {
+            service: text(service),
+            to: None,
+        },
         ["service", "scale", scale] => {
-            let (service, replicas) = scale.split_once('=').expect("it has a number");
-            let replicas = replicas.parse().expect("it is a number");
-            requests::scale(state, &[(service.to_owned(), replicas)])
+            let (service, count) = scale.split_once('=').expect("it has a number");
+            let replicas = vec![Replicas {
+                service: text(service),
+                count: count.parse().expect("it is a number"),
+            }];
+            Command::ScaleServices { replicas }
         }
 
-        ["stack", "cancel", stack] => stacks::cancel(state, &name(stack)),
-        ["stack", "stop", stack] => stacks::stop_services(state, &name(stack)),
-        ["stack", "start", stack] => stacks::start_services(state, &name(stack)),
-        ["stack", "rm", stack] => stacks::remove(state, &[stack.to_owned()]),
-        ["stack", "continue", stack] => stacks::skip_restore_point(state, &name(stack)),
-        ["stack", "rollback", "--with-data", stack] => {
-            Ok(stacks::roll_back_with_data(draft, &name(stack), None, ids)?
-                .0
-                .changes)
-        }
-        ["stack", "rollback", stack] => {
-            Ok(stacks::roll_back(state, &name(stack), None, ids)?.changes)
-        }
+        ["stack", "cancel", stack] => Command::CancelDeployment { stack: name(stack) },
+        ["stack", "stop", stack] => Command::StopStack { stack: name(stack) },
+        ["stack", "start", stack] => Command::StartStack { stack: name(stack) },
+        ["stack", "rm", stack] => Command::RemoveStacks {
+            stacks: vec![text(stack)],
+        },
+        ["stack", "continue", stack] => Command::SkipRestorePoint { stack: name(stack) },
+        ["stack", "rollback", "--with-data", stack] => Command::RollBackStackWithData {
+            stack: name(stack),
+            point: None,
+        },
+        ["stack", "rollback", stack] => Command::RollBackStack {
+            stack: name(stack),
+            to: None,
+        },
 
-        ["volume", "create", "--node", node, volume] => {
-            let mount = VolumeMount {
-                name: Some(volume.to_owned()),
-                ..VolumeMount::default()
-            };
-            Ok(volumes::create(state, node, mount)?.1)
-        }
-        ["volume", "mv", "--cancel", volume] => replications::cancel(state, volume),
-        ["volume", "mv", volume, node] => {
-            Ok(replications::start_move(draft, volume, node, ids)?.changes)
-        }
-        ["volume", "failover", volume] => Ok(replications::fail_over(draft, volume, None)?.changes),
-        ["volume", "update", "--home", node, volume] => volumes::set_home(state, volume, node),
-        ["volume", "update", "--accept-loss", volume] => {
-            replications::accept_lost_writes(state, volume)
-        }
-        ["volume", "kept", "use", id] => Ok(kept_copies::put_to_use(draft, id)?.changes),
-        ["volume", "kept", "rm", id] => Ok(kept_copies::remove(draft, id)?.changes),
+        ["volume", "create", "--node", node, volume] => Command::CreateVolume {
+            volume: NewVolume {
+                name: name(volume),
+                node: text(node),
+                driver: text("local"),
+                options: BTreeMap::new(),
+                labels: BTreeMap::new(),
+            },
+        },
+        ["volume", "mv", "--cancel", volume] => Command::CancelVolumeMove {
+            volume: text(volume),
+        },
+        ["volume", "mv", volume, node] => Command::MoveVolume {
+            volume: text(volume),
+            node: text(node),
+        },
+        ["volume", "failover", volume] => Command::FailOverVolume {
+            volume: text(volume),
+            node: None,
+        },
+        ["volume", "update", "--home", node, volume] => Command::SetVolumeHome {
+            volume: text(volume),
+            node: text(node),
+        },
+        ["volume", "update", "--accept-loss", volume] => Command::AcceptLostWrites {
+            volume: text(volume),
+        },
+        ["volume", "kept", "use", id] => Command::UseKeptCopy { id: text(id) },
+        ["volume", "kept", "rm", id] => Command::RemoveKeptCopy { id: text(id) },
         ["volume", "restore", volume] => restore(volume, None, None),
         ["volume", "restore", "--node", node, volume] => restore(volume, Some(node), None),
         ["volume", "restore", "--snapshot", snapshot, volume] => {
             restore(volume, None, Some(snapshot))
         }
-        _ => Err(RequestError::Invalid(NOT_PLAYED.to_owned())),
-    }
-}
-
-/// Returns `None` unless the command is `volume rm`.
-pub(super) fn volume_removal(words: &[&str]) -> Option<VolumeRemoval> {
-    let (volume, nodes) = match *words {
-        ["volume", "rm", "--node", node, volume] => (volume, vec![node.to_owned()]),
-        ["volume", "rm", .., volume] => (volume, Vec::new()),
+        ["volume", "rm", "--node", node, volume] => remove(volume, vec![text(node)], false),
+        ["volume", "rm", .., volume] => remove(volume, Vec::new(), words.contains(&"--forget")),
         _ => return None,
     };
-    Some(VolumeRemoval {
-        volumes: vec![volume.to_owned()],
+    Some(command)
+}
+
+fn set_role(node: &str, role: Role) -> Command {
+    let node = node.to_owned();
+    let update = NodeUpdate {
+        role: Some(role),
+        ..NodeUpdate::default()
+    };
+    Command::UpdateNode { node, update }
+}
+
+fn set_availability(node: &str, availability: Availability) -> Command {
+    let node = node.to_owned();
+    let update = NodeUpdate {
+        availability: Some(availability),
+        ..NodeUpdate::default()
+    };
+    Command::UpdateNode { node, update }
+}
+
+fn restore(volume: &str, node: Option<&str>, snapshot: Option<&str>) -> Command {
+    let restore = VolumeRestore {
+        volume: volume.to_owned(),
+        snapshot: snapshot.map(|it| it.parse().expect("it is the ID of a snapshot")),
+        node: node.map(str::to_owned),
+        ..VolumeRestore::default()
+    };
+    Command::RestoreVolume { restore }
+}
+
+fn remove(volume: &str, nodes: Vec<String>, forget: bool) -> Command {
+    let volumes = vec![volume.to_owned()];
+    let removal = VolumeRemoval {
+        volumes,
         nodes,
-        forget: words.contains(&"--forget"),
-    })
+        forget,
+    };
+    Command::RemoveVolumes { removal }
 }

@@ -7,9 +7,9 @@ use super::file::name;
 use super::steps::{Edit, Step, Which};
 use crate::checks::Rule;
 use common::IdGen;
+use common::command::Command;
 use common::config::Digest;
 use common::stack::git::{GitDeployment, GitKeys, GitOrigin, GitSource};
-use manager_core::requests::git;
 use std::collections::BTreeSet;
 
 pub(super) const FOLLOW: &str = "stack follow";
@@ -46,9 +46,10 @@ fn source() -> GitSource {
 impl Life {
     pub(super) fn follow_repository(&mut self) {
         self.tell(format!("skep {FOLLOW}"));
-        let change = git::follow(self.world.log.state(), source(), GitKeys::default());
-        self.world
-            .request(vec![change.expect("it is the only one")]);
+        self.world.execute(&Command::FollowRepository {
+            source: source(),
+            keys: GitKeys::default(),
+        });
         self.repository = Some(Repository::default());
     }
 

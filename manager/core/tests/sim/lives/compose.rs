@@ -3,24 +3,13 @@
 use super::Life;
 use super::file::name;
 use super::steps::{Edit, Step, Which};
-use crate::agent;
-use common::stack::StackSpec;
-use common::stack::compose_project::{ComposeContainer, ComposeData, ComposeProject};
+use crate::compose::Project;
 use common::volume::writers::{RunningWriter, WritableMount};
 use common::{IdGen, NodeId};
 use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
-use manager_core::requests::RequestError;
-use manager_core::requests::stacks::TakeoverPlan;
 
 pub(super) const TAKEN_OVER: &str = "# skep stops the container of Docker Compose";
 pub(super) const GIVEN_BACK: &str = "# skep starts the container of Docker Compose again";
-
-/// The container of Docker Compose, which exists until `docker compose down`.
-#[derive(Debug, Clone)]
-pub(super) struct Container {
-    pub(super) node: NodeId,
-    writer: RunningWriter,
-}
 
 /// Lets the owner go back to Compose and return, so that the next step meets a takeover.
 pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
@@ -57,7 +46,7 @@ impl Life {
         }
 
         self.tell(format!("# on node{}: docker compose up -d", node.0));
-        let writer = RunningWriter {
+        let container = RunningWriter {
             container: "shop-db-1".to_owned(),
             task: None,
             compose_service: Some(self.file.database.to_owned()),
@@ -67,52 +56,15 @@ impl Life {
                 target: "/data".to_owned(),
             }],
         };
-        let engine = &mut self.world.machine_mut(node).engine;
-        engine.add_volume(self.file.rows);
-        engine.foreign = Some(vec![writer.clone()]);
-        self.compose = Some(Container { node, writer });
+        self.world.compose_up(Project {
+            name: name("shop"),
+            node,
+            container,
+        });
 
         // skep does not stop it when the data gets another home.
         self.ledger.may_run_on_two_nodes = true;
-        agent::images_changed(&mut self.world, node);
         self.run_for(2);
-    }
-
-    /// The project of a node that does not answer is not found.
-    pub(super) fn plan_takeover(
-        &self,
-        spec: &mut StackSpec,
-    ) -> Result<Option<TakeoverPlan>, RequestError> {
-        let state = self.world.log.state();
-        let Some(Container { node, writer }) = &self.compose else {
-            return Ok(None);
-        };
-        if spec.name != name("shop")
-            || !TakeoverPlan::is_possible(state, &spec.name)
-            || !self.answers(*node)
-        {
-            return Ok(None);
-        }
-
-        let is_running = self.world.machine(*node).engine.writers().contains(writer);
-        let WritableMount { source, target } = writer.mounts[0].clone();
-        let container = ComposeContainer {
-            name: writer.container.clone(),
-            service: writer.compose_service.clone().expect("it is from Compose"),
-            image: writer.image.parse().ok(),
-            is_running,
-            restart_policy: if is_running { "always" } else { "no" }.to_owned(),
-            data: vec![ComposeData {
-                source,
-                target,
-                bytes: None,
-            }],
-        };
-        let project = ComposeProject {
-            containers: vec![container],
-            ..ComposeProject::default()
-        };
-        TakeoverPlan::new(state, spec, [(*node, project)].into())
     }
 
     /// Does what the leader's loop for takeovers and the node do, often with a delay.
@@ -131,7 +83,7 @@ impl Life {
             .and_then(|it| compose_takeovers::next_step(it, &shop, &takeover))
         {
             Some(NextStep::Commit(changes)) => changes,
-            Some(NextStep::Ask(request)) if self.answers(takeover.project.node) => {
+            Some(NextStep::Ask(request)) if self.world.answers(takeover.project.node) => {
                 self.carry_out(&request);
                 compose_takeovers::answered(self.world.log.state(), &shop, &takeover, Ok(()))
             }
@@ -141,20 +93,19 @@ impl Life {
     }
 
     fn carry_out(&mut self, request: &NodeRequest) {
-        let Some(Container { node, writer }) = self.compose.clone() else {
+        let Some(Project {
+            node, container, ..
+        }) = self.world.compose.clone()
+        else {
             return;
         };
 
         let (line, running) = match request {
             NodeRequest::GetImages(_) => return,
             NodeRequest::StopContainers => (TAKEN_OVER, Vec::new()),
-            NodeRequest::RestoreContainers => (GIVEN_BACK, vec![writer]),
+            NodeRequest::RestoreContainers => (GIVEN_BACK, vec![container]),
         };
         self.tell(line.to_owned());
         self.world.machine_mut(node).engine.foreign = Some(running);
-    }
-
-    fn answers(&self, node: NodeId) -> bool {
-        self.is_working(node) && self.world.machine(node).agent.session().is_some()
     }
 }

@@ -2,8 +2,9 @@
 //! remedies.
 
 use super::Life;
-use super::commands::{NOT_PLAYED, request};
+use super::commands::parse;
 use crate::checks::Rule;
+use crate::world::World;
 use common::service::Mode;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::status::volume::VolumeAction;
@@ -101,7 +102,7 @@ impl Life {
             }
             commands.push(command);
         }
-        faults.extend(commands.iter().filter_map(|it| refusal(view, it)));
+        faults.extend(commands.iter().filter_map(|it| refusal(&self.world, it)));
 
         for fault in faults {
             self.world.report_violation(Rule::RemediesWork, fault);
@@ -111,7 +112,7 @@ impl Life {
     /// Tries the command that a refusal has advised, on a copy of the state. It may have to wait
     /// for a move or a node, but must not be a dead end.
     pub(super) fn check_is_accepted(&mut self, command: &str) {
-        if let Some(fault) = self.world.view().and_then(|it| refusal(it, command))
+        if let Some(fault) = refusal(&self.world, command)
             && !fault.contains(": wait ")
         {
             self.world.report_violation(Rule::RemediesWork, fault);
@@ -312,16 +313,14 @@ fn volume_actions(view: ClusterView<'_>) -> Vec<String> {
 }
 
 /// Returns `None` if the managers accept the command, or if the owner must complete it first.
-fn refusal(view: ClusterView<'_>, command: &str) -> Option<String> {
+fn refusal(world: &World, command: &str) -> Option<String> {
     let words: Vec<&str> = command.strip_prefix("skep ")?.split(' ').collect();
     if words.contains(&"NODE") {
         return None;
     }
 
     let mut ids = IdGen::from_seed(u64::MAX);
-    let refusal = match view.with_draft(|draft| request(view, draft, &words, &mut ids)) {
-        Ok(changes) => view.state.dry_run(changes).err()?.to_string(),
-        Err(error) => error.to_string(),
-    };
-    (refusal != NOT_PLAYED).then(|| format!("`{command}` is refused: {refusal}"))
+    let parsed = parse(world.log.state(), &words)?;
+    let refusal = world.decide_with_consent(&parsed, &mut ids)?.err()?;
+    Some(format!("`{command}` is refused: {refusal}"))
 }

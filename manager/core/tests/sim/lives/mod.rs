@@ -47,7 +47,6 @@ struct Life {
     snapshots: Vec<(SnapshotId, BTreeMap<VolumeName, Data>)>,
     /// The state in the last backup.
     saved_state: Option<State>,
-    compose: Option<compose::Container>,
     repository: Option<commits::Repository>,
     spare_copies: SpareCopies,
     ledger: Ledger,
@@ -203,7 +202,6 @@ impl Life {
             images: BTreeMap::new(),
             snapshots: Vec::new(),
             saved_state: None,
-            compose: None,
             repository: None,
             spare_copies: SpareCopies::default(),
             ledger: Ledger::default(),

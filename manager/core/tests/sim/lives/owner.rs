@@ -2,14 +2,15 @@
 
 use super::Life;
 use super::cards::{Card, OCCUPIED};
-use super::commands::{request, volume_removal};
+use super::commands::parse;
 use super::steps::{Death, DiskFault, Step, Which};
 use crate::bootstrap;
 use crate::checks::Rule;
 use crate::machine::{Machine, Membership};
-use crate::{agent, faults};
+use crate::{agent, faults, users};
 use common::backup::{BackupRepository, BackupSettings, Snapshot};
 use common::cluster::FEATURE_LEVEL;
+use common::command::{Command, Risks};
 use common::node::{DownReason, Node, Role};
 use common::service::Service;
 use common::stack::git::GitDeployment;
@@ -22,10 +23,10 @@ use manager_core::features::backups as backup_runs;
 use manager_core::leader::Disconnect;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
-use manager_core::requests::{RequestError, git, recovery, volumes, writers};
+use manager_core::requests::{RequestError, recovery, replications, volumes, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
-use manager_core::state::change::Change;
+use manager_core::state::change::{Change, VolumeChange};
 use manager_core::state::volume_groups;
 use manager_core::status;
 use std::collections::BTreeMap;
@@ -107,7 +108,7 @@ impl Life {
                 let node = self.node(on);
                 self.tell(format!("# node{} gets a new card", node.0));
                 self.swap_card(node, Card::default());
-                self.run(&format!("rejoin --name node{}", node.0));
+                self.rejoin(node);
                 faults::power_on(&mut self.world);
             }
             Step::BreakDisk(which, fault) => self.break_disk(self.node(which), fault),
@@ -345,7 +346,7 @@ impl Life {
 
     fn heal(&mut self) {
         self.tell("# all is plugged in, and Docker Compose is down".to_owned());
-        self.compose = None;
+        self.world.compose = None;
         for machine in self.world.machines.values_mut() {
             machine.engine.foreign = Some(Vec::new());
         }
@@ -425,11 +426,14 @@ impl Life {
         }
 
         let mut ids = self.ids();
-        let Some(view) = self.world.view() else {
+        let Some(parsed) = parse(self.world.log.state(), &words) else {
             return;
         };
-        let changes = match view.with_draft(|draft| request(view, draft, &words, &mut ids)) {
-            Ok(changes) => changes,
+        let Some(decided) = self.world.decide_with_consent(&parsed, &mut ids) else {
+            return;
+        };
+        let changes = match decided {
+            Ok(decision) => decision.changes,
             Err(refusal) => {
                 self.tell(format!("skep {command}    # refused: {refusal}"));
 
@@ -455,9 +459,10 @@ impl Life {
 
         self.follow_membership();
         self.agree_to(&risks::of_changes(&before, &changes));
-        if let Some(removal) = volume_removal(&words) {
-            self.agree_to(&volumes::risks_of_removal(&before, &removal, &changes));
+        if let Command::RemoveVolumes { removal } = &parsed {
+            self.agree_to(&volumes::risks_of_removal(&before, removal, &changes));
         }
+        self.ledger.may_share |= accepts_other_writer(&changes);
         if let ["stack" | "service", "rollback", given] = words[..] {
             self.ledger.may_share |= has_second_writers(&before, changes, given);
         }
@@ -489,6 +494,17 @@ impl Life {
         if is_given_up {
             self.excuse_what_is_gone();
         }
+    }
+
+    /// A node with a new card joins under its old name, and its standbys take over.
+    fn rejoin(&mut self, node: NodeId) {
+        let Some(view) = self.world.view().filter(|it| it.state.node(node).is_some()) else {
+            return;
+        };
+        let changes = view.with_draft(|it| replications::fail_over_for_rejoin(it, node));
+
+        self.tell(format!("skep rejoin --name node{}", node.0));
+        self.world.request(changes);
     }
 
     /// Follows the remedy of a move that has failed because of files that skep does not list.
@@ -559,29 +575,29 @@ impl Life {
 
         let mut ids = self.ids();
         let before = self.world.log.state().clone();
-        let mut spec = self.file.spec(stack);
-        let has_user = commit.is_none_or(|it| !it.is_automatic);
+        let spec = self.file.spec(stack);
+        let command = users::deploy(spec.clone(), commit.cloned());
 
-        let record = commit
-            .map(|it| git::record_commit(&before, &spec.name, it))
-            .transpose()?;
-        let takeover = self.plan_takeover(&mut spec)?;
-        let mut changes = stacks::deploy(&before, spec.clone(), has_user, &mut ids)?.changes;
-        let preview = StackPlan::preview(&before, &spec, &mut ids)?.changes;
-
-        let shares = has_second_writers(&before, preview.clone(), stack);
-        let asks = shares || takeover.is_some() || !risks::of_changes(&before, &preview).is_empty();
-        if asks && !has_user {
+        let decision = if commit.is_some_and(|it| it.is_automatic) {
+            // No user can be asked about a commit.
+            let decided = self.world.decide(&command, Risks::Refuse, &mut ids);
+            decided.and_then(Result::ok)
+        } else {
+            self.world
+                .decide_with_consent(&command, &mut ids)
+                .transpose()?
+        };
+        let Some(decision) = decision else {
             return Ok(());
-        }
-        self.ledger.may_share |= shares;
+        };
 
-        changes.splice(..0, commit.and_then(|it| git::guard(&spec.name, it)));
-        changes.extend(record);
-        if let Some(takeover) = takeover {
-            changes.extend(takeover.changes(&before.dry_run(preview)?)?);
+        // The owner has agreed to share the data only if skep has asked.
+        if !decision.risks.is_empty() {
+            let preview = StackPlan::preview(&before, &spec, &mut ids)?.changes;
+            self.ledger.may_share |= has_second_writers(&before, preview, stack);
+            self.ledger.may_share |= accepts_other_writer(&decision.changes);
         }
-        self.world.request(changes);
+        self.world.request(decision.changes);
         Ok(())
     }
 
@@ -696,11 +712,11 @@ impl Life {
 
     fn swap_card(&mut self, node: NodeId, card: Card) {
         faults::lose_machine(&mut self.world, node);
+        self.world.compose.take_if(|it| it.node == node);
 
         let engine = &mut self.world.machine_mut(node).engine;
         let tasks: Vec<_> = engine.containers().map(|(task, _)| task).collect();
         engine.take_disk();
-        self.compose.take_if(|it| it.node == node);
         engine.foreign = Some(Vec::new());
         for name in card.places.keys() {
             engine.add_volume(name.as_str());
@@ -812,6 +828,12 @@ impl Life {
             self.ledger.story.push(line);
         }
     }
+}
+
+/// Whether the owner has said yes to a container outside the cluster that writes to the same data.
+fn accepts_other_writer(changes: &[Change]) -> bool {
+    let mut changes = changes.iter();
+    changes.any(|it| matches!(it, Change::Volume(VolumeChange::AcceptWriter { .. })))
 }
 
 /// The owner says yes to sharing with another stack, but means a stack to have one database.

@@ -6,6 +6,7 @@ use crate::render::addresses;
 use crate::terminal::out;
 use clap::Subcommand;
 use client::Client;
+use common::command::{Command, Risks};
 use common::formats::text::joined;
 use common::network::floating::{ELECTED_WITHIN, FloatingAddress};
 use std::net::Ipv4Addr;
@@ -54,7 +55,8 @@ pub(super) async fn run(client: &Client, command: AddressCommand) -> Result<(), 
             out::write(addresses::list(&listed).render(&format)?)
         }
         AddressCommand::Rm { address } => {
-            client.remove_address(address).await?;
+            let command = Command::RemoveAddress { address };
+            client.execute(&command, Risks::Refuse).await?;
             out::line(&address.to_string())
         }
     }
@@ -65,7 +67,8 @@ pub(super) async fn add(client: &Client, floating: FloatingAddress) -> Result<()
     let address = floating.address;
     out::line(&format!("Checking that no device has {address}"))?;
 
-    client.add_address(floating).await?;
+    let command = Command::AddAddress { floating };
+    client.execute(&command, Risks::Refuse).await?;
     wait_for_holder(client, address).await
 }
 

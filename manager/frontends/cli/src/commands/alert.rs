@@ -9,6 +9,8 @@ use clap::Subcommand;
 use client::Client;
 use common::Name;
 use common::cluster::alert::ReceiverKind;
+use common::command::{Command, Risks};
+use common::secret::Secret;
 use common::status::alert::ReceiverView;
 
 #[derive(Debug, Subcommand)]
@@ -41,7 +43,7 @@ Examples:
     Rm {
         /// Name of a receiver
         #[arg(value_name = "RECEIVER", required = true)]
-        names: Vec<String>,
+        names: Vec<Name>,
     },
     /// Send a test message
     Test {
@@ -55,9 +57,14 @@ pub(super) async fn run(client: &Client, command: AlertCommand) -> Result<(), Cl
     match command {
         AlertCommand::Add { name, kind, url } => {
             let url = if url == "-" { out::read_input()? } else { url };
-            let name = name.map_or(kind.to_string(), |it| it.to_string());
+            let name = name.unwrap_or_else(|| kind.default_name());
 
-            client.add_receiver(&name, kind, url.trim()).await?;
+            let command = Command::AddReceiver {
+                name: name.clone(),
+                kind,
+                url: Secret::new(url.trim().into()),
+            };
+            client.execute(&command, Risks::Refuse).await?;
             out::line(&format!(
                 "Added {name}. To send a message now: skep alert test {name}"
             ))
@@ -67,7 +74,10 @@ pub(super) async fn run(client: &Client, command: AlertCommand) -> Result<(), Cl
             out::write(alerts::receivers(&receivers).render(&format)?)
         }
         AlertCommand::Rm { names } => {
-            client.remove_receivers(&names).await?;
+            let command = Command::RemoveReceivers {
+                names: names.clone(),
+            };
+            client.execute(&command, Risks::Refuse).await?;
             out::lines(&names)
         }
         AlertCommand::Test { names } => {

@@ -7,6 +7,7 @@ use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
 use client::{CaStatus, Client, Force, RotationStep};
+use common::command::{Command, Risks};
 use std::time::Duration;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
@@ -65,7 +66,8 @@ async fn start_rotation(
     is_confirmed: bool,
 ) -> Result<(), CliError> {
     // If the managers would refuse, the user is not asked.
-    client.check_ca_rotation().await?;
+    let command = Command::RotateCa { is_dry_run: true };
+    client.execute(&command, Risks::Refuse).await?;
 
     out::line("All nodes get new certificates. The current join tokens become invalid.")?;
     out::line("This does not lock out a thief of the old CA: use --stolen for that.")?;
@@ -77,7 +79,8 @@ async fn start_rotation(
     }
     out::confirm(is_confirmed)?;
 
-    client.rotate_ca().await?;
+    let command = Command::RotateCa { is_dry_run: false };
+    client.execute(&command, Risks::Refuse).await?;
     Ok(())
 }
 

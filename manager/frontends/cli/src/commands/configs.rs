@@ -10,6 +10,7 @@ use clap::Subcommand;
 use client::Client;
 use client::configs::{ConfigHeader, read_content, read_file};
 use common::Name;
+use common::command::{Command, Risks};
 use common::config::ConfigKind;
 use common::service::placeholder::files::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use std::io;
@@ -92,7 +93,11 @@ pub(super) async fn run(
         ConfigCommand::Ls(given) => list(client, kind, &given).await,
         ConfigCommand::Inspect(given) => inspect(client, kind, &given).await,
         ConfigCommand::Rm(Names { names }) => {
-            client.remove_configs(kind, &names).await?;
+            let command = Command::RemoveConfigs {
+                kind,
+                configs: names.clone(),
+            };
+            client.execute(&command, Risks::Refuse).await?;
             out::lines(&names)
         }
     }

@@ -3,7 +3,8 @@
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
-use client::Risks;
+use client::Client;
+use common::command::{Command, Reply, Risks};
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct ConfirmFlag {
@@ -13,7 +14,17 @@ pub(super) struct ConfirmFlag {
 }
 
 impl ConfirmFlag {
-    /// Sends a request. If the managers want a confirmation, gets it and sends the request again.
+    /// Sends a command. If the managers want a confirmation, gets it and sends the command again.
+    pub(super) async fn execute(
+        self,
+        client: &Client,
+        command: &Command,
+    ) -> Result<Reply, CliError> {
+        self.send(async |risks| client.execute(command, risks).await)
+            .await
+    }
+
+    /// Like [`ConfirmFlag::execute`], for a method of the client that sends a command.
     pub(super) async fn send<T>(
         self,
         request: impl AsyncFn(Risks) -> Result<T, client::Error>,

@@ -6,6 +6,7 @@ use crate::render::schedule;
 use crate::terminal::out;
 use clap::Subcommand;
 use client::{Client, POLL_INTERVAL};
+use common::command::{Command, Risks};
 use common::service::schedule::RunState;
 
 #[derive(Debug, Subcommand)]
@@ -68,11 +69,13 @@ pub(super) async fn run(client: &Client, mut command: CronCommand) -> Result<(),
             wait(client, &job, number).await
         }
         CronCommand::Pause { job } => {
-            client.pause_schedule(&job).await?;
+            let command = Command::PauseSchedule { job: job.clone() };
+            client.execute(&command, Risks::Refuse).await?;
             out::line(&job)
         }
         CronCommand::Resume { job } => {
-            client.resume_schedule(&job).await?;
+            let command = Command::ResumeSchedule { job: job.clone() };
+            client.execute(&command, Risks::Refuse).await?;
             out::line(&job)
         }
     }

@@ -6,6 +6,7 @@ use crate::render::dashboard;
 use crate::terminal::out;
 use clap::Args;
 use client::{Access, Client, DashboardOptions};
+use common::command::{Command, Risks};
 use common::domains::{AllowedClients, DomainName};
 use std::net::SocketAddr;
 
@@ -40,12 +41,15 @@ pub(super) struct Dashboard {
 
 pub(super) async fn run(client: &Client, given: Dashboard) -> Result<(), CliError> {
     if given.stop {
-        client.stop_dashboard().await?;
+        client
+            .execute(&Command::StopDashboard, Risks::Refuse)
+            .await?;
         return out::line("The dashboard is off.");
     }
 
     if let Some(id) = &given.logout {
-        client.end_dashboard_login(id).await?;
+        let command = Command::EndDashboardLogin { id: id.clone() };
+        client.execute(&command, Risks::Refuse).await?;
         return out::line(id);
     }
 

@@ -7,6 +7,7 @@ use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::Client;
 use common::Name;
+use common::command::{Command, Risks};
 use common::domains::route::parse_port;
 use common::domains::traffic::REPORT_EVERY;
 use common::domains::{DomainName, DomainSettingsUpdate};
@@ -109,7 +110,8 @@ pub(super) async fn run(client: &Client, command: DomainCommand) -> Result<(), C
             )),
         },
         DomainCommand::Retry { name } => {
-            client.retry_certificate(&name).await?;
+            let command = Command::RetryCertificate { name: name.clone() };
+            client.execute(&command, Risks::Refuse).await?;
             out::line(&format!(
                 "Ordering a certificate for {name}. `skep domain ls` shows the result."
             ))
@@ -167,7 +169,8 @@ async fn configure(client: &Client, config: Config) -> Result<(), CliError> {
         dns_delay: config.dns_delay,
     };
     if update != DomainSettingsUpdate::default() {
-        client.configure_domains(&update).await?;
+        let command = Command::ConfigureDomains { update };
+        client.execute(&command, Risks::Refuse).await?;
     }
 
     let listed = client.domains().await?;

@@ -9,6 +9,7 @@ use clap::{ArgAction, Args};
 use client::Client;
 use client::configs::read_content;
 use client::logins::docker_login;
+use common::command::{Command, Risks};
 use common::config::ConfigKind;
 use common::image::ImageRef;
 use common::image::registry::{Registry, RegistryCredentials};
@@ -85,7 +86,10 @@ pub(super) async fn login(client: &Client, given: Login) -> Result<(), CliError>
 }
 
 pub(super) async fn logout(client: &Client, registry: &Registry) -> Result<(), CliError> {
-    client.logout(registry).await?;
+    let command = Command::Logout {
+        registry: registry.clone(),
+    };
+    client.execute(&command, Risks::Refuse).await?;
     out::line(&format!("Removed the login to {registry}"))
 }
 

@@ -11,6 +11,7 @@ use crate::render::networks;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::Client;
+use common::command::{Command, Risks};
 use common::image::ResolveImage;
 use common::network::{Attachment, Network};
 use std::net::IpAddr;
@@ -147,7 +148,10 @@ async fn remove(client: &Client, mut names: Vec<String>, force: bool) -> Result<
         names.retain(|name| all.iter().any(|it| is_named(&it.network, name)));
     }
 
-    client.remove_networks(&names).await?;
+    let command = Command::RemoveNetworks {
+        networks: names.clone(),
+    };
+    client.execute(&command, Risks::Refuse).await?;
     out::lines(&names)
 }
 

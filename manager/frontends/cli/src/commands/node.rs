@@ -14,8 +14,9 @@ use crate::error::CliError;
 use crate::render::{measurements, node_json, nodes};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::{Client, Force, NodeChange};
+use client::{Client, Force};
 use command_line::RejoinOptions;
+use common::command::{Command, NodeUpdate};
 use common::formats::units::parse_duration;
 use common::node::{Availability, Role};
 use std::slice;
@@ -223,7 +224,7 @@ async fn update(client: &Client, given: Update) -> Result<(), CliError> {
         }
     }
 
-    let change = NodeChange {
+    let change = NodeUpdate {
         availability: given.availability,
         role: given.role,
         labels_put: given.labels_put.into_iter().collect(),
@@ -260,9 +261,9 @@ async fn advertise(client: &Client, node: &str, advertise_addr: String) -> Resul
 }
 
 async fn set_role(client: &Client, given: RoleChange, role: Role) -> Result<(), CliError> {
-    let change = NodeChange {
+    let change = NodeUpdate {
         role: Some(role),
-        ..NodeChange::default()
+        ..NodeUpdate::default()
     };
 
     let last = given.nodes.names.last().cloned();
@@ -294,8 +295,11 @@ async fn remove(
     confirm: ConfirmFlag,
 ) -> Result<(), CliError> {
     let remove_node = async |node: String| {
-        let send = async |risks| client.remove_node(&node, Force::from(force), risks).await;
-        confirm.send(send).await?;
+        let command = Command::RemoveNode {
+            node: node.clone(),
+            force,
+        };
+        confirm.execute(client, &command).await?;
         out::line(&node)
     };
     for_each(nodes, remove_node).await

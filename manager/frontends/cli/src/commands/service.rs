@@ -19,7 +19,8 @@ use crate::render::{history, outdated, service_json, service_page, services};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::views::ServiceView;
-use client::{Client, Replicas, Watched};
+use client::{Client, Watched};
+use common::command::{Command, Replicas, Risks};
 
 // clap can defer a struct, but not a nested enum. These subcommands have the most options.
 #[derive(Debug, Args)]
@@ -188,7 +189,10 @@ pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<(), 
             let names = names.iter().map(|it| short_names.expand_for_removal(it));
             let names = names.collect::<Result<Vec<_>, _>>()?;
 
-            client.remove_services(&names).await?;
+            let command = Command::RemoveServices {
+                services: names.clone(),
+            };
+            client.execute(&command, Risks::Refuse).await?;
             out::lines(&names)
         }
         ServiceCommand::Logs(given) => service_logs::run_for_services(client, given).await,
@@ -335,7 +339,10 @@ async fn scale(
         if let Some(count) = replicas {
             fixed.push(Replicas { service, count });
         } else {
-            client.resume_autoscaling(&service).await?;
+            let command = Command::ResumeAutoscaling {
+                service: service.clone(),
+            };
+            client.execute(&command, Risks::Refuse).await?;
             out::line(&format!("{service} is scaled automatically"))?;
         }
     }

@@ -200,7 +200,7 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         StackCommand::Deploy(given) => deploy::deploy(client, *given).await,
         StackCommand::Plan(given) => deploy::plan(client, *given).await,
         StackCommand::Follow(given) => follow::follow(client, given).await,
-        StackCommand::Unfollow { source } => Ok(client.unfollow_repository(&source).await?),
+        StackCommand::Unfollow { source } => follow::unfollow(client, source).await,
         StackCommand::LookAtRepository => Box::pin(follow::look_for_leader(client)).await,
         StackCommand::Watch { waiting, stack } => {
             watch::watch(client, &stack.get(client)?, &waiting).await

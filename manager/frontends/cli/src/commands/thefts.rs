@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::render::thefts;
 use crate::terminal::out;
 use client::{Client, Force};
+use common::command::{Command, Risks};
 use std::time::Duration;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
@@ -18,8 +19,11 @@ pub(super) async fn report(
     force: Force,
     confirm: ConfirmFlag,
 ) -> Result<(), CliError> {
-    let send = async |risks| client.report_theft(nodes, force, risks).await;
-    confirm.send(send).await?;
+    let command = Command::ReportTheft {
+        nodes: nodes.to_vec(),
+        force: force == Force::Yes,
+    };
+    confirm.execute(client, &command).await?;
     out::note("The cluster replaces its keys, even if you end this command.");
 
     for _ in 0..POLLS_MAX {
@@ -37,7 +41,10 @@ pub(super) async fn report(
 
 pub(super) async fn list(client: &Client, done: Vec<u32>) -> Result<(), CliError> {
     if !done.is_empty() {
-        client.finish_theft_steps(done).await?;
+        let command = Command::FinishTheftSteps {
+            numbers: done.into_iter().collect(),
+        };
+        client.execute(&command, Risks::Refuse).await?;
     }
 
     let status = client.theft_status().await?;

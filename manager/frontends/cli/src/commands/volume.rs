@@ -15,9 +15,10 @@ use crate::error::CliError;
 use crate::render::volumes;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::{Client, NewVolume, POLL_INTERVAL, Risks, VolumeRemoval};
+use client::{Client, POLL_INTERVAL, Risks};
 use command_line::ExportOptions;
 use common::Name;
+use common::command::{Command, NewVolume, VolumeRemoval};
 use common::status::volume::{HolderState, HolderView, VolumeView};
 use common::time::calendar::rfc3339;
 use common::volume::standby::FailoverMode;
@@ -195,14 +196,18 @@ pub(super) async fn run(
                 names.retain(|name| existing.iter().any(|it| it.name == *name));
             }
 
-            let removal = VolumeRemoval { nodes, forget };
-            confirm
-                .send(async |risks| client.remove_volumes(&names, &removal, risks).await)
-                .await?;
+            let is_from_all_nodes = nodes.is_empty();
+            let removal = VolumeRemoval {
+                volumes: names.clone(),
+                nodes,
+                forget,
+            };
+            let command = Command::RemoveVolumes { removal };
+            confirm.execute(client, &command).await?;
             if !detach && !forget {
                 wait_for_removal(client, &names).await?;
 
-                if removal.nodes.is_empty() {
+                if is_from_all_nodes {
                     print_remaining_copies(client, &names).await?;
                 }
             }
@@ -214,15 +219,16 @@ pub(super) async fn run(
 
 async fn create(client: &Client, given: Create) -> Result<(), CliError> {
     let volume = NewVolume {
-        name: given.name,
+        name: given.name.clone(),
         node: given.node,
         driver: given.driver,
-        driver_options: given.options.into_iter().collect(),
+        options: given.options.into_iter().collect(),
         labels: given.labels.into_iter().collect(),
     };
-    client.create_volume(&volume).await?;
+    let command = Command::CreateVolume { volume };
+    client.execute(&command, Risks::Refuse).await?;
 
-    out::line(volume.name.as_str())
+    out::line(given.name.as_str())
 }
 
 fn export(given: &ExportOptions, node: LocalNode) -> Result<(), CliError> {
@@ -262,15 +268,21 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
     let volume = given.name.as_deref();
 
     if let (Some(home), Some(volume)) = (&given.home, volume) {
-        let send = async |risks| client.set_volume_home(volume, home, risks).await;
-        given.confirm.send(send).await?;
+        let command = Command::SetVolumeHome {
+            volume: volume.to_owned(),
+            node: home.clone(),
+        };
+        given.confirm.execute(client, &command).await?;
         return out::line(volume);
     }
 
     if given.accept_loss
         && let Some(volume) = volume
     {
-        client.accept_lost_writes(volume).await?;
+        let command = Command::AcceptLostWrites {
+            volume: volume.to_owned(),
+        };
+        client.execute(&command, Risks::Refuse).await?;
         return out::line(volume);
     }
 
@@ -280,7 +292,11 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
             "nothing to change: give --home, or a flag such as --standby",
         ));
     }
-    client.set_standby_policy(volume, update).await?;
+    let command = Command::SetStandbyPolicy {
+        volume: given.name.clone(),
+        update,
+    };
+    client.execute(&command, Risks::Refuse).await?;
 
     if update.is_some_and(|it| it.failover == Some(FailoverMode::Auto)) {
         out::note("`skep status` says whether all is ready for an automatic failover.");
@@ -319,9 +335,12 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
         return Ok(());
     }
 
-    let removed = client
-        .remove_volumes(&names, &VolumeRemoval::default(), Risks::Refuse)
-        .await;
+    let removal = VolumeRemoval {
+        volumes: names.clone(),
+        ..VolumeRemoval::default()
+    };
+    let command = Command::RemoveVolumes { removal };
+    let removed = client.execute(&command, Risks::Refuse).await;
     if let Err(client::Error::Unconfirmed { risks }) = &removed {
         out::warnings(risks);
         return Err(CliError::failed(

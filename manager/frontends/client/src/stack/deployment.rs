@@ -4,17 +4,19 @@ use crate::connection::Client;
 use crate::error::Error;
 use crate::watch::Watched;
 use common::Name;
+use common::command::{Command, Reply, Risks};
+use common::status::stack::DeploymentView;
 use proto::v1;
 
 /// A deployment as it was at the time of a call.
 #[derive(Debug, Clone)]
-pub struct Deployment(pub(super) v1::Deployment);
+pub struct Deployment(pub(super) DeploymentView);
 
 impl Deployment {
     /// Returns the names of the jobs that run the migrations. The cluster removes them, with their
     /// logs, when the rollout has converged.
-    pub fn jobs(&self) -> &[String] {
-        &self.0.jobs
+    pub fn jobs(&self) -> Vec<String> {
+        self.0.jobs.iter().map(ToString::to_string).collect()
     }
 
     /// Whether the stack replaces containers of Docker Compose. All of that is one step to watch.
@@ -51,13 +53,13 @@ impl Deployment {
         } else if self.0.revisions.is_empty() {
             None
         } else {
-            Some(Watched::revisions(self.0.revisions.clone()))
+            Some(Watched::revisions(&self.0.revisions))
         }
     }
 
     fn step(&self) -> v1::WatchedDeployment {
         v1::WatchedDeployment {
-            stack: self.0.stack.clone(),
+            stack: self.0.stack.to_string(),
             number: self.0.number,
             is_rollout: false,
         }
@@ -72,7 +74,7 @@ impl Client {
             .await?
             .read_deployment(request(stack))
             .await?;
-        Ok(Deployment(self.read(response)))
+        Ok(Deployment(self.read(response).try_into()?))
     }
 
     /// Waits until the migrations and the rollout are complete, and ignores their progress.
@@ -89,12 +91,12 @@ impl Client {
     /// Ends a deployment before its rollout. The jobs of the result have started already. They are
     /// not stopped, because a migration may be half done.
     pub async fn cancel_deployment(&self, stack: &Name) -> Result<Deployment, Error> {
-        let response = self
-            .control()
-            .await?
-            .cancel_deployment(request(stack))
-            .await?;
-        Ok(Deployment(self.read(response)))
+        let stack = stack.clone();
+        let command = Command::CancelDeployment { stack };
+        let Reply::Cancelled(deployment) = self.execute(&command, Risks::Refuse).await? else {
+            return Err(Error::UnexpectedReply);
+        };
+        Ok(Deployment(deployment))
     }
 }
 

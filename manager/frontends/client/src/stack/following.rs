@@ -2,10 +2,11 @@
 
 use super::git::Git;
 use super::{Checkout, Purpose, StackBuildOptions};
-use crate::connection::{Client, Risks};
+use crate::connection::Client;
 use crate::error::Error;
 use crate::views::convert_all;
-use common::stack::git::{GitKeys, GitSource, RepositoryCheck, RepositoryView};
+use common::command::Risks;
+use common::stack::git::{GitSource, RepositoryCheck, RepositoryView};
 use proto::v1;
 use std::collections::BTreeMap;
 
@@ -31,22 +32,6 @@ impl Client {
             .list_repositories(v1::Empty {})
             .await?;
         Ok(convert_all(self.read(response).repositories)?)
-    }
-
-    pub async fn follow_repository(&self, source: &GitSource, keys: &GitKeys) -> Result<(), Error> {
-        let request = v1::FollowRepositoryRequest {
-            source: source.to_string(),
-            keys: Some(keys.into()),
-        };
-        self.read(self.control().await?.follow_repository(request).await?);
-        Ok(())
-    }
-
-    pub async fn unfollow_repository(&self, source: &GitSource) -> Result<(), Error> {
-        let source = source.to_string();
-        let request = v1::UnfollowRepositoryRequest { source };
-        self.read(self.control().await?.unfollow_repository(request).await?);
-        Ok(())
     }
 
     /// Deploys the folders that have changed. If the repository has a `check`, and still the commit

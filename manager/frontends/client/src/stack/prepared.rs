@@ -3,11 +3,11 @@
 use super::Deployment;
 use super::encrypted_files::Encryption;
 use crate::configs::{self, ConfigHeader};
+use crate::connection::Client;
 use crate::connection::address::Address;
-use crate::connection::{Client, Risks};
 use crate::error::Error;
 use crate::event::Event;
-use crate::views::convert_all;
+use common::command::{Command, Receipt, Reply, Risks, StackRequest};
 use common::config::{ConfigKind, NewConfig};
 use common::container::ImageShare;
 use common::image::{ImageRef, ResolveImage};
@@ -15,11 +15,11 @@ use common::service::placeholder::secrets::Variables;
 use common::stack::git::GitDeployment;
 use common::stack::{NetworkPlan, ServicePlan, StackSpec};
 use common::status::VolumeLocation;
+use common::status::stack::PlanView;
 use common::{Name, NodeId};
 use compose::Loaded;
 use compose::model::Content;
 use compose::spec::{DeclaredConfig, PathRemark, SentFiles, Specs, Surroundings};
-use proto::v1;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -56,7 +56,7 @@ pub struct PreparedStack {
     spec: StackSpec,
     remarks: Vec<PathRemark>,
     /// The images that a commit builds. They get their newest version, although the others stay.
-    own_images: Vec<String>,
+    own_images: Vec<ImageRef>,
     options: DeployOptions,
 }
 
@@ -152,7 +152,7 @@ impl Client {
             spec,
             remarks: specs.remarks,
             own_images: with_build
-                .map(|it| it.task.container.image.to_string())
+                .map(|it| it.task.container.image.clone())
                 .collect(),
             options,
         })
@@ -263,14 +263,6 @@ impl Client {
         }
         Ok(of_stack)
     }
-
-    async fn send_stack(
-        &self,
-        request: v1::DeployStackRequest,
-    ) -> Result<v1::DeployStackResponse, Error> {
-        let response = self.control().await?.deploy_stack(request).await?;
-        Ok(self.read(response))
-    }
 }
 
 impl PreparedStack {
@@ -285,36 +277,40 @@ impl PreparedStack {
 
     /// Returns what the deployment would change, and changes nothing.
     pub async fn plan(&self, images_to_build: &[&ImageRef]) -> Result<StackPlan, Error> {
-        let request = v1::DeployStackRequest {
-            plan_only: true,
-            images_to_build: images_to_build.iter().map(ToString::to_string).collect(),
-            ..self.request(Risks::Refuse)
+        let command = Command::PlanStack {
+            stack: self.request(),
+            images_to_build: images_to_build.iter().copied().cloned().collect(),
         };
-        let mut plan = StackPlan::read(self.client.send_stack(request).await?)?;
+        let receipt = self.client.send(&command, Risks::Refuse).await?;
+        let Reply::Planned(view) = receipt.reply else {
+            return Err(Error::UnexpectedReply);
+        };
 
+        let mut plan = StackPlan::new(view, receipt.warnings);
         self.add_remarks(&mut plan);
         Ok(plan)
     }
 
     /// Hands the stack to the cluster, which then runs its migrations and replaces its tasks.
     pub async fn deploy(&self, risks: Risks) -> Result<Accepted, Error> {
-        let request = self.request(risks);
-        let mut accepted = Accepted::read(self.client.send_stack(request).await?)?;
+        let stack = self.request();
+        let receipt = self
+            .client
+            .send(&Command::DeployStack { stack }, risks)
+            .await?;
+        let mut accepted = Accepted::read(receipt)?;
 
         self.add_remarks(&mut accepted.plan);
         Ok(accepted)
     }
 
-    fn request(&self, risks: Risks) -> v1::DeployStackRequest {
-        v1::DeployStackRequest {
-            spec: Some(v1::StackSpec::from(&self.spec)),
-            plan_only: false,
-            images_to_build: Vec::new(),
-            resolve_image: v1::ResolveImage::from(self.options.resolve_image).into(),
-            is_confirmed: risks.are_accepted(),
+    fn request(&self) -> Box<StackRequest> {
+        Box::new(StackRequest {
+            spec: self.spec.clone(),
+            resolve_image: self.options.resolve_image,
             own_images: self.own_images.clone(),
-            git: self.options.git.as_ref().map(Into::into),
-        }
+            git: self.options.git.clone(),
+        })
     }
 
     /// Only the client has the relative paths as the Compose files name them.
@@ -335,24 +331,26 @@ impl PreparedStack {
 }
 
 impl StackPlan {
-    fn read(answer: v1::DeployStackResponse) -> Result<StackPlan, Error> {
-        Ok(StackPlan {
-            services: convert_all(answer.services)?,
-            new_configs: answer.new_configs,
-            networks: convert_all(answer.networks)?,
-            warnings: answer.warnings,
-            risks: answer.risks,
-        })
+    fn new(view: PlanView, warnings: Vec<String>) -> StackPlan {
+        StackPlan {
+            services: view.services,
+            new_configs: view.new_configs.iter().map(ToString::to_string).collect(),
+            networks: view.networks,
+            warnings,
+            risks: view.risks,
+        }
     }
 }
 
 impl Accepted {
-    pub(super) fn read(mut answer: v1::DeployStackResponse) -> Result<Accepted, Error> {
-        let deployment = answer.deployment.take().unwrap_or_default();
+    pub(super) fn read(receipt: Receipt) -> Result<Accepted, Error> {
+        let Reply::Deployed { plan, deployment } = receipt.reply else {
+            return Err(Error::UnexpectedReply);
+        };
 
         Ok(Accepted {
+            plan: StackPlan::new(plan, receipt.warnings),
             deployment: Deployment(deployment),
-            plan: StackPlan::read(answer)?,
         })
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::cluster::ClusterHandle;
 use crate::cluster::leader::LeaderHandle;
-use crate::features::reported_risks;
+use crate::features::commands;
 use crate::grpc::errors::{Reply, invalid};
 use common::cluster::MembershipVersion;
 use common::image::NodeImage;
@@ -112,7 +112,7 @@ pub(super) fn read(
         }
         Of::OtherWriters(list) => Input::OtherWriters {
             session,
-            writers: reported_risks::read_list(list),
+            writers: commands::read_writers(list),
         },
         Of::Home(report) => Input::Home {
             session,

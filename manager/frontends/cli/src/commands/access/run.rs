@@ -8,6 +8,7 @@ use crate::terminal::out;
 use clap::Args;
 use client::access::Process;
 use client::{Client, Risks};
+use common::command::Command;
 use common::image::ResolveImage;
 use common::status::TaskView;
 use common::task::{Failure, TaskState};
@@ -82,7 +83,10 @@ async fn create(client: &Client, given: &Run) -> Result<ServiceId, CliError> {
 
 /// A failure is only a warning, because the command exits with the code of its process.
 async fn remove(client: &Client, job: ServiceId) {
-    if let Err(error) = client.silent().remove_services(&[job.to_string()]).await {
+    let services = vec![job.to_string()];
+    let command = Command::RemoveServices { services };
+
+    if let Err(error) = client.silent().execute(&command, Risks::Refuse).await {
         out::warning(&format!("run `skep service rm {job}` later: {error}"));
     }
 }

@@ -11,7 +11,9 @@ use crate::commands::address;
 use crate::error::CliError;
 use crate::terminal::out;
 use client::views::NodeView;
-use client::{Client, NodeChange, Risks};
+use client::{Client, Risks};
+use common::command::Command;
+use common::command::NodeUpdate;
 use common::network::Subnet;
 use common::network::floating::FloatingAddress;
 use common::node::{NodeKind, Role};
@@ -89,7 +91,11 @@ impl SetUp {
 
             if proposal.layout == Layout::TwoBoards {
                 let turn_on = StandbyPolicyUpdate::default();
-                let set = client.set_standby_policy(None, Some(turn_on)).await;
+                let command = Command::SetStandbyPolicy {
+                    volume: None,
+                    update: Some(turn_on),
+                };
+                let set = client.execute(&command, Risks::Refuse).await.map(drop);
                 set.map_err(|it| unfinished(&it.into(), "volume update --default --standby 1"))?;
             }
         }
@@ -198,9 +204,9 @@ async fn promote(client: &Client, proposal: &Proposal, boards: Boards<'_>) -> Re
 
     // The first of two promotions would warn of an even number of managers.
     let client = &client.silent();
-    let change = NodeChange {
+    let change = NodeUpdate {
         role: Some(Role::Manager),
-        ..NodeChange::default()
+        ..NodeUpdate::default()
     };
     let nodes = client.nodes(&names).await?.value;
     for name in &names {

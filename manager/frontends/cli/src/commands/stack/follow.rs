@@ -9,10 +9,10 @@ use clap::Args;
 use client::Client;
 use client::stack::folder_for_keys;
 use common::backup::SshAccess;
+use common::command::{Command, Risks};
 use common::secret::Secret;
 use common::stack::git::{GitKeys, GitSource, RepositoryView};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -40,7 +40,11 @@ pub(super) async fn follow(client: &Client, given: Follow) -> Result<(), CliErro
 
     let known = followed.into_iter().find(|it| it.source == *source);
     let keys = given.keys(source, known.map(|it| it.keys).unwrap_or_default())?;
-    client.follow_repository(source, &keys).await?;
+    let command = Command::FollowRepository {
+        source: source.clone(),
+        keys: keys.clone(),
+    };
+    client.execute(&command, Risks::Refuse).await?;
 
     let looked = wait_for_look(client, source);
     let repository = with_progress("the leader reads the repository", looked).await?;
@@ -68,6 +72,12 @@ pub(super) async fn follow(client: &Client, given: Follow) -> Result<(), CliErro
             "push a correction, or confirm a folder with `skep stack deploy URL#BRANCH:FOLDER`",
         ))
     }
+}
+
+pub(super) async fn unfollow(client: &Client, source: GitSource) -> Result<(), CliError> {
+    let command = Command::UnfollowRepository { source };
+    client.execute(&command, Risks::Refuse).await?;
+    Ok(())
 }
 
 /// Reads a repository from standard input, and prints the result of a look at it.
@@ -130,7 +140,7 @@ fn public_key(private_key: &Secret) -> Result<Vec<u8>, CliError> {
 }
 
 fn ssh_keygen(flags: &[&str], file: &Path) -> Result<Vec<u8>, CliError> {
-    let ran = Command::new("ssh-keygen")
+    let ran = std::process::Command::new("ssh-keygen")
         .args(flags)
         .arg("-f")
         .arg(file)

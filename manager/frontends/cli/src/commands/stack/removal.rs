@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::terminal::out;
 use crate::terminal::progress::Verbosity;
 use client::{Client, POLL_INTERVAL};
+use common::command::{Command, Risks};
 use common::config::ConfigKind;
 use common::status::TaskView;
 use common::status::volume::{HolderRole, VolumeView};
@@ -37,7 +38,10 @@ pub(super) async fn remove(
     let mut volumes = client.volumes(&[]).await?;
     volumes.retain(|it| it.services.iter().any(|service| names.contains(service)));
 
-    client.remove_stacks(stacks).await?;
+    let command = Command::RemoveStacks {
+        stacks: stacks.iter().map(ToString::to_string).collect(),
+    };
+    client.execute(&command, Risks::Refuse).await?;
     out::lines(descriptions.iter().map(|it| format!("Removing {it}")))?;
     out::warnings(volumes.iter().filter_map(warning_for_moved_data));
 

@@ -12,6 +12,7 @@ use crate::terminal::progress::{Screen, Verbosity};
 use client::stack::Deployment;
 use client::{Client, Watch, Watched};
 use common::Name;
+use common::command::{Command, Risks};
 use std::time::Duration;
 
 const EXPLANATION_LIMIT: Duration = Duration::from_secs(10);
@@ -38,7 +39,10 @@ pub(super) async fn watch(
 }
 
 pub(super) async fn skip_restore_point(client: &Client, stack: &Name) -> Result<(), CliError> {
-    client.skip_restore_point(stack).await?;
+    let command = Command::SkipRestorePoint {
+        stack: stack.clone(),
+    };
+    client.execute(&command, Risks::Refuse).await?;
     out::line(&format!(
         "The upgrade of {stack} goes on without a restore point"
     ))
@@ -193,7 +197,7 @@ impl Follower<'_> {
     async fn print_logs(&self, watched: &Deployment) {
         // Jobs that had not started are gone after a failure, and all are after the rollout.
         let jobs = match self.client.deployment(self.stack).await {
-            Ok(now) if now.is_same(watched) && !now.jobs().is_empty() => now.jobs().to_vec(),
+            Ok(now) if now.is_same(watched) && !now.jobs().is_empty() => now.jobs(),
             Ok(_) | Err(_) => return,
         };
 

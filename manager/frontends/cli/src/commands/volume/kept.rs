@@ -10,6 +10,7 @@ use crate::render::volumes;
 use crate::terminal::out;
 use clap::Subcommand;
 use client::Client;
+use common::command::Command;
 use common::status::volume::KeptCopyView;
 
 #[derive(Debug, Subcommand)]
@@ -65,9 +66,8 @@ pub(super) async fn run(client: &Client, command: KeptCommand) -> Result<(), Cli
             id,
         } => {
             let copies = list(client, None).await?;
-            confirm
-                .send(async |risks| client.use_kept_copy(&id, risks).await)
-                .await?;
+            let command = Command::UseKeptCopy { id: id.clone() };
+            confirm.execute(client, &command).await?;
 
             match copies.iter().find(|it| it.id.to_string().starts_with(&id)) {
                 Some(copy) => {
@@ -79,9 +79,8 @@ pub(super) async fn run(client: &Client, command: KeptCommand) -> Result<(), Cli
         }
         KeptCommand::Rm { confirm, ids } => {
             for id in &ids {
-                confirm
-                    .send(async |risks| client.remove_kept_copy(id, risks).await)
-                    .await?;
+                let command = Command::RemoveKeptCopy { id: id.clone() };
+                confirm.execute(client, &command).await?;
                 out::line(id)?;
             }
             Ok(())

@@ -10,8 +10,9 @@ use crate::render::volumes;
 use crate::terminal::out;
 use crate::terminal::progress::Screen;
 use clap::Args;
-use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, VolumeRestore, Watched};
+use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, Watched};
 use common::backup::SnapshotId;
+use common::command::{Command, Risks, VolumeRestore};
 use common::status::volume::VolumeView;
 use common::{Name, WallTime};
 use std::collections::BTreeMap;
@@ -71,7 +72,10 @@ pub(in crate::commands) struct Restore {
 pub(super) async fn move_volume(client: &Client, given: Move) -> Result<(), CliError> {
     let volume = &short_names::expand_volume(client, &given.volume).await?;
     let Some(node) = &given.node else {
-        client.cancel_volume_move(volume).await?;
+        let command = Command::CancelVolumeMove {
+            volume: volume.clone(),
+        };
+        client.execute(&command, Risks::Refuse).await?;
         return out::line(volume);
     };
 
@@ -82,8 +86,11 @@ pub(super) async fn move_volume(client: &Client, given: Move) -> Result<(), CliE
         return out::line(&format!("{volume} is on {node} already"));
     }
 
-    let send = async |risks| client.move_volume(volume, node, risks).await;
-    given.confirm.send(send).await?;
+    let command = Command::MoveVolume {
+        volume: volume.clone(),
+        node: node.clone(),
+    };
+    given.confirm.execute(client, &command).await?;
     follow_with_services(client, before, &given.waiting).await
 }
 
@@ -91,15 +98,17 @@ pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), Cl
     let volume = &short_names::expand_volume(client, &given.volume).await?;
     let before = client.volumes(std::slice::from_ref(volume)).await?;
 
-    let node = given.to.as_deref();
-    let send = async |risks| {
-        if before.iter().all(VolumeView::is_home_down) {
-            client.fail_over_from_failed_home(volume, node, risks).await
-        } else {
-            client.fail_over_volume(volume, node, risks).await
-        }
-    };
-    given.confirm.send(send).await?;
+    if before.iter().all(VolumeView::is_home_down) {
+        let node = given.to.as_deref();
+        let send = async |risks| client.fail_over_from_failed_home(volume, node, risks).await;
+        given.confirm.send(send).await?;
+    } else {
+        let command = Command::FailOverVolume {
+            volume: volume.clone(),
+            node: given.to,
+        };
+        given.confirm.execute(client, &command).await?;
+    }
     follow_with_services(client, before, &given.waiting).await
 }
 
@@ -117,7 +126,7 @@ pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliEr
     let volume = short_names::expand_volume(client, &given.volume).await?;
     let name = given.new_name.as_ref().map(ToString::to_string);
     let name = name.unwrap_or_else(|| volume.clone());
-    let request = VolumeRestore {
+    let restore = VolumeRestore {
         volume,
         snapshot: given.snapshot,
         not_after: given.at.map(end_of_second),
@@ -125,8 +134,8 @@ pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliEr
         node: given.node,
     };
 
-    let send = async |risks| client.restore_volume(&request, risks).await;
-    given.confirm.send(send).await?;
+    let command = Command::RestoreVolume { restore };
+    given.confirm.execute(client, &command).await?;
 
     follow_restore(client, &[name], &given.waiting).await
 }
@@ -168,9 +177,10 @@ pub(in crate::commands) async fn empty_node(
         is_there && !volume.services.is_empty()
     });
 
-    confirm
-        .send(async |risks| client.empty_node(node, risks).await)
-        .await?;
+    let command = Command::EmptyNode {
+        node: node.to_owned(),
+    };
+    confirm.execute(client, &command).await?;
 
     if before.is_empty() {
         return Ok(!waiting.detach);

@@ -1,0 +1,114 @@
+//! Adds to specs what depends on the place and time of a deployment: the versions of images, and
+//! the rules of time zones. `requests::image_versions` chooses each version.
+
+use super::{Context, Decided, Question, Undecided};
+use crate::requests::image_versions::{self, ImageVersion};
+use crate::requests::schedule;
+use common::image::{ImageRef, ResolveImage};
+use common::service::{Service, ServiceSpec};
+use common::status::image::NewerImage;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The version that was chosen for the tag of an image.
+struct Chosen {
+    image: ImageRef,
+    warning: Option<String>,
+}
+
+/// Completes the specs, and returns warnings. `resolve` says when an image gets a new version.
+pub(super) fn resolve_specs(
+    context: Context<'_>,
+    specs: &mut [ServiceSpec],
+    resolve: impl Fn(&ImageRef) -> ResolveImage,
+) -> Decided<Vec<String>> {
+    for schedule in specs.iter_mut().flat_map(|it| &mut it.schedule) {
+        let found = context.facts.time_zone(&schedule.zone.name)?;
+        schedule::complete_zone(&mut schedule.zone, found)?;
+    }
+
+    let versions = choose_versions(context, specs, resolve)?;
+
+    let mut warnings = BTreeSet::new();
+    for (spec, chosen) in specs.iter_mut().zip(versions) {
+        Arc::make_mut(&mut spec.task).container.image = chosen.image;
+        warnings.extend(chosen.warning);
+    }
+    Ok(warnings.into_iter().collect())
+}
+
+/// Returns the services that a deployment would give another image now, and those for which that
+/// is unknown.
+pub fn newer_images(context: Context<'_>) -> Decided<Vec<NewerImage>> {
+    let mut services = Vec::from_iter(context.view.state.active_services());
+    services.sort_by_key(|it| &it.spec.name);
+
+    let mut with_tags = Vec::new();
+    let mut specs = Vec::new();
+    for service in services {
+        let Some(tag) = service.spec.task.container.image.without_digest() else {
+            continue;
+        };
+
+        let mut spec = service.spec.clone();
+        Arc::make_mut(&mut spec.task).container.image = tag;
+        with_tags.push(service);
+        specs.push(spec);
+    }
+
+    let versions = choose_versions(context, &specs, |_| ResolveImage::Always)?;
+    let pairs = with_tags.into_iter().zip(versions);
+    Ok(pairs.filter_map(|(it, chosen)| newer(it, chosen)).collect())
+}
+
+/// Returns `None` if the service is up to date.
+fn newer(service: &Service, chosen: Chosen) -> Option<NewerImage> {
+    let Chosen { image, warning } = chosen;
+    let listed = |newest, remark| NewerImage {
+        service: service.spec.name.clone(),
+        current: service.spec.task.container.image.clone(),
+        newest,
+        remark,
+    };
+
+    let uses_image = |it: &ServiceSpec| it.task.container.image.digest() == image.digest();
+    if image.digest().is_none() || uses_image(&service.spec) {
+        // A registry that doesn't respond may have a newer one.
+        return warning.map(|it| listed(None, Some(it)));
+    }
+
+    let was_rolled_back = service.history.iter().any(|it| uses_image(&it.spec));
+    let remark = was_rolled_back.then(|| "was rolled back before".to_owned());
+    Some(listed(Some(image), remark))
+}
+
+fn choose_versions(
+    context: Context<'_>,
+    specs: &[ServiceSpec],
+    resolve: impl Fn(&ImageRef) -> ResolveImage,
+) -> Decided<Vec<Chosen>> {
+    let view = context.view;
+
+    // Nodes report an image a moment after `docker build`, but a deployment may follow at once.
+    let mut images = specs.iter().map(|it| &it.task.container.image);
+    let needs_reports =
+        images.any(|it| it.repository_and_tag().is_some() && resolve(it) != ResolveImage::Never);
+    if needs_reports && !context.facts.has_image_reports {
+        return Err(Undecided::Ask(Question::ImageReports));
+    }
+
+    let find = |spec: &ServiceSpec| {
+        let resolve = resolve(&spec.task.container.image);
+        image_versions::find(view.state, view.reported, spec, resolve)
+    };
+    let versions: Vec<ImageVersion> = specs.iter().map(find).collect();
+
+    let lookups = versions.iter().flat_map(ImageVersion::lookups);
+    let answers = context.facts.registries(lookups.cloned().collect())?;
+
+    let choose = |version: ImageVersion| {
+        let (image, warning) = version.choose(answers);
+        Chosen { image, warning }
+    };
+    Ok(versions.into_iter().map(choose).collect())
+}

@@ -1,0 +1,70 @@
+//! The commands that create, restore and remove volumes.
+
+use super::{Context, Decided, Decision, describe};
+use crate::requests::{RequestError, backups, kept_copies, volumes};
+use crate::state::{State, lookup};
+use common::command::{NewVolume, VolumeRemoval, VolumeRestore};
+use common::container::VolumeMount;
+use common::{IdGen, NodeId};
+
+/// The node creates the volume first, so that the state never lists one that doesn't exist.
+pub(super) fn create(context: Context<'_>, volume: &NewVolume) -> Decided {
+    let state = context.view.state;
+    let mount = VolumeMount {
+        name: Some(volume.name.to_string()),
+        driver: Some(volume.driver.clone()),
+        options: volume.options.clone(),
+        labels: volume.labels.clone(),
+        ..VolumeMount::default()
+    };
+    let (node, changes) = volumes::create(state, &context.node(&volume.node), mount)?;
+    context.state_after(&changes)?;
+
+    check_answer(state, node, context.facts.created_volume(node, volume)?)?;
+    Ok(changes.into())
+}
+
+pub(super) fn restore(context: Context<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Decided {
+    let restore = VolumeRestore {
+        node: given.node.as_deref().map(|it| context.node(it)),
+        ..given.clone()
+    };
+
+    let view = context.view;
+    let proposal = view.with_draft(|it| backups::restore(it, &restore, ids))?;
+    Ok(proposal.into())
+}
+
+pub(super) fn remove(state: &State, removal: &VolumeRemoval) -> Decided {
+    let changes = volumes::remove(state, removal)?;
+
+    Ok(Decision {
+        risks: describe(&volumes::risks_of_removal(state, removal, &changes)),
+        changes,
+        ..Decision::default()
+    })
+}
+
+/// Refuses a kept copy that is gone, or on a disk that isn't mounted, before any task stops for it.
+pub(super) fn check_disks_of_copy(context: Context<'_>, id: &str) -> Decided<()> {
+    let state = context.view.state;
+
+    // The request itself says what to do about a node that is down.
+    let mut places = kept_copies::places(state, id)?;
+    places.retain(|it| state.is_up(it.node));
+
+    for place in &places {
+        check_answer(state, place.node, context.facts.place(place)?)?;
+    }
+    Ok(())
+}
+
+fn check_answer(state: &State, node: NodeId, answer: &Result<(), String>) -> Decided<()> {
+    match answer {
+        Ok(()) => Ok(()),
+        Err(reason) => {
+            let name = lookup::node_name(state, node);
+            Err(RequestError::Conflict(format!("{name}: {reason}")).into())
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Commands and their replies.
+
+use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
+use crate::v1::{self, Empty, command, reply};
+use common::command::{
+    Command, NewVolume, NodeUpdate, Receipt, Replicas, Reply, Risks, StackRequest, VolumeRemoval,
+    VolumeRestore,
+};
+
+// `build.rs` generates the conversion of each command from its message.
+include!(concat!(env!("OUT_DIR"), "/commands.rs"));
+
+oneof_messages! {
+    "command": v1::Command = Command;
+    "reply": v1::Reply = Reply;
+}
+
+same_messages! {
+    "node": NodeUpdate;
+    "receipt": Receipt;
+    "removal": VolumeRemoval;
+    "replicas": Replicas;
+    "restore": VolumeRestore;
+    "stack": StackRequest;
+}
+
+messages! {
+    "volume": v1::CreateVolumeRequest = NewVolume { name node driver options labels }
+}
+
+enums! {
+    "risks": v1::Risks = Risks { Refuse CannotAsk Accept }
+}
+
+oneofs! {
+    reply::Of = Reply {
+        [Done(Empty {})] = [Done];
+        [Service(revision)] = [Service(revision)] revision;
+        [RolledBack(reply::RolledBack { revision, to })]
+            = [RolledBack { revision, to }] revision to;
+        [Scaled(reply::Scaled { services })] = [Scaled { services }] services;
+        [Run(number)] = [Run(number)] number;
+        [Planned(plan)] = [Planned(plan)] plan;
+        [Deployed(reply::Deployed { plan, deployment })]
+            = [Deployed { plan, deployment }] plan deployment;
+        [Cancelled(deployment)] = [Cancelled(deployment)] deployment;
+        [Config(id)] = [Config(id)] id;
+        [Network(id)] = [Network(id)] id;
+        [Pruned(reply::Pruned { networks })] = [Pruned { networks }] networks;
+        [Draining(reply::Draining { node, services })]
+            = [Draining { node, services }] node services;
+    }
+}
+
+impl v1::ExecuteRequest {
+    pub fn new(command: &Command, risks: Risks) -> v1::ExecuteRequest {
+        v1::ExecuteRequest {
+            command: Some(command.into()),
+            risks: v1::Risks::from(risks).into(),
+        }
+    }
+}
