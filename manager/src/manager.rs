@@ -1,12 +1,9 @@
 //! Starts all parts of a manager. They run for as long as this node has the manager role.
 
 use crate::cluster::ClusterHandle;
-use crate::features::git::{self, GitPaths};
-use crate::features::measurements::{self, KeptMeasurements};
-use crate::features::{
-    alerts, backups, compose_takeovers, domains, floating_addresses, images, split_brain, stacks,
-    thefts,
-};
+use crate::features::git::GitPaths;
+use crate::features::measurements::KeptMeasurements;
+use crate::features::{background, images};
 use crate::grpc::DashboardAccess;
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
@@ -28,51 +25,22 @@ impl Manager {
         parts: Parts,
         start: Start,
         bootstrap_managers: Vec<String>,
+        git_paths: GitPaths,
     ) -> BoxFuture<'_, Result<Manager, RaftNodeError>> {
-        Box::pin(Manager::start_parts(
-            scope,
-            parts,
-            start,
-            bootstrap_managers,
-        ))
-    }
+        Box::pin(async move {
+            let cluster = ClusterHandle::start(scope, parts, start, bootstrap_managers).await?;
 
-    async fn start_parts(
-        scope: &Scope,
-        parts: Parts,
-        start: Start,
-        bootstrap_managers: Vec<String>,
-    ) -> Result<Manager, RaftNodeError> {
-        let cluster = ClusterHandle::start(scope, parts, start, bootstrap_managers).await?;
+            cluster.spawn_while_leading("background work", move |cluster, leader| {
+                background::run(cluster, leader, git_paths.clone())
+            });
 
-        cluster.spawn_while_leading("deployments", |cluster, _| stacks::run(cluster));
-        cluster.spawn_while_leading("takeovers", |cluster, _| compose_takeovers::run(cluster));
-        cluster.spawn_while_leading("image copies", images::copies::run);
-        cluster.spawn_while_leading("backups", |cluster, _| backups::run(cluster));
-        cluster.spawn_while_leading("domains", |cluster, _| domains::run(cluster));
-        cluster.spawn_while_leading("thefts", |cluster, _| thefts::run(cluster));
-        cluster.spawn_while_leading("floating addresses", floating_addresses::run);
-        cluster.spawn_while_leading("split brain", split_brain::run);
-        cluster.spawn_while_leading("alerts", alerts::run);
-
-        let kept_measurements = KeptMeasurements::default();
-        let kept = kept_measurements.clone();
-        cluster.spawn_while_leading("measurements", move |cluster, _| {
-            measurements::run(cluster, kept.clone())
-        });
-
-        let backend = Backend {
-            cluster,
-            kept_measurements,
-            image_pulls: images::search::SharedPulls::default(),
-        };
-        Ok(Manager { backend })
-    }
-
-    /// Lets this manager deploy the commits of followed repositories whenever it leads.
-    pub fn follow_repositories(&self, paths: GitPaths) {
-        let run = move |cluster, _| git::run(cluster, paths.clone());
-        self.cluster().spawn_while_leading("git", run);
+            let backend = Backend {
+                cluster,
+                kept_measurements: KeptMeasurements::default(),
+                image_pulls: images::search::SharedPulls::default(),
+            };
+            Ok(Manager { backend })
+        })
     }
 
     pub fn cluster(&self) -> &ClusterHandle {

@@ -121,6 +121,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["commands"],
             &["leader"],
             &["features"],
+            &["background"],
         ],
     ),
     (

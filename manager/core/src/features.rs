@@ -1,12 +1,13 @@
 //! The decisions of features that the leader's state machine does not drive.
 //!
-//! Each has a loop or an operation in `manager/src/features/`, which calls it with the state or
-//! with the leader's reported state. None of them is needed to keep tasks running.
+//! The driver in `background` calls those that work by themselves, and `manager/src/features/` the
+//! others. None of them is needed to keep tasks running.
 
 pub mod alert_monitor;
 pub mod backups;
 pub mod builders;
 pub mod compose_takeovers;
+pub mod deliveries;
 pub mod deployments;
 pub mod domains;
 pub mod forecast;

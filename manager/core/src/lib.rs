@@ -7,6 +7,7 @@
 // Only crates that match on no third-party enums deny this, because those enums need wildcard arms.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub mod background;
 pub mod commands;
 pub mod features;
 pub mod leader;

@@ -149,7 +149,6 @@ impl FullNode {
             self.data_dir.keys.clone(),
         );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
-        manager.follow_repositories(self.git_paths.clone());
 
         let dashboard = dashboard_server::run(scope.clone(), manager.clone());
         scope.spawn_until_cancelled("dashboard", OnFailure::Log, dashboard);
@@ -179,7 +178,8 @@ impl FullNode {
 
         let mut managers = record.managers.clone();
         managers.extend(self.outdated_by.clone());
-        Ok(Manager::start(scope, parts, start, managers).await?)
+        let git_paths = self.git_paths.clone();
+        Ok(Manager::start(scope, parts, start, managers, git_paths).await?)
     }
 
     async fn set_store_aside(&mut self) -> Result<(), LifecycleError> {

@@ -13,7 +13,7 @@ use common::backup::{
 use common::command::Risks;
 use common::formats::text::one_line;
 use common::secret::Secret;
-use manager_core::features::backups::{Assignment, Step, next_step};
+use manager_core::features::backups::Assignment;
 use manager_core::requests::backups as requests;
 use manager_core::requests::schedule::complete_zone;
 use manager_core::state::backups::{BackupChange, BackupPart, CheckResult, PartResult};
@@ -24,9 +24,6 @@ use runtime::threads::run_blocking;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
-/// The wall clock can jump, so the schedule is checked at least this often.
-const SLEEP_MAX: Duration = Duration::from_secs(600);
-const COMMIT_RETRY: Duration = Duration::from_secs(2);
 /// restic tries for a quarter of an hour to reach a server, which a user should not wait for.
 const PREPARE_LIMIT: Duration = Duration::from_secs(120);
 /// After this time, `skep backup ls` shows the records without the repository's word.
@@ -34,44 +31,6 @@ pub(crate) const LIST_LIMIT: Duration = Duration::from_secs(20);
 /// A job that hangs must end before the next daily run. restic keeps what it has uploaded.
 const JOB_LIMIT: Duration = Duration::from_secs(20 * 3_600);
 const PIECE_BYTES: usize = 64 << 10;
-
-/// Runs while this manager leads.
-pub(crate) async fn run(cluster: ClusterHandle) {
-    let mut states = cluster.states();
-
-    loop {
-        let now = cluster.now().wall;
-        let step = next_step(&states.borrow_and_update(), cluster.node(), now);
-
-        let change = match step {
-            Step::Commit(change) => change,
-            Step::Work(assignment) => {
-                let result = tokio::select! {
-                    result = Box::pin(carry_out(&cluster, &assignment)) => result,
-                    // A user has started another run, or has chosen another target.
-                    _ = states.wait_for(|it| !assignment.is_pending(it)) => continue,
-                };
-                assignment.end(result)
-            }
-            Step::Wait(until) => {
-                let time = until.map(|it| Duration::from_millis(it.0.saturating_sub(now.0)));
-                let sleep = tokio::time::sleep(time.unwrap_or_default().min(SLEEP_MAX));
-                tokio::select! {
-                    changed = states.changed() => if changed.is_err() {
-                        return;
-                    },
-                    () = sleep, if time.is_some() => {}
-                }
-                continue;
-            }
-        };
-
-        if let Err(error) = cluster.commit(vec![Change::Backup(change)]).await {
-            tracing::info!(%error, "cannot record a step of the backup; repeating it");
-            tokio::time::sleep(COMMIT_RETRY).await;
-        }
-    }
-}
 
 /// Returns warnings about the target.
 pub(crate) async fn set_up(
@@ -281,7 +240,7 @@ fn result_of_check(checked: &OperationResult<CheckResult>) -> PartResult {
     }
 }
 
-async fn carry_out(cluster: &ClusterHandle, assignment: &Assignment) -> PartResult {
+pub(super) async fn carry_out(cluster: &ClusterHandle, assignment: &Assignment) -> PartResult {
     let node = assignment.node;
     let time = cluster.now().wall;
 

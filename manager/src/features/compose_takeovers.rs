@@ -2,28 +2,22 @@
 //! `manager_core::features::compose_takeovers` decides.
 
 use super::error::{OperationError, OperationResult};
+use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
-use crate::cluster::{ClusterError, ClusterHandle};
 use common::container::{ContainerSpec, ImageShare};
 use common::formats::text::one_line;
 use common::stack::compose_project::ComposeProject;
 use common::{Name, NodeId};
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
-use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
-use manager_core::state::compose_takeovers::{ComposeTakeover, ReplacedProject};
+use manager_core::features::compose_takeovers::NodeRequest;
+use manager_core::state::compose_takeovers::ReplacedProject;
 use manager_core::state::lookup;
 use proto::v1::compose_request::Action;
 use proto::v1::{self, frame, open_stream::Request};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 const LIST_LIMIT: Duration = Duration::from_secs(20);
 /// After this time, a stop or a start is requested again.
 const CHANGE_LIMIT: Duration = Duration::from_secs(600);
-const CHECK_PERIOD: Duration = Duration::from_millis(250);
-const RETRY_AFTER: Duration = Duration::from_secs(2);
-
 /// Returns the projects on a node, without the details of their containers.
 pub(crate) async fn list(
     cluster: &ClusterHandle,
@@ -46,89 +40,24 @@ pub(super) async fn find(
     Ok(projects_on(cluster, node, stack.as_str()).await?.pop())
 }
 
-/// Takes each takeover to its end, as long as this manager leads. None waits for another.
-pub(crate) async fn run(cluster: ClusterHandle) {
-    let mut states = cluster.states();
-    let mut busy = BTreeSet::new();
-    let mut steps = FuturesUnordered::new();
-
-    loop {
-        for stack in states.borrow_and_update().stacks_taking_over() {
-            if busy.insert(stack.clone()) {
-                steps.push(advance(&cluster, stack.clone()));
-            }
-        }
-
-        tokio::select! {
-            Some(stack) = steps.next() => drop(busy.remove(&stack)),
-            Ok(()) = states.changed() => {}
-            else => return,
-        }
-    }
-}
-
-/// Takes one step, or waits a moment. Returns the stack.
-async fn advance(cluster: &ClusterHandle, stack: Name) -> Name {
-    // A step that fails is decided again, from the state of that time.
-    if let Err(error) = take_next_step(cluster, &stack).await {
-        tracing::debug!(%error, %stack, "cannot continue a takeover; trying again");
-    }
-
-    tokio::time::sleep(CHECK_PERIOD).await;
-    stack
-}
-
-async fn take_next_step(cluster: &ClusterHandle, stack: &Name) -> Result<(), ClusterError> {
-    let name = stack.clone();
-    let decided = cluster.read(move |view| {
-        let takeover = view.state.compose_takeover(&name)?;
-        let step = compose_takeovers::next_step(view, &name, takeover)?;
-        Some((takeover.clone(), step))
-    });
-
-    match decided.await? {
-        Some((_, NextStep::Commit(changes))) => cluster.commit(changes).await,
-        Some((takeover, NextStep::Ask(request))) => {
-            ask_and_commit(cluster, stack, &takeover, request).await
-        }
-        None => Ok(()),
-    }
-}
-
-async fn ask_and_commit(
+/// Returns the node's answer, or `None` if it hasn't answered and must be asked again.
+pub(super) async fn ask(
     cluster: &ClusterHandle,
     stack: &Name,
-    takeover: &ComposeTakeover,
+    project: &ReplacedProject,
     request: NodeRequest,
-) -> Result<(), ClusterError> {
-    // A leader that was replaced may have an old step.
-    cluster.check_quorum()?;
-
-    let mut states = cluster.states();
-    let answer = tokio::select! {
-        biased;
-        // A cancellation must not wait for a long pull.
-        _ = states.wait_for(|it| it.compose_takeover(stack) != Some(takeover)) => return Ok(()),
-        answer = ask(cluster, stack, &takeover.project, request) => answer,
-    };
-
-    let result = match answer {
-        Ok(()) => Ok(()),
-        Err(NodeStreamError::Failed(reason)) => Err(printable(&reason)),
+) -> Option<Result<(), String>> {
+    match send(cluster, stack, project, request).await {
+        Ok(()) => Some(Ok(())),
+        Err(NodeStreamError::Failed(reason)) => Some(Err(printable(&reason))),
         Err(error) => {
             tracing::debug!(%error, %stack, "the node of a takeover has not answered");
-            return Ok(());
+            None
         }
-    };
-
-    let changes = compose_takeovers::answered(&cluster.state(), stack, takeover, result);
-    if changes.is_empty() {
-        tokio::time::sleep(RETRY_AFTER).await;
     }
-    cluster.commit(changes).await
 }
 
-async fn ask(
+async fn send(
     cluster: &ClusterHandle,
     stack: &Name,
     project: &ReplacedProject,

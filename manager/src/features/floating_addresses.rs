@@ -1,26 +1,18 @@
-//! Checks from the leader's machine whether a floating address is free, and whether it is reachable.
+//! Checks from the leader's machine whether a floating address is free and whether it is reachable.
 
-use crate::cluster::ClusterHandle;
-use crate::cluster::leader::LeaderHandle;
 use common::network::floating::{FloatingAddress, display_mac};
 use common::network::ports;
 use futures_util::future::join_all;
-use manager_core::leader::Input;
 use manager_core::state::State;
-use manager_core::status;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// This is enough for a second attempt of ARP.
 const ANSWER_LIMIT: Duration = Duration::from_millis(1_500);
-const PROBE_EVERY: Duration = Duration::from_secs(30);
-/// A probe also fails while an address changes its holder, which must not become an alert.
-const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(3);
 const ARP_TABLE: &str = "/proc/net/arp";
 /// The flags of an entry with a MAC address.
 const COMPLETE: &str = "0x2";
@@ -39,34 +31,10 @@ pub(super) async fn is_in_use(state: &State, floating: FloatingAddress) -> bool 
     answers(address).await || arp_entry(address.into()).is_some_and(|it| !own_macs.contains(&it))
 }
 
-/// Reports the results of probes to the leader loop. Sleeps while there is no address.
-pub(crate) async fn run(cluster: ClusterHandle, leader: LeaderHandle) {
-    let mut states = cluster.states();
-    let has_addresses = |state: &Arc<State>| state.floating_addresses().next().is_some();
-
-    while states.wait_for(has_addresses).await.is_ok() {
-        let undelivered = probe(&cluster.state()).await;
-        let pause = if undelivered.is_empty() {
-            PROBE_EVERY
-        } else {
-            PROBE_AGAIN_AFTER
-        };
-
-        if leader
-            .send(Input::AddressesProbed { undelivered })
-            .await
-            .is_err()
-        {
-            return;
-        }
-        tokio::time::sleep(pause).await;
-    }
-}
-
-/// Returns the addresses that do not answer, although nothing else is wrong with them.
-pub(crate) async fn probe(state: &State) -> BTreeSet<Ipv4Addr> {
+/// Returns the addresses that do not answer.
+pub(crate) async fn probe(addresses: Vec<Ipv4Addr>) -> BTreeSet<Ipv4Addr> {
     let probe = |address| async move { (!answers(address).await).then_some(address) };
-    let probes = status::addresses_to_probe(state).into_iter().map(probe);
+    let probes = addresses.into_iter().map(probe);
     join_all(probes).await.into_iter().flatten().collect()
 }
 

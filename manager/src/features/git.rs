@@ -1,4 +1,4 @@
-//! Looks at the followed git repositories while this manager leads.
+//! Looks at a followed git repository, and deploys its newest commit.
 //!
 //! Each look is a child process, which deploys through the socket like a user's command line. So
 //! the daemon never holds a checkout, a build context or a decrypted file.
@@ -6,13 +6,12 @@
 use crate::cluster::ClusterHandle;
 use common::formats::text::one_line;
 use common::stack::git::{GitSource, RepositoryCheck, RepositoryView};
-use manager_core::features::git::{Look, Polling};
+use manager_core::features::git::Look;
 use manager_core::state::git::Repository;
-use manager_core::state::{State, lookup};
-use manager_core::{requests, status};
+use manager_core::state::lookup;
+use manager_core::status;
 use runtime::files::if_exists;
 use runtime::threads::run_blocking;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
@@ -21,9 +20,6 @@ use tokio::process::Command;
 
 /// A look includes the builds of all stacks, on small boards.
 const LOOK_LIMIT: Duration = Duration::from_secs(3 * 3_600);
-/// After an election, the nodes first have to connect, and to report their images.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
-
 /// What the child process needs of its machine.
 #[derive(Debug, Clone)]
 pub struct GitPaths {
@@ -45,45 +41,13 @@ impl GitPaths {
     }
 }
 
-pub(crate) async fn run(cluster: ClusterHandle, paths: GitPaths) {
-    let mut states = cluster.states();
-    let mut pollings: BTreeMap<GitSource, Polling> = BTreeMap::new();
-    tokio::time::sleep(SETTLE_TIME).await;
-
-    loop {
-        let repositories = cluster.state().git().repositories.clone();
-        pollings.retain(|it, _| repositories.contains_key(it));
-
-        for (source, repository) in &repositories {
-            let polling = pollings.entry(source.clone()).or_default();
-            look_if_due(&cluster, &paths, source, repository, polling).await;
-        }
-
-        let next = pollings.values().map(Polling::look_at).min();
-        let pause = next.map_or(Duration::MAX, |it| it.since(cluster.now().at));
-        let requested = states.wait_for(|it| is_look_requested(it));
-        if let Ok(Err(_)) = tokio::time::timeout(pause, requested).await {
-            return;
-        }
-    }
-}
-
-fn is_look_requested(state: &State) -> bool {
-    let mut repositories = state.git().repositories.values();
-    repositories.any(|it| it.check.is_none())
-}
-
-async fn look_if_due(
+pub(super) async fn look_at(
     cluster: &ClusterHandle,
     paths: &GitPaths,
     source: &GitSource,
     repository: &Repository,
-    polling: &mut Polling,
-) {
-    let Some(look) = polling.due(repository, cluster.now().at) else {
-        return;
-    };
-
+    look: Look,
+) -> Result<RepositoryCheck, String> {
     let mut view = status::git::repository(&cluster.state(), source, repository);
     if look == Look::AtAllFolders {
         view.check = None;
@@ -92,15 +56,7 @@ async fn look_if_due(
     // The cause may be this machine, which lacks git, for example.
     let leader = lookup::node_name(&cluster.state(), cluster.node());
     let result = run_child(paths, &view).await;
-    let result = result.map_err(|it| shortened(&format!("on {leader}: {it}")));
-
-    let check = polling.finish(repository, look, result, cluster.now().at);
-    if let Some(change) = requests::git::record_check(source, repository, check)
-        && let Err(error) = cluster.commit(vec![change]).await
-    {
-        tracing::info!(%error, %source, "cannot store the result of a look at a repository");
-        tokio::time::sleep(SETTLE_TIME).await;
-    }
+    result.map_err(|it| shortened(&format!("on {leader}: {it}")))
 }
 
 /// The child gets the repository as its input. A call for it would fill the audit log.

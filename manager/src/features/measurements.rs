@@ -11,28 +11,30 @@ use common::node::load::{Measurement, NodeLoad};
 use futures_util::future::join_all;
 use manager_core::features::measurements::Measurements;
 use proto::v1;
+use runtime::supervisor::OnFailure;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 const SHARE_LIMIT: Duration = Duration::from_secs(2);
 
 /// This manager's measurements. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct KeptMeasurements(watch::Sender<Measurements>);
+pub(crate) struct KeptMeasurements(Arc<Mutex<Measurements>>);
 
 impl KeptMeasurements {
     pub(crate) fn add_from_agent(&self, cluster: &ClusterHandle, node: NodeId, load: NodeLoad) {
         let received = cluster.now();
+        let is_new = self.lock().add(node, Measurement { received, load });
 
-        self.0.send_if_modified(|kept| {
-            let is_new = kept.add(node, Measurement { received, load });
-            let is_time_to_share = is_new && node == cluster.node();
-            if is_time_to_share {
-                kept.forget_removed_nodes(&cluster.state());
-            }
-            is_time_to_share
-        });
+        if is_new && node == cluster.node() {
+            self.lock().forget_removed_nodes(&cluster.state());
+
+            let sharing = share(cluster.clone(), self.newest());
+            cluster
+                .scope()
+                .spawn_until_cancelled("measurements", OnFailure::Log, sharing);
+        }
     }
 
     pub(crate) fn add_from_leader(
@@ -40,26 +42,20 @@ impl KeptMeasurements {
         cluster: &ClusterHandle,
         newest: Vec<(NodeId, Measurement)>,
     ) {
-        self.0.send_if_modified(|kept| {
-            for (node, measurement) in newest {
-                kept.add(node, measurement);
-            }
-            kept.forget_removed_nodes(&cluster.state());
-
-            // Otherwise two managers that both assume to lead would keep answering each other.
-            false
-        });
+        let mut kept = self.lock();
+        for (node, measurement) in newest {
+            kept.add(node, measurement);
+        }
+        kept.forget_removed_nodes(&cluster.state());
     }
 
     /// Returns the measurements before the node's current or last interruption, the newest first.
     pub(crate) fn last(&self, cluster: &ClusterHandle, node: NodeId) -> Vec<Measurement> {
-        self.0
-            .borrow()
-            .last(&cluster.state(), node, cluster.now().at)
+        self.lock().last(&cluster.state(), node, cluster.now().at)
     }
 
     fn newest(&self) -> v1::NewestMeasurements {
-        let kept = self.0.borrow();
+        let kept = self.lock();
         v1::NewestMeasurements {
             nodes: kept
                 .newest()
@@ -67,30 +63,31 @@ impl KeptMeasurements {
                 .collect(),
         }
     }
+
+    fn lock(&self) -> MutexGuard<'_, Measurements> {
+        // At worst, a panic has left out one measurement.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Sends the newest measurements to the other managers.
-pub(crate) async fn run(cluster: ClusterHandle, kept: KeptMeasurements) {
-    let mut own_measurements = kept.0.subscribe();
+async fn share(cluster: ClusterHandle, newest: v1::NewestMeasurements) {
+    let state = cluster.state();
 
-    while own_measurements.changed().await.is_ok() {
-        let state = cluster.state();
-
-        let mut calls = Vec::new();
-        for id in cluster.raft_node().voters().answering {
-            if id != cluster.node()
-                && let Some(follower) = state.node(id)
-            {
-                calls.push(timeout(
-                    SHARE_LIMIT,
-                    send(&cluster, follower, kept.newest()),
-                ));
-            }
+    let mut calls = Vec::new();
+    for id in cluster.raft_node().voters().answering {
+        if id != cluster.node()
+            && let Some(follower) = state.node(id)
+        {
+            calls.push(timeout(
+                SHARE_LIMIT,
+                send(&cluster, follower, newest.clone()),
+            ));
         }
-
-        // A follower that misses a call only lacks one measurement of each node.
-        join_all(calls).await;
     }
+
+    // A follower that misses a call only lacks one measurement of each node.
+    join_all(calls).await;
 }
 
 async fn send(

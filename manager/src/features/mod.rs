@@ -1,10 +1,11 @@
-//! The features of a manager, each with its operations, its background loop and its state.
+//! The features of a manager, as far as they need IO.
 //!
-//! An operation takes a [`ClusterHandle`](crate::cluster::ClusterHandle) and domain types. It lets
-//! `manager_core` decide, and commits the changes. Only features that relay the messages of agents
-//! use protobuf types.
+//! `manager_core` decides. `commands` carries out what users ask for, and `background` what the
+//! leader does by itself; the other modules ask nodes and other machines for them. Only those that
+//! talk to agents use protobuf types.
 
 pub(crate) mod alerts;
+pub(crate) mod background;
 pub mod backup_files;
 pub(crate) mod backups;
 pub mod ca;
@@ -29,8 +30,7 @@ pub(crate) mod measurements;
 pub mod metrics;
 pub(crate) mod registries;
 mod retry;
-pub(crate) mod split_brain;
-pub(crate) mod stacks;
+mod split_brain;
 pub(crate) mod task_access;
-pub(crate) mod thefts;
+mod thefts;
 pub(crate) mod usage;

@@ -166,8 +166,8 @@ async fn each_kind_of_receiver_gets_its_format() {
         receiver.failure.unwrap_or_default()
     };
     for (kind, url, parts) in cases {
-        let receiver = Receiver::add(&cluster, kind.as_str_name(), kind, url).await;
-        assert_eq!(test(kind.as_str_name()).await, "");
+        let receiver = Receiver::add(&cluster, kind.as_str(), kind, url).await;
+        assert_eq!(test(kind.as_str()).await, "");
         let message = &receiver.messages()[0];
         assert!(parts.iter().all(|it| message.contains(it)), "{message}");
     }

@@ -22,7 +22,7 @@ pub enum NextStep {
 }
 
 /// What the node of a Compose project must do for its takeover.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeRequest {
     GetImages(Vec<Arc<TaskSpec>>),
     StopContainers,

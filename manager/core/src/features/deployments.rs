@@ -21,76 +21,62 @@ pub struct NextStep {
     pub changes: Vec<Change>,
 }
 
-/// Whether a deployment may have a next step. Otherwise there is nothing to check until the state
-/// changes.
-pub fn any_unfinished(state: &State) -> bool {
-    if state.points_being_saved().next().is_some() {
-        return true;
-    }
+/// Returns the stacks whose deployments may have a next step. A stack can come twice.
+pub fn unfinished(state: &State) -> impl Iterator<Item = &Name> {
+    let is_unfinished = |deployment: &Deployment| match deployment.step {
+        DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => true,
+        DeploymentStep::Rollout(_) => !state.jobs_of(deployment).is_empty(),
+        DeploymentStep::Stopped(_) => false,
+    };
 
-    state
-        .deployments()
-        .any(|(_, deployment)| match deployment.step {
-            DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => true,
-            DeploymentStep::Rollout(_) => !state.jobs_of(deployment).is_empty(),
-            DeploymentStep::Stopped(_) => false,
-        })
+    let deploying = state.deployments().filter(move |(_, it)| is_unfinished(it));
+    let saving = state.points_being_saved().map(|(stack, _)| stack);
+    deploying.map(|(stack, _)| stack).chain(saving)
 }
 
 /// Whether a next step may be due at any moment. This is not so after a failed rollout, which keeps
 /// its jobs and usually waits for a user, or while a restore point cannot be saved.
-pub fn any_in_progress(view: ClusterView<'_>) -> bool {
+pub fn is_in_progress(view: ClusterView<'_>, stack: &Name) -> bool {
     let state = view.state;
-    let is_failing = |point| {
-        matches!(
-            status::restore_points::delay(view, point),
-            Some(Delay::Failing(_))
-        )
+    if let Some(point) = state.point_being_saved(stack) {
+        let delay = status::restore_points::delay(view, point);
+        return !matches!(delay, Some(Delay::Failing(_)));
+    }
+
+    let Some(deployment) = state.deployment(stack) else {
+        return false;
     };
-    if state.points_being_saved().any(|(_, it)| !is_failing(it)) {
-        return true;
+    match &deployment.step {
+        DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => true,
+        DeploymentStep::Rollout(_) if state.jobs_of(deployment).is_empty() => false,
+        DeploymentStep::Rollout(revisions) => {
+            let progress = status::deployment::rollout(view, revisions);
+            !matches!(progress, Progress::Failed { .. })
+        }
+        DeploymentStep::Stopped(_) => false,
     }
-
-    state
-        .deployments()
-        .any(|(stack, deployment)| match &deployment.step {
-            _ if state.point_being_saved(stack).is_some() => false,
-            DeploymentStep::Migration(_) | DeploymentStep::DataRollback(_) => true,
-            DeploymentStep::Rollout(_) if state.jobs_of(deployment).is_empty() => false,
-            DeploymentStep::Rollout(revisions) => {
-                let progress = status::deployment::rollout(view, revisions);
-                !matches!(progress, Progress::Failed { .. })
-            }
-            DeploymentStep::Stopped(_) => false,
-        })
 }
 
-/// Returns the steps that are due now.
-pub fn next_steps(view: ClusterView<'_>, ids: &mut IdGen) -> Vec<NextStep> {
-    let mut steps = Vec::new();
-
-    for (stack, point) in view.state.points_being_saved() {
-        if status::restore_points::delay(view, point).is_none() {
-            let since = point.since.at;
-            steps.push(NextStep {
-                author: String::new(),
-                changes: vec![PointChange::Finish { since }.of(stack)],
-            });
-        }
+/// Returns the step that is due now, if there is one.
+pub fn next_step(view: ClusterView<'_>, stack: &Name, ids: &mut IdGen) -> Option<NextStep> {
+    if let Some(point) = view.state.point_being_saved(stack)
+        && status::restore_points::delay(view, point).is_none()
+    {
+        let since = point.since.at;
+        return Some(NextStep {
+            author: String::new(),
+            changes: vec![PointChange::Finish { since }.of(stack)],
+        });
     }
 
-    for (stack, deployment) in view.state.deployments() {
-        if let Some(changes) = next_step(view, stack, deployment, ids) {
-            steps.push(NextStep {
-                author: deployment.author.clone(),
-                changes,
-            });
-        }
-    }
-    steps
+    let deployment = view.state.deployment(stack)?;
+    Some(NextStep {
+        author: deployment.author.clone(),
+        changes: next_changes(view, stack, deployment, ids)?,
+    })
 }
 
-fn next_step(
+fn next_changes(
     view: ClusterView<'_>,
     stack: &Name,
     deployment: &Deployment,

@@ -26,7 +26,7 @@ const BACKOFF_FIRST: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
 
 /// A spare copy to make of an image that only one node has.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImageCopy {
     /// The node that must copy the image.
     pub node: NodeId,

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod at_most_one;
+mod background;
 mod backups;
 mod builders;
 mod ca_rotation;

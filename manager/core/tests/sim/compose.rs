@@ -4,6 +4,7 @@ use crate::world::World;
 use common::stack::compose_project::{ComposeContainer, ComposeData, ComposeProject};
 use common::volume::writers::{RunningWriter, WritableMount};
 use common::{Name, NodeId};
+use manager_core::features::compose_takeovers::NodeRequest;
 
 /// It exists until `docker compose down`, whether or not its container runs.
 #[derive(Debug, Clone)]
@@ -11,6 +12,8 @@ pub(crate) struct Project {
     pub(crate) name: Name,
     pub(crate) node: NodeId,
     pub(crate) container: RunningWriter,
+    /// The node refuses what the leader asks for a takeover.
+    pub(crate) has_failing_engine: bool,
 }
 
 impl World {
@@ -29,6 +32,31 @@ impl World {
             let writers = self.machine(project.node).engine.writers();
             writers.contains(&project.container)
         })
+    }
+
+    /// Carries out a step of a takeover. Returns `None` if the node doesn't answer.
+    pub(crate) fn ask_compose_node(
+        &mut self,
+        node: NodeId,
+        request: &NodeRequest,
+    ) -> Option<Result<(), String>> {
+        if !self.answers(node) {
+            return None;
+        }
+        let Some(project) = self.compose.clone() else {
+            return Some(Ok(()));
+        };
+        if project.has_failing_engine {
+            return Some(Err("the engine has failed".to_owned()));
+        }
+
+        let running = match request {
+            NodeRequest::GetImages(_) => return Some(Ok(())),
+            NodeRequest::StopContainers => Vec::new(),
+            NodeRequest::RestoreContainers => vec![project.container],
+        };
+        self.machine_mut(project.node).engine.foreign = Some(running);
+        Some(Ok(()))
     }
 
     /// Returns what a node says when the leader asks it for a project.

@@ -1,20 +1,21 @@
 //! Takeovers from Docker Compose, while leaders, nodes and users get in their way.
 
 use crate::bootstrap;
-use crate::faults;
+use crate::compose::Project;
 use crate::world::World;
+use crate::{faults, users};
+use common::command::Command;
 use common::container::ContainerSpec;
 use common::image::ImageRef;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
-use common::stack::compose_project::{ComposeContainer, ComposeData, ComposeProject};
 use common::task::{Slot, TaskState};
 use common::volume::standby::StandbyPolicy;
+use common::volume::writers::{RunningWriter, WritableMount};
 use common::volume::{VolumeName, anonymous};
 use common::{IdGen, Name, NodeId};
-use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
 use manager_core::requests::replications;
-use manager_core::requests::stacks::{self, TakeoverPlan};
+use manager_core::requests::stacks;
 use manager_core::state::change::Change;
 use manager_core::state::{State, homes};
 use std::collections::BTreeSet;
@@ -37,9 +38,9 @@ fn the_application_never_runs_twice_and_runs_once_in_the_end() {
         case.recover();
 
         assert_eq!(case.state().stacks_taking_over().count(), 0, "seed {seed}");
-        let instances = case.running_tasks() + usize::from(case.is_container_running);
+        let instances = case.running_tasks() + usize::from(case.world.is_compose_running());
         assert_eq!(instances, 1, "seed {seed}");
-        outcomes.insert(case.is_container_running);
+        outcomes.insert(case.world.is_compose_running());
     }
 
     assert_eq!(outcomes.len(), 2, "some are given back, and some are not");
@@ -127,10 +128,6 @@ struct Case {
     image: ImageRef,
     /// The node with the container of Docker Compose.
     node: NodeId,
-    is_container_running: bool,
-    has_failing_engine: bool,
-    /// Changes that a leader has decided, but whose commit is late.
-    delayed: Vec<Vec<Change>>,
 }
 
 impl Case {
@@ -142,45 +139,29 @@ impl Case {
             node: NodeId(world.between(1, world.machines.len() as u64)),
             world,
             seed,
-            is_container_running: true,
-            has_failing_engine: false,
-            delayed: Vec::new(),
         };
 
-        let mut spec = case.stack();
-        let found = [(case.node, case.project())].into();
-        let takeover = TakeoverPlan::new(case.state(), &mut spec, found).expect("it is valid");
-        let takeover = takeover.expect("the project runs");
-
-        let mut ids = IdGen::from_seed(case.world.rng.next_u64());
-        let deploy = |state: &State| stacks::deploy(state, spec, true, &mut ids);
-        let plan = takeover.with_anonymous_volumes(case.state(), deploy);
-
-        let mut changes = plan.expect("the stack is valid").changes;
-        let after = case.state().dry_run(changes.clone()).expect("it is valid");
-        changes.extend(takeover.changes(&after).expect("the data has no home"));
-        case.world.commit_unconditionally(changes);
-        case
-    }
-
-    fn project(&self) -> ComposeProject {
-        let container = ComposeContainer {
-            name: "shop-db-1".to_owned(),
-            service: "db".to_owned(),
-            image: Some(self.image.clone()),
-            is_running: true,
-            restart_policy: "always".to_owned(),
-            data: vec![ComposeData {
+        let container = RunningWriter {
+            container: "shop-db-1".to_owned(),
+            task: None,
+            compose_service: Some("db".to_owned()),
+            image: case.image.to_string(),
+            mounts: vec![WritableMount {
                 source: ANONYMOUS.to_owned(),
                 target: "/data".to_owned(),
-                bytes: Some(1),
             }],
         };
+        case.world.compose_up(Project {
+            name: shop(),
+            node: case.node,
+            container,
+            has_failing_engine: false,
+        });
 
-        ComposeProject {
-            containers: vec![container],
-            ..ComposeProject::default()
-        }
+        let changes = case.deployment(case.stack());
+        case.world.commit_unconditionally(changes);
+        assert!(case.state().takeover_under_way(&shop()).is_some());
+        case
     }
 
     fn stack(&self) -> StackSpec {
@@ -206,12 +187,18 @@ impl Case {
 
     fn deployment(&mut self, spec: StackSpec) -> Vec<Change> {
         let mut ids = IdGen::from_seed(self.world.rng.next_u64());
-        let plan = stacks::deploy(self.state(), spec, true, &mut ids);
-        plan.expect("the stack is valid").changes
+        let decided = self
+            .world
+            .decide_with_consent(&users::deploy(spec, None), &mut ids);
+        decided
+            .expect("there is a leader")
+            .expect("the stack is valid")
+            .changes
     }
 
     fn disturb(&mut self) {
-        self.has_failing_engine = self.world.one_in(20);
+        let is_failing = self.world.one_in(20);
+        self.set_failing_engine(is_failing);
 
         let node = self.node;
         let command = match self.world.rng.below(100) {
@@ -222,19 +209,23 @@ impl Case {
             7..=12 => return faults::power_on(&mut self.world),
             // A second cancellation would leave the old container to the user.
             13 if self.state().deployment(&shop()).is_some() => {
-                stacks::cancel(self.state(), &shop())
+                Command::CancelDeployment { stack: shop() }
             }
-            14 => stacks::remove(self.state(), &["shop".to_owned()]),
+            14 => Command::RemoveStacks {
+                stacks: vec!["shop".to_owned()],
+            },
             _ => return,
         };
+        self.world.execute(&command);
+    }
 
-        if let Ok(changes) = command {
-            self.world.request(changes);
-        }
+    fn set_failing_engine(&mut self, is_failing: bool) {
+        let project = self.world.compose.as_mut().expect("it is never removed");
+        project.has_failing_engine = is_failing;
     }
 
     fn recover(&mut self) {
-        self.has_failing_engine = false;
+        self.set_failing_engine(false);
         faults::power_on(&mut self.world);
 
         for _ in 0..120_000 / TICK_MS {
@@ -247,45 +238,8 @@ impl Case {
         let violations = Vec::from_iter(self.world.violations.iter().map(ToString::to_string));
         assert!(violations.is_empty(), "seed {}: {violations:?}", self.seed);
 
-        let changes = self.take_next_step();
-        self.delayed.extend(changes.filter(|it| !it.is_empty()));
-
-        // So a step is often decided several times, and committed after the state has changed.
-        if self.world.one_in(3) {
-            for changes in std::mem::take(&mut self.delayed) {
-                self.world.request(changes);
-            }
-        }
-
-        let runs_twice = self.is_container_running && self.running_tasks() > 0;
+        let runs_twice = self.world.is_compose_running() && self.running_tasks() > 0;
         assert!(!runs_twice, "seed {}", self.seed);
-    }
-
-    /// Does what the leader's loop for takeovers and the node do.
-    fn take_next_step(&mut self) -> Option<Vec<Change>> {
-        let view = self.world.view()?;
-        let state = view.state;
-
-        let takeover = state.compose_takeover(&shop())?;
-        let request = match compose_takeovers::next_step(view, &shop(), takeover)? {
-            NextStep::Commit(changes) => return Some(changes),
-            NextStep::Ask(request) => request,
-        };
-        let takeover = takeover.clone();
-
-        let mut answer = Ok(());
-        match request {
-            _ if self.has_failing_engine => answer = Err("the engine has failed".to_owned()),
-            NodeRequest::GetImages(_) => {}
-            NodeRequest::StopContainers => self.is_container_running = false,
-            NodeRequest::RestoreContainers => self.is_container_running = true,
-        }
-        Some(compose_takeovers::answered(
-            self.state(),
-            &shop(),
-            &takeover,
-            answer,
-        ))
     }
 
     fn volumes_of(&self, slot: Slot) -> Vec<String> {

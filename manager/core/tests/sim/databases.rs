@@ -6,6 +6,7 @@ use crate::agent;
 use crate::bootstrap;
 use crate::checks::Rule;
 use crate::machine::{Machine, Membership};
+use crate::users;
 use crate::world::World;
 use common::container::{
     Access, BindMount, ContainerSpec, Device, Mount, MountSource, VolumeMount,
@@ -18,7 +19,7 @@ use common::task::Slot;
 use common::task::assignment::Assignment;
 use common::volume::VolumePolicy;
 use common::{IdGen, NodeId, TaskId};
-use manager_core::requests::{joining, stacks};
+use manager_core::requests::joining;
 use manager_core::state::change::Change;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -146,7 +147,9 @@ pub(crate) fn deployment(world: &mut World, kind: Kind, manager: NodeId) -> Vec<
         node: Some(manager),
     };
     let mut ids = IdGen::from_seed(world.rng.next_u64());
-    stacks::deploy(world.log.state(), spec, false, &mut ids)
+    let decided = world.decide_with_consent(&users::deploy(spec, None), &mut ids);
+    decided
+        .and_then(Result::ok)
         .map(|it| it.changes)
         .unwrap_or_default()
 }

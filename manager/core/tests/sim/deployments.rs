@@ -1,15 +1,16 @@
 //! Deployments with a migration, while leaders, nodes and users get in their way.
 
 use crate::bootstrap;
-use crate::faults;
 use crate::world::World;
+use crate::{faults, users};
+use common::command::Command;
 use common::container::ContainerSpec;
 use common::image::ImageRef;
 use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
 use common::task::TaskState;
 use common::{IdGen, Name, NodeId, TaskId};
-use manager_core::features::deployments::{self, NextStep};
+use manager_core::features::deployments;
 use manager_core::requests::{self, stacks};
 use manager_core::state::State;
 use manager_core::state::deployments::{DeploymentStep, StopReason};
@@ -105,14 +106,20 @@ fn a_migration_waits_for_the_end_of_the_previous_rollout() {
 fn a_failed_rollout_keeps_its_job_but_not_the_leader_busy() {
     let mut case = Case::migrating(0);
     case.run_until_rollout();
-    assert!(deployments::any_in_progress(case.world.view().unwrap()));
+    assert!(deployments::is_in_progress(
+        case.world.view().unwrap(),
+        &name("shop")
+    ));
 
     let rollback = requests::roll_back(case.state(), "shop_web", None).unwrap();
     case.world.commit_unconditionally(vec![rollback.change]);
     case.recover();
 
-    assert!(deployments::any_unfinished(case.state()));
-    assert!(!deployments::any_in_progress(case.world.view().unwrap()));
+    assert_eq!(deployments::unfinished(case.state()).count(), 1);
+    assert!(!deployments::is_in_progress(
+        case.world.view().unwrap(),
+        &name("shop")
+    ));
 
     let problems = status::problems(case.world.view().unwrap(), Quorum::default());
     let of_stack = problems
@@ -186,8 +193,6 @@ struct Case {
     /// The tasks of the migration that have run.
     started_jobs: BTreeSet<TaskId>,
     has_migrated: bool,
-    /// Steps that a leader has decided, but whose commit is late.
-    delayed: Vec<NextStep>,
 }
 
 impl Case {
@@ -200,7 +205,6 @@ impl Case {
             seed,
             started_jobs: BTreeSet::new(),
             has_migrated: false,
-            delayed: Vec::new(),
         };
         case.world.run_for(10_000);
 
@@ -254,9 +258,13 @@ impl Case {
 
     fn deploy(&mut self, version: u64) {
         let mut ids = IdGen::from_seed(self.world.rng.next_u64());
-        let plan = stacks::deploy(self.state(), self.stack(version), false, &mut ids);
-        self.world
-            .commit_unconditionally(plan.expect("the stack is valid").changes);
+        let command = users::deploy(self.stack(version), None);
+        let decided = self.world.decide_with_consent(&command, &mut ids);
+
+        let decision = decided
+            .expect("there is a leader")
+            .expect("the stack is valid");
+        self.world.commit_unconditionally(decision.changes);
     }
 
     fn running_tasks(&self) -> usize {
@@ -281,15 +289,12 @@ impl Case {
             0..=3 => faults::lose_leader(&mut self.world),
             4..=7 if node != bootstrap::STEADY_NODE => faults::lose_machine(&mut self.world, node),
             8..=11 => faults::power_on(&mut self.world),
-            12 => {
-                if let Ok(changes) = stacks::cancel(self.state(), &shop) {
-                    self.world.request(changes);
-                }
-            }
+            12 => self
+                .world
+                .execute(&Command::CancelDeployment { stack: shop }),
             13 => {
-                if let Ok(changes) = requests::remove_services(self.state(), &[JOB.to_owned()]) {
-                    self.world.request(changes);
-                }
+                let services = vec![JOB.to_owned()];
+                self.world.execute(&Command::RemoveServices { services });
             }
             _ => {}
         }
@@ -312,7 +317,7 @@ impl Case {
         }
     }
 
-    /// Does what the leader's loop for deployments does, and checks the rules.
+    /// Lets a moment pass, and checks the rules.
     fn tick(&mut self) {
         self.world.run_for(TICK_MS);
         let violations: Vec<_> = self
@@ -323,18 +328,6 @@ impl Case {
             .collect();
         assert!(violations.is_empty(), "seed {}: {violations:?}", self.seed);
         self.observe_job();
-
-        let mut ids = IdGen::from_seed(self.world.rng.next_u64());
-        if let Some(view) = self.world.view() {
-            let steps = deployments::next_steps(view, &mut ids);
-            self.delayed.extend(steps);
-        }
-        // So a step is often decided several times, and committed after the state has changed.
-        if self.world.one_in(3) {
-            for step in std::mem::take(&mut self.delayed) {
-                self.world.request(step.changes);
-            }
-        }
 
         assert!(
             self.started_jobs.len() <= 1,
@@ -369,7 +362,7 @@ impl Case {
     fn outcome(&self) -> Outcome {
         let seed = self.seed;
         let state = self.state();
-        assert!(!deployments::any_unfinished(state), "seed {seed}");
+        assert_eq!(deployments::unfinished(state).count(), 0, "seed {seed}");
 
         let deployment = state.deployment(&name("shop")).expect("the stack exists");
         let outcome = match &deployment.step {

@@ -1,9 +1,11 @@
 //! Elections, and the real leader with the simulated log and network.
 
+use crate::background::Background;
 use crate::checks;
 use crate::world::{LastLeader, SimEvent, World};
 use common::image::NodeImage;
 use common::{IdGen, NodeId, Stamp, Timestamp, Version};
+use manager_core::background::Driver;
 use manager_core::leader::outbox::Outbox;
 use manager_core::leader::{Heartbeat, Input, Leader, Output, PreviousLeader, SessionId, Uplink};
 use manager_core::state::change::Batch;
@@ -24,6 +26,7 @@ pub(crate) struct LeaderProcess {
     pub(crate) node: NodeId,
     pub(crate) term: u64,
     pub(crate) core: Leader,
+    pub(crate) background: Background,
     wake: Option<u64>,
     pub(crate) sessions: BTreeMap<SessionId, NodeId>,
     pub(crate) outboxes: BTreeMap<SessionId, Outbox>,
@@ -32,7 +35,7 @@ pub(crate) struct LeaderProcess {
     pub(crate) known: DeliveredInputs,
     /// The last time when it had a quorum.
     quorum_at: Timestamp,
-    is_isolated: bool,
+    pub(crate) is_isolated: bool,
 }
 
 /// The inputs that a leader has received, recorded at delivery for the checks.
@@ -247,6 +250,7 @@ impl World {
             node,
             term,
             core,
+            background: Background::new(Driver::new(now.at)),
             wake,
             sessions,
             outboxes: BTreeMap::new(),
@@ -256,6 +260,7 @@ impl World {
             is_isolated,
         });
         self.with_leader(term, |_, _| Vec::new());
+        self.drive_background();
     }
 
     fn isolate_leader(&mut self) {
@@ -358,6 +363,7 @@ impl World {
         self.with_leader(term, |core, now| {
             core.handle(Input::StateChanged { state, events }, now)
         });
+        self.drive_background();
     }
 
     /// Calls the leader of this term, then plans and sends as the real leader loop does.
@@ -431,8 +437,21 @@ impl World {
         }
     }
 
-    /// Commits a batch or not. The leader may get a wrong result.
     pub(crate) fn proposal_ends(&mut self, term: u64, batch: &Batch) {
+        let input = match self.try_commit(term, batch) {
+            Some((version, is_whole)) => Input::Committed { version, is_whole },
+            None => Input::ProposalFailed,
+        };
+
+        if self.leader.as_ref().is_some_and(|it| it.term == term) {
+            let delay = self.rng.below(4);
+            self.after(delay, SimEvent::ToLeader { term, input });
+        }
+    }
+
+    /// Commits a batch or not, and returns what its leader learns. A batch that seems to have
+    /// failed may have been committed.
+    pub(crate) fn try_commit(&mut self, term: u64, batch: &Batch) -> Option<(Version, bool)> {
         let leads = self
             .leader
             .as_ref()
@@ -445,13 +464,6 @@ impl World {
             None => self.leader.is_none() && self.terms == term && self.one_in(2),
         };
         let committed = commits.then(|| self.commit(batch));
-        if leads.is_some() {
-            let input = match committed.filter(|_| !fails) {
-                Some((version, is_whole)) => Input::Committed { version, is_whole },
-                None => Input::ProposalFailed,
-            };
-            let delay = self.rng.below(4);
-            self.after(delay, SimEvent::ToLeader { term, input });
-        }
+        committed.filter(|_| !fails)
     }
 }

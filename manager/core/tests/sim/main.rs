@@ -10,6 +10,7 @@
 mod agent;
 mod alerts;
 mod autoscaling;
+mod background;
 mod bootstrap;
 mod checks;
 mod commands;

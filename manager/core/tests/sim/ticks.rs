@@ -9,7 +9,6 @@ use common::container::ContainerSpec;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 
 const TICK_MS: u64 = 1_000;
-const ALERT_CHECK_MS: u64 = 2_000;
 /// Schedules go on after the faults. Then they are paused, so that the cluster can become idle.
 const SCHEDULES_END_MS: u64 = 200_000;
 
@@ -26,10 +25,6 @@ pub(crate) fn tick(world: &mut World) {
     nodes
         .into_iter()
         .for_each(|it| autoscaling::report_loads(world, it));
-
-    if world.now.is_multiple_of(ALERT_CHECK_MS) {
-        alerts::check(world);
-    }
 }
 
 fn act_as_user(world: &mut World) {

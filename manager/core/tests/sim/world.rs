@@ -2,6 +2,7 @@
 
 use crate::agent;
 use crate::alerts::Alerts;
+use crate::background::BackgroundEvent;
 use crate::bootstrap;
 use crate::checks::{self, Rule, Violation};
 use crate::compose;
@@ -131,6 +132,10 @@ pub(crate) enum SimEvent {
     Published {
         term: u64,
         events: Vec<Event>,
+    },
+    Background {
+        term: u64,
+        event: BackgroundEvent,
     },
     ToAgent {
         node: NodeId,
@@ -289,6 +294,7 @@ impl World {
             | SimEvent::LeaderGivesUp { term }
             | SimEvent::ToLeader { term, .. }
             | SimEvent::ProposalEnds { term, .. }
+            | SimEvent::Background { term, .. }
             | SimEvent::Published { term, .. } => {
                 self.leaders().find(|it| it.term == *term).map(|it| it.node)
             }
@@ -338,6 +344,7 @@ impl World {
             }
             SimEvent::ProposalEnds { term, batch } => self.proposal_ends(term, &batch),
             SimEvent::Published { term, events } => self.publish(term, events),
+            SimEvent::Background { term, event } => self.background_event(term, event),
             SimEvent::ToAgent {
                 node,
                 session,

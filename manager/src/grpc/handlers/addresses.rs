@@ -7,8 +7,8 @@ use manager_core::status;
 use proto::v1;
 
 pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListAddressesResponse> {
-    let state = call.cluster().state();
-    let undelivered = floating_addresses::probe(&state).await;
+    let addresses = status::addresses_to_probe(&call.cluster().state());
+    let undelivered = floating_addresses::probe(addresses).await;
 
     let views = call
         .cluster()

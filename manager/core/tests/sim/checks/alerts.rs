@@ -23,3 +23,21 @@ pub(crate) fn at_end(state: &State) -> Vec<Violation> {
         })
         .collect()
 }
+
+/// The receiver has got each notification in its order. A new leader may send one again.
+pub(crate) fn deliveries(state: &State, received: &[u64]) -> Option<Violation> {
+    let alerts = state.alerts();
+    let mut pending = alerts.receivers.keys().flat_map(|it| alerts.pending(it));
+
+    let detail = if let Some(notification) = pending.next() {
+        format!("notification {} was never delivered", notification.number)
+    } else if !received.is_sorted() {
+        format!("notifications have overtaken each other: {received:?}")
+    } else {
+        return None;
+    };
+    Some(Violation {
+        rule: Rule::AlertsMatch,
+        detail,
+    })
+}

@@ -21,6 +21,10 @@ pub(crate) fn violations(world: &World) -> Vec<Violation> {
     violations.extend(failover::stranded_tasks(world));
     violations.extend(failover::not_rebalanced(world));
     violations.extend(alerts::at_end(world.log.state()));
+    violations.extend(alerts::deliveries(
+        world.log.state(),
+        &world.alerts.received,
+    ));
     violations.extend(schedules::at_end(world));
     violations.extend(autoscaling::at_end(world));
     let mut report = |rule, detail| violations.push(Violation { rule, detail });

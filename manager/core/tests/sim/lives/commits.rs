@@ -9,7 +9,8 @@ use crate::checks::Rule;
 use common::IdGen;
 use common::command::Command;
 use common::config::Digest;
-use common::stack::git::{GitDeployment, GitKeys, GitOrigin, GitSource};
+use common::stack::git::{GitDeployment, GitKeys, GitOrigin, GitSource, RepositoryCheck};
+use manager_core::background::{JobResult, Lane};
 use std::collections::BTreeSet;
 
 pub(super) const FOLLOW: &str = "stack follow";
@@ -17,7 +18,7 @@ pub(super) const FOLLOW: &str = "stack follow";
 pub(super) const DEPLOY_COMMIT: &str = "stack deploy REPOSITORY";
 pub(super) const DEPLOYED: &str = "# the cluster deploys the commit";
 
-/// The leader looks in one of so many ticks.
+/// A look that the leader has not asked for comes in one of so many ticks.
 const LOOK_TICKS: u64 = 20;
 
 #[derive(Debug, Default)]
@@ -53,12 +54,26 @@ impl Life {
         self.repository = Some(Repository::default());
     }
 
+    /// A look deploys as a client, so one may also come from the process of a former leader.
     pub(super) fn look_at_repository(&mut self) {
-        if self.repository.is_some() && self.world.one_in(LOOK_TICKS) {
-            self.deploy_commit(GitDeployment {
-                is_automatic: true,
-                ..self.newest_commit()
-            });
+        let is_asked = self.world.job_of(&Lane::Repositories).is_some();
+        if !is_asked && (self.repository.is_none() || !self.world.one_in(LOOK_TICKS)) {
+            return;
+        }
+
+        let commit = GitDeployment {
+            is_automatic: true,
+            ..self.newest_commit()
+        };
+        let check = RepositoryCheck {
+            commit: Some(commit.origin.commit.clone()),
+            ..RepositoryCheck::default()
+        };
+        self.deploy_commit(commit);
+
+        if is_asked {
+            self.world
+                .end_job(Lane::Repositories, JobResult::Look(Ok(check)));
         }
     }
 

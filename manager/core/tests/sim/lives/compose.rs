@@ -6,7 +6,6 @@ use super::steps::{Edit, Step, Which};
 use crate::compose::Project;
 use common::volume::writers::{RunningWriter, WritableMount};
 use common::{IdGen, NodeId};
-use manager_core::features::compose_takeovers::{self, NextStep, NodeRequest};
 
 pub(super) const TAKEN_OVER: &str = "# skep stops the container of Docker Compose";
 pub(super) const GIVEN_BACK: &str = "# skep starts the container of Docker Compose again";
@@ -60,6 +59,7 @@ impl Life {
             name: name("shop"),
             node,
             container,
+            has_failing_engine: false,
         });
 
         // skep does not stop it when the data gets another home.
@@ -67,45 +67,11 @@ impl Life {
         self.run_for(2);
     }
 
-    /// Does what the leader's loop for takeovers and the node do, often with a delay.
-    pub(super) fn continue_takeover(&mut self) {
-        let shop = name("shop");
-        let Some(takeover) = self.world.log.state().takeover_under_way(&shop).cloned() else {
-            return;
-        };
-        if !self.world.one_in(4) {
-            return;
+    pub(super) fn tell_about_takeover(&mut self, was_running: bool) {
+        match (was_running, self.world.is_compose_running()) {
+            (true, false) => self.tell(TAKEN_OVER.to_owned()),
+            (false, true) => self.tell(GIVEN_BACK.to_owned()),
+            (true, true) | (false, false) => {}
         }
-
-        let changes = match self
-            .world
-            .view()
-            .and_then(|it| compose_takeovers::next_step(it, &shop, &takeover))
-        {
-            Some(NextStep::Commit(changes)) => changes,
-            Some(NextStep::Ask(request)) if self.world.answers(takeover.project.node) => {
-                self.carry_out(&request);
-                compose_takeovers::answered(self.world.log.state(), &shop, &takeover, Ok(()))
-            }
-            Some(NextStep::Ask(_)) | None => return,
-        };
-        self.world.request(changes);
-    }
-
-    fn carry_out(&mut self, request: &NodeRequest) {
-        let Some(Project {
-            node, container, ..
-        }) = self.world.compose.clone()
-        else {
-            return;
-        };
-
-        let (line, running) = match request {
-            NodeRequest::GetImages(_) => return,
-            NodeRequest::StopContainers => (TAKEN_OVER, Vec::new()),
-            NodeRequest::RestoreContainers => (GIVEN_BACK, vec![container]),
-        };
-        self.tell(line.to_owned());
-        self.world.machine_mut(node).engine.foreign = Some(running);
     }
 }

@@ -18,7 +18,6 @@ mod steps;
 mod upgrades;
 
 use crate::checks::Violation;
-use crate::engine;
 use crate::world::World;
 use cards::{Card, Data};
 use common::backup::SnapshotId;
@@ -28,8 +27,6 @@ use common::volume::kept::KeptReason;
 use common::{IdGen, NodeId};
 use file::File;
 use ledger::Ledger;
-use manager_core::features::deployments;
-use manager_core::features::spare_copies::SpareCopies;
 use manager_core::state::State;
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -48,7 +45,6 @@ struct Life {
     /// The state in the last backup.
     saved_state: Option<State>,
     repository: Option<commits::Repository>,
-    spare_copies: SpareCopies,
     ledger: Ledger,
     health: health::Observations,
 }
@@ -203,7 +199,6 @@ impl Life {
             snapshots: Vec::new(),
             saved_state: None,
             repository: None,
-            spare_copies: SpareCopies::default(),
             ledger: Ledger::default(),
             health: health::Observations::default(),
             world,
@@ -233,52 +228,15 @@ impl Life {
                 return;
             }
 
+            let was_compose_running = self.world.is_compose_running();
             self.world.run_for(TICK_MS);
+            self.tell_about_takeover(was_compose_running);
+
             self.write();
             self.carry_out_orders();
             self.check_status();
-            self.continue_takeover();
             self.look_at_repository();
-            self.copy_spare_image();
-
-            if self
-                .world
-                .log
-                .state()
-                .point_being_saved(&file::name("shop"))
-                .is_some()
-            {
-                self.continue_backups();
-            }
-
-            let mut ids = self.ids();
-            let due = self
-                .world
-                .view()
-                .map(|it| deployments::next_steps(it, &mut ids));
-            for step in due.into_iter().flatten() {
-                self.world.request(step.changes);
-            }
-        }
-    }
-
-    /// Lets the leader bring an image to a node without a task. A move waits for that.
-    fn copy_spare_image(&mut self) {
-        let Some(view) = self.world.view() else {
-            return;
-        };
-        let next = self
-            .spare_copies
-            .next(view.state, view.reported, view.now.at);
-
-        if let Some(copy) = next
-            && self
-                .world
-                .machines
-                .get(&copy.node)
-                .is_some_and(|it| it.has_power())
-        {
-            engine::set_image(&mut self.world, copy.node, copy.image.full(), true);
+            self.continue_backup();
         }
     }
 

@@ -19,7 +19,8 @@ use common::volume::replication::ReplicationStep;
 use common::volume::standby::FailoverMode;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, TaskId};
-use manager_core::features::backups as backup_runs;
+use manager_core::background::{Job, JobResult, Lane};
+use manager_core::features::backups::Assignment;
 use manager_core::leader::Disconnect;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
@@ -613,40 +614,49 @@ impl Life {
         for change in [BackupChange::Configure(settings), BackupChange::Start] {
             self.world.request(vec![Change::Backup(change)]);
         }
-        self.continue_backups();
+
+        for _ in 0..REPORT_SECONDS {
+            if self.world.log.state().backups().current_part().is_some() {
+                self.run_for(1);
+            }
+        }
     }
 
-    pub(super) fn continue_backups(&mut self) {
-        // A run has a part for each group of volumes, and a few more.
-        for _ in 0..8 {
-            let time = self.world.stamp().wall;
-            let change = match backup_runs::next_step(self.world.log.state(), NodeId(1), time) {
-                backup_runs::Step::Wait(_) => return,
-                backup_runs::Step::Commit(change) => change,
-                backup_runs::Step::Work(part) => {
-                    let snapshot = Snapshot {
-                        id: format!("{:08}", self.snapshots.len())
-                            .parse()
-                            .expect("it has eight digits"),
-                        time,
-                        volumes: part.volumes.clone(),
-                        node: part.node,
-                        empty: Default::default(),
-                        has_failed_hook: false,
-                        size_bytes: 1,
-                    };
+    /// Does the part of a backup that the leader has asked a node for.
+    pub(super) fn continue_backup(&mut self) {
+        let Some(Job::Backup(part)) = self.world.job_of(&Lane::Backups) else {
+            return;
+        };
 
-                    let mut saved = self.cards[&part.node].places.clone();
-                    saved.retain(|name, _| part.volumes.contains(name));
-                    self.snapshots.push((snapshot.id.clone(), saved));
-                    part.end(PartResult {
-                        snapshot: Some(snapshot),
-                        ..PartResult::default()
-                    })
-                }
-            };
-            self.world.request(vec![Change::Backup(change)]);
-        }
+        let result = if self.world.answers(part.node) {
+            let snapshot = self.take_snapshot(&part);
+            PartResult {
+                snapshot: Some(snapshot),
+                ..PartResult::default()
+            }
+        } else {
+            PartResult::failed("the node is down or disconnected")
+        };
+        self.world
+            .end_job(Lane::Backups, JobResult::Backup(Box::new(result)));
+    }
+
+    fn take_snapshot(&mut self, part: &Assignment) -> Snapshot {
+        let id = format!("{:08}", self.snapshots.len());
+        let snapshot = Snapshot {
+            id: id.parse().expect("it has eight digits"),
+            time: self.world.stamp().wall,
+            volumes: part.volumes.clone(),
+            node: part.node,
+            empty: Default::default(),
+            has_failed_hook: false,
+            size_bytes: 1,
+        };
+
+        let mut saved = self.cards[&part.node].places.clone();
+        saved.retain(|name, _| part.volumes.contains(name));
+        self.snapshots.push((snapshot.id.clone(), saved));
+        snapshot
     }
 
     /// Does nothing if nodes have come or gone since the backup: those would have to join again.
