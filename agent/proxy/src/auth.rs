@@ -74,15 +74,6 @@ pub(crate) fn remove_forged(headers: &mut HeaderMap) {
     });
 }
 
-/// Whether a checked request names a user. A login service may also admit anonymous visitors.
-pub(crate) fn names_user(headers: &HeaderMap) -> bool {
-    headers.iter().any(|(name, value)| {
-        // authentik describes itself in these, also without a user.
-        let is_of_user = !name.as_str().starts_with("x-authentik-meta-");
-        is_identity(name.as_str()) && is_of_user && !value.is_empty()
-    })
-}
-
 fn is_identity(name: &str) -> bool {
     IDENTITY_PREFIXES.iter().any(|it| name.starts_with(it))
 }

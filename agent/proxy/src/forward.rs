@@ -7,7 +7,6 @@ use crate::memory;
 use crate::pages::ErrorPage;
 use crate::routing::Routing;
 use crate::server::Client;
-use crate::traffic::Visitor;
 use crate::upload::Upload;
 use agent_core::proxy::{RequestFacts, SiteRoute, TargetState};
 use common::TaskId;
@@ -44,7 +43,6 @@ pub(crate) struct Forwarding<'a> {
     method: Method,
     uri: Uri,
     pub(crate) headers: HeaderMap,
-    pub(crate) visitor: Visitor,
     body: Option<Upload>,
     /// Whether a task may get the request although another one may have got it.
     is_repeatable: bool,
@@ -87,7 +85,6 @@ impl<'a> Forwarding<'a> {
             method: head.method,
             uri: head.uri,
             headers: head.headers,
-            visitor: Visitor::Stranger,
             is_repeatable: is_safe && body.is_none(),
             body,
             is_https: facts.is_https,
@@ -114,7 +111,6 @@ impl<'a> Forwarding<'a> {
             method: Method::GET,
             uri,
             headers,
-            visitor: Visitor::Stranger,
             body: None,
             is_repeatable: true,
             is_https: self.is_https,
@@ -246,13 +242,7 @@ impl<'a> Forwarding<'a> {
                     return Ok(None);
                 }
 
-                // An upload that its client breaks off is no fault of the task.
-                let error = error.into_error();
-                if !error.is_user() && self.visitor == Visitor::Known {
-                    let traffic = &self.client.shared.traffic;
-                    traffic.record_broken_answer(route.service, backend.key.task);
-                }
-                if is_timeout(&error) {
+                if is_timeout(&error.into_error()) {
                     return Err(ErrorPage::NoAnswer);
                 }
             }

@@ -15,7 +15,6 @@ pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwa
 pub(crate) const FORWARDED_METHOD: HeaderName = HeaderName::from_static("x-forwarded-method");
 pub(crate) const FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarded-uri");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 const CONNECTION_OPTIONS_MAX: usize = 16;
@@ -65,11 +64,6 @@ pub(crate) fn is_relayed(headers: &HeaderMap) -> bool {
     [FORWARDED_FOR, REAL_IP, header::FORWARDED]
         .iter()
         .any(|it| headers.contains_key(it))
-}
-
-/// Whether a page of another site has made a browser send the request.
-pub(crate) fn is_cross_site(headers: &HeaderMap) -> bool {
-    headers.get(FETCH_SITE).is_some_and(|it| it == "cross-site")
 }
 
 /// Returns the protocol to which the client wants to switch, such as `websocket`.

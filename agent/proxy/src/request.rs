@@ -4,7 +4,6 @@ use crate::body::Body;
 use crate::forward::Forwarding;
 use crate::pages::{self, ErrorPage};
 use crate::server::{Client, OpenRequest};
-use crate::traffic::Visitor;
 use crate::upload::Upload;
 use crate::{auth, headers};
 use agent_core::proxy::{Decision, RequestFacts};
@@ -22,7 +21,6 @@ const LOGGED_BYTES_MAX: usize = 160;
 struct Record {
     logged: LoggedRequest,
     service: Option<ServiceId>,
-    visitor: Visitor,
     started_at: Instant,
 }
 
@@ -131,14 +129,7 @@ async fn route(
             passed_auth = Some(auth.clone());
         }
 
-        let is_logged_in = passed_auth.is_some() && auth::names_user(&forwarding.headers);
-        let is_known = is_logged_in || routing.table.is_from_local_network(facts);
-        if is_known && !headers::is_cross_site(&forwarding.headers) {
-            forwarding.visitor = Visitor::Known;
-        }
-
         record.service = Some(route.service);
-        record.visitor = forwarding.visitor;
         if let Some(response) = forwarding.attempt(&routing, route).await? {
             break (response, route);
         }
@@ -175,7 +166,6 @@ impl Record {
         Record {
             logged,
             service: None,
-            visitor: Visitor::Stranger,
             started_at: Instant::now(),
         }
     }
@@ -188,10 +178,7 @@ impl Record {
             task: response.body().task,
             ..self.logged
         };
-        client
-            .shared
-            .traffic
-            .record(self.service, self.visitor, logged);
+        client.shared.traffic.record(self.service, logged);
     }
 }
 

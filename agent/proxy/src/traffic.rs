@@ -1,8 +1,8 @@
 //! Counts and logs the requests until the next report to the agent.
 
 use crate::control::Report;
-use common::domains::traffic::{Answers, LoggedRequest, REPORT_EVERY};
-use common::{ServiceId, TaskId};
+use common::ServiceId;
+use common::domains::traffic::{LoggedRequest, REPORT_EVERY};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -10,17 +10,6 @@ use tokio::time::Instant;
 const REQUESTS_PER_REPORT_MAX: usize = 100;
 /// Limits the early reports that many requests for a service without a task cause.
 const WAKE_EVERY_MIN: Duration = Duration::from_millis(250);
-
-/// Who has chosen a request. Only the answers to known visitors judge an update.
-///
-/// A stranger can repeat any request that always fails, from many addresses, and may be the only
-/// visitor. So no limit for a status, a path or a client could keep one from failing an update.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Visitor {
-    /// The visitor is in the local network, or has logged in.
-    Known,
-    Stranger,
-}
 
 /// Counts and logs the requests until the next report to the agent. Receivers are notified only
 /// when the time of the next report changes.
@@ -37,22 +26,11 @@ struct Pending {
 
 impl Recorder {
     /// `service` is `None` if the request has not been admitted to any.
-    pub(crate) fn record(
-        &self,
-        service: Option<ServiceId>,
-        visitor: Visitor,
-        request: LoggedRequest,
-    ) {
+    pub(crate) fn record(&self, service: Option<ServiceId>, request: LoggedRequest) {
         self.edit(REPORT_EVERY, |report| {
             if let Some(service) = service {
                 let counted = report.traffic.services.entry(service).or_default();
-                counted.total.count(request.status, request.latency_micros);
-
-                if let Some(task) = request.task
-                    && visitor == Visitor::Known
-                {
-                    *counted.tasks.entry(task).or_default() += Answers::of_status(request.status);
-                }
+                counted.count(request.status, request.latency_micros);
             }
 
             if report.requests.len() == REQUESTS_PER_REPORT_MAX {
@@ -64,17 +42,6 @@ impl Recorder {
 
     pub(crate) fn record_full(&self) {
         self.edit(REPORT_EVERY, |report| report.was_full = true);
-    }
-
-    /// The task has got a request and not answered it, even if another one does afterwards.
-    pub(crate) fn record_broken_answer(&self, service: ServiceId, task: TaskId) {
-        self.edit(REPORT_EVERY, |report| {
-            let counted = report.traffic.services.entry(service).or_default();
-            *counted.tasks.entry(task).or_default() += Answers {
-                requests: 1,
-                errors: 1,
-            };
-        });
     }
 
     /// The next report has the service, even if none of its requests has an answer by then.

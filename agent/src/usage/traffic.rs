@@ -45,7 +45,7 @@ impl RecordedTraffic {
         for (id, service) in map.services.iter().filter(|(_, it)| !it.routes.is_empty()) {
             let mut total = self.totals.remove(&service.name).unwrap_or_default();
             if let Some(reported) = report.traffic.services.get(id) {
-                total += &reported.total;
+                total += reported;
             }
             totals.insert(service.name.clone(), total);
         }

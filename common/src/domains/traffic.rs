@@ -35,16 +35,8 @@ pub struct Traffic {
 /// What one proxy has counted since its last report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficReport {
-    pub services: BTreeMap<ServiceId, ServiceTraffic>,
-}
-
-/// What a proxy has counted for one service and for each of its tasks.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceTraffic {
-    /// It includes the error pages of the proxy.
-    pub total: Traffic,
-    /// The answers that judge an update: those to visitors who are local or logged in.
-    pub tasks: BTreeMap<TaskId, Answers>,
+    /// The answers include the error pages of the proxy.
+    pub services: BTreeMap<ServiceId, Traffic>,
 }
 
 /// An entry in a proxy's access log.
@@ -62,15 +54,6 @@ pub struct LoggedRequest {
     pub task: Option<TaskId>,
 }
 
-impl Answers {
-    pub fn of_status(status: u16) -> Answers {
-        Answers {
-            requests: 1,
-            errors: (status >= 500).into(),
-        }
-    }
-}
-
 impl AddAssign for Answers {
     fn add_assign(&mut self, other: Answers) {
         self.requests = self.requests.saturating_add(other.requests);
@@ -80,7 +63,10 @@ impl AddAssign for Answers {
 
 impl Traffic {
     pub fn count(&mut self, status: u16, latency_micros: u64) {
-        self.answers += Answers::of_status(status);
+        self.answers += Answers {
+            requests: 1,
+            errors: (status >= 500).into(),
+        };
         self.latency_sum_micros = self.latency_sum_micros.saturating_add(latency_micros);
 
         self.latency_buckets.resize(LATENCY_BOUNDS_MILLIS.len(), 0);

@@ -1,6 +1,5 @@
 //! Rolling updates: how a service's tasks are replaced when the task spec changes.
 
-use crate::domains::traffic::Answers;
 use crate::id::TaskId;
 use crate::task::Failure;
 use crate::time::Stamp;
@@ -171,9 +170,4 @@ pub enum UpdateFailure {
     ImageUnavailable { image: String },
     #[error("no progress for {} s", for_at_least.as_secs())]
     NoProgress { for_at_least: Duration },
-    #[error(
-        "the new tasks answered {} of {} requests with 5xx, the old ones {} of {}",
-        new.errors, new.requests, old.errors, old.requests
-    )]
-    ServerErrors { new: Answers, old: Answers },
 }

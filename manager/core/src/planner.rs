@@ -29,7 +29,6 @@ pub mod reported_state;
 pub(crate) mod restart;
 pub(crate) mod rolling_update;
 pub mod scheduler;
-mod server_errors;
 mod sidecars;
 pub mod task_counts;
 pub(crate) mod update_policy;
@@ -300,15 +299,7 @@ impl Planner {
         if service.is_asleep() {
             self.autoscaler.mark_due(service.id);
         }
-
-        let is_updating = service
-            .update
-            .as_ref()
-            .is_some_and(|it| it.state.is_under_way());
-        if is_updating {
-            self.dirty.insert(service.id);
-        }
-        service.is_asleep() || is_updating
+        service.is_asleep()
     }
 
     /// Call this when a node is no longer overloaded, so that tasks can spread to it.

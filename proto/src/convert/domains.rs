@@ -2,7 +2,7 @@
 
 use super::field::{enums, oneofs, same_messages};
 use crate::v1;
-use common::domains::traffic::{Answers, LoggedRequest, ServiceTraffic, Traffic, TrafficReport};
+use common::domains::traffic::{Answers, LoggedRequest, Traffic, TrafficReport};
 use common::domains::{
     AcmeSettings, Auth, CertifiedKey, DashboardRelay, DomainSettingsUpdate, Logins, ProxyConfig,
     ProxySettings, Route, RouteProtocol, TlsMode,
@@ -19,7 +19,6 @@ same_messages! {
     "logins": Logins;
     "answers": Answers;
     "traffic": Traffic;
-    "service_traffic": ServiceTraffic;
     "traffic_report": TrafficReport;
     "logged_request": LoggedRequest;
 }

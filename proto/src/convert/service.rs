@@ -86,8 +86,6 @@ oneofs! {
             = [TasksFailed { slots, of, task, failure }] slots of task failure;
         [ImageUnavailable(image)] = [ImageUnavailable { image }] image;
         [NoProgressMillis(for_at_least)] = [NoProgress { for_at_least }] for_at_least;
-        [ServerErrors(update_failure::ServerErrors { new, old })]
-            = [ServerErrors { new, old }] new old;
     }
 }
 

@@ -1,6 +1,5 @@
 //! What skep makes of the requests that the proxies see.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use tests::cluster::{WAIT_LIMIT, boot, containers, form_started, rows, skep, text};
 use tests::domains::{domain_status, visit};
 use tests::hosts::{Daemon, Lab};
@@ -11,7 +10,6 @@ services:
     image: box:1
     command: [http, "80"]
     x-domain: web.local
-    deploy: {update_config: {monitor: 60s, failure_action: rollback}, rollback_config: {monitor: 1ms}}
   lazy:
     image: box:1
     command: [late-http, "80", "1000"]
@@ -22,7 +20,7 @@ services:
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn requests_are_shown_wake_a_service_and_judge_an_update() {
+fn requests_are_shown_and_wake_a_service() {
     let lab = boot("traffic", 2);
     for host in lab.hosts() {
         host.start_daemon_with(Daemon::Full, &["--metrics-addr", "127.0.0.1:7379"]);
@@ -39,7 +37,6 @@ fn requests_are_shown_wake_a_service_and_judge_an_update() {
 
     requests_are_shown(&lab);
     a_request_wakes_a_service(&lab);
-    errors_roll_an_update_back(&lab);
 }
 
 fn requests_are_shown(lab: &Lab) {
@@ -92,27 +89,4 @@ fn a_request_wakes_a_service(lab: &Lab) {
         "-X POST -H 'sleep: 13000'",
     )
     .ok();
-}
-
-fn errors_roll_an_update_back(lab: &Lab) {
-    let manager = lab.host(1);
-    let is_done = AtomicBool::new(false);
-
-    let output = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_done.load(Ordering::Relaxed) {
-                visit(lab, lab.host(2), "'https://web.local/[1-5]'", "");
-            }
-        });
-
-        let output = skep(lab, "service update -q --env-add STATUS=500 sites_web");
-        is_done.store(true, Ordering::Relaxed);
-        output
-    });
-
-    let refusal = output.refused();
-    assert!(refusal.contains("requests with 5xx"), "{refusal}");
-    lab.wait_for("the old version answers", WAIT_LIMIT, || {
-        visit(lab, manager, "https://web.local", "").is_ok()
-    });
 }

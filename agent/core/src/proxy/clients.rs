@@ -36,10 +36,6 @@ impl ProxyTable {
         Some(client)
     }
 
-    pub fn is_from_local_network(&self, request: RequestFacts<'_>) -> bool {
-        self.admit(&[AllowedClients::Local], request).is_ok()
-    }
-
     pub(super) fn admit(
         &self,
         clients: &[AllowedClients],

@@ -243,9 +243,7 @@ fn of_rollback(view: ClusterView<'_>, remedies: &Remedies<'_>) -> Option<Finding
 
     let failed = match trouble {
         UpdateFailure::TasksFailed { task, .. } => view.state.task(*task),
-        UpdateFailure::ImageUnavailable { .. }
-        | UpdateFailure::NoProgress { .. }
-        | UpdateFailure::ServerErrors { .. } => None,
+        UpdateFailure::ImageUnavailable { .. } | UpdateFailure::NoProgress { .. } => None,
     };
     Some(Finding {
         cause: format!("its last update was rolled back: {trouble}"),

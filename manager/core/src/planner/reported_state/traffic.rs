@@ -1,11 +1,8 @@
 //! What the proxies have reported about the services with domains.
 
 use super::ReportedState;
-use crate::planner::server_errors::Comparison;
 use crate::state::State;
 use common::domains::traffic::{Answers, REPORT_EVERY, Traffic, TrafficReport};
-use common::service::Service;
-use common::service::update::UpdateFailure;
 use common::{NodeId, ServiceId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -21,7 +18,6 @@ pub(super) struct ReportedTraffic {
     periods: VecDeque<(Timestamp, Traffic)>,
     rates: BTreeMap<NodeId, Rate>,
     reported_at: Timestamp,
-    comparison: Comparison,
     errors: ErrorsInARow,
 }
 
@@ -59,20 +55,11 @@ impl ReportedState {
             };
 
             let known = self.traffic.entry(service.id).or_default();
-            known.add_to_period(&reported.total, now);
-            known.set_rate(node, reported.total.answers.requests, now);
-            known.count_errors(reported.total.answers, now);
+            known.add_to_period(reported, now);
+            known.set_rate(node, reported.answers.requests, now);
+            known.count_errors(reported.answers, now);
             known.reported_at = now;
-
-            for (task, answers) in &reported.tasks {
-                known.comparison.add(state, service, *task, *answers);
-            }
         }
-    }
-
-    /// Returns a failure if the new tasks of the service's update answer clearly more 5xx.
-    pub(crate) fn server_errors(&self, service: &Service) -> Option<UpdateFailure> {
-        self.traffic.get(&service.id)?.comparison.failure(service)
     }
 
     pub(crate) fn errors_in_a_row(&self, service: ServiceId) -> Option<ErrorsInARow> {

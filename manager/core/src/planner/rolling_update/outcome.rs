@@ -28,7 +28,7 @@ pub(super) enum RolloutDecision {
     Hold,
 }
 
-/// Pauses or rolls back an update if too many slots or requests have failed.
+/// Pauses or rolls back an update if too many slots have failed.
 pub(super) fn on_failures(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -43,10 +43,6 @@ pub(super) fn on_failures(
     }
     if !update.state.is_under_way() {
         return RolloutDecision::Continue;
-    }
-
-    if let Some(trouble) = draft.reported.server_errors(service) {
-        return fail(draft, service, update, trouble);
     }
 
     let failed: Vec<FailedTask> = slots.values().filter_map(|it| it.failed).collect();

@@ -3,12 +3,11 @@
 use super::NAME;
 use crate::world::{World, web};
 use common::container::{Access, Mount, MountSource};
-use common::domains::traffic::{Answers, ServiceTraffic, TrafficReport};
+use common::domains::traffic::{Traffic, TrafficReport};
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
-use common::service::update::{FailureAction, UpdateOrder, UpdateState};
+use common::service::update::UpdateOrder;
 use common::service::{Dependency, DependencyCondition, ServiceSpec};
-use common::task::Task;
 use common::{NodeId, Stamp};
 use manager_core::features::forecast;
 use std::sync::Arc;
@@ -33,8 +32,8 @@ fn sleeping_site() -> World {
 }
 
 impl World {
-    /// The tasks take turns. `status` gets the task, and the number of the request in its second.
-    fn visit(&mut self, seconds: u64, rate: usize, status: impl Fn(&Task, usize) -> u16) {
+    /// Reports `rate` requests in each second, and returns how many tasks run afterwards.
+    fn replicas_after(&mut self, seconds: u64, rate: usize) -> usize {
         for _ in 0..seconds {
             self.advance(Duration::from_secs(1));
             let tasks = self.all_running();
@@ -44,11 +43,9 @@ impl World {
                 self.planner.on_load_reported(task.service);
             }
 
-            let mut traffic = ServiceTraffic::default();
-            for (number, task) in tasks.iter().cycle().take(rate).enumerate() {
-                let status = status(task, number);
-                traffic.total.count(status, 0);
-                *traffic.tasks.entry(task.id).or_default() += Answers::of_status(status);
+            let mut traffic = Traffic::default();
+            for _ in tasks.iter().cycle().take(rate) {
+                traffic.count(200, 0);
             }
 
             if rate > 0 {
@@ -63,10 +60,7 @@ impl World {
             self.planner.mark_dirty(self.service(NAME).id);
             self.converge();
         }
-    }
 
-    fn replicas_after(&mut self, seconds: u64, rate: usize) -> usize {
-        self.visit(seconds, rate, |_, _| 200);
         self.all_running().len()
     }
 
@@ -161,61 +155,6 @@ fn a_service_wakes_when_its_autoscaling_is_removed() {
 
     cluster.edit_site(|it| it.autoscale = None);
     assert_eq!(cluster.replicas_after(10, 0), 1);
-}
-
-#[test]
-fn an_update_fails_only_if_its_tasks_answer_clearly_more_errors() {
-    // The requests per second, and the errors in percent: before, of old tasks, and of new ones.
-    for (rate, [before, of_old, of_new], expected) in [
-        (100, [0, 0, 100], UpdateState::RolledBack),
-        (100, [1, 1, 30], UpdateState::RolledBack),
-        (2, [0, 0, 100], UpdateState::RolledBack),
-        (100, [0, 0, 2], UpdateState::Completed),
-        (100, [30, 30, 30], UpdateState::Completed),
-        // The database fails during the update.
-        (100, [0, 100, 100], UpdateState::Completed),
-        (0, [0, 0, 100], UpdateState::Completed),
-    ] {
-        let mut cluster = site(2, None);
-        let status = |percent: usize, number: usize| if number < percent { 500 } else { 200 };
-        cluster.visit(30, rate, |_, number| status(before, number));
-
-        let old = cluster.service(NAME).template;
-        cluster.edit_site(|it| {
-            Arc::make_mut(&mut it.task).force += 1;
-            it.update.delay = Duration::from_secs(3);
-            it.update.on_failure = FailureAction::Rollback;
-        });
-        let new = cluster.service(NAME).template;
-        assert_ne!(old, new);
-
-        cluster.visit(30, rate, |task, number| {
-            status(if task.template == new { of_new } else { of_old }, number)
-        });
-        let update = cluster
-            .service(NAME)
-            .update
-            .clone()
-            .expect("it was updated");
-        assert_eq!(
-            update.state, expected,
-            "{rate}, {before}, {of_old}, {of_new}"
-        );
-    }
-}
-
-#[test]
-fn an_update_with_nothing_but_errors_fails_without_earlier_requests() {
-    let mut cluster = site(1, None);
-    cluster.edit_site(|it| Arc::make_mut(&mut it.task).force += 1);
-    cluster.visit(10, 5, |_, _| 500);
-
-    let update = cluster
-        .service(NAME)
-        .update
-        .clone()
-        .expect("it was updated");
-    assert_eq!(update.state, UpdateState::Paused);
 }
 
 #[test]

@@ -171,7 +171,7 @@ impl World {
         let mut report = TrafficReport::default();
         let counted = report.services.entry(self.service(service).id).or_default();
         for _ in 0..5 {
-            counted.total.count(status, 1);
+            counted.count(status, 1);
         }
 
         let node = self.node("a").id;
