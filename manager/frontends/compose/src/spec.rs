@@ -6,10 +6,10 @@
 mod builds;
 mod configs;
 mod networks;
+mod pitfalls;
 mod relative_paths;
 mod service;
 mod stack;
-mod tools;
 mod variables;
 
 pub use builds::{BuildMode, Builds, DueBuild, builds};
@@ -81,7 +81,7 @@ pub fn services(loaded: &Loaded, surroundings: &Surroundings<'_>) -> Result<Spec
         services.push(spec);
     }
 
-    tools::warn(loaded, &services, surroundings.services, &report);
+    pitfalls::warn(loaded, &services, &report);
 
     let networks = networks::networks(loaded, &report);
     let unsupported_options = networks.iter().flat_map(|it| it.unsupported_options());
