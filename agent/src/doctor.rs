@@ -1,7 +1,6 @@
 //! `skep doctor` on this machine: gathers the facts, which `agent_core::doctor` judges. It changes
 //! nothing, and works with or without a daemon and a cluster.
 
-pub(crate) mod firewall;
 mod links;
 mod machine;
 pub(crate) mod network_watch;
@@ -69,7 +68,7 @@ impl Doctor {
         };
         let ((engine, engine_folder), firewall, time_service, wifi, voltage) = tokio::join!(
             Box::pin(self.engine()),
-            firewall::read(),
+            machine::firewall(),
             machine::time_service(),
             machine::wifi(uplink.as_ref()),
             machine::voltage(),
@@ -198,19 +197,10 @@ fn add_map(cluster: &mut Cluster, map: &NetworkMap) {
         .peers
         .extend(map.peers.values().map(|it| it.address));
 
-    // Behind a tunnel on the same machine, the ports may be closed on purpose.
-    let settings = &map.proxy.settings;
-    let has_routes = map.services.values().any(|it| !it.routes.is_empty());
-    let has_domain = has_routes || map.proxy.dashboard_domain().is_some();
-    if has_domain && settings.trusted_proxies.is_empty() {
-        cluster.proxy_ports = settings.ports().into();
-    }
-
     for segment in map.segments.values() {
         cluster.networks.push(Network {
             name: segment.name.clone(),
             subnet: segment.subnet,
-            is_encrypted: segment.encrypted,
         });
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod address;
 mod bridges;
 mod dashboard_relay;
 mod dns_server;
+pub(crate) mod firewall_watch;
 mod floating_addresses;
 mod handle;
 mod kernel_programmer;

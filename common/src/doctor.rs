@@ -5,7 +5,7 @@
 
 mod links;
 
-pub use links::{Link, NodePort, display_ports, judge_links};
+pub use links::{Link, NodePort, judge_links};
 
 use crate::node::{Node, NodeKind};
 use std::net::IpAddr;

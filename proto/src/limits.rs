@@ -59,14 +59,6 @@ pub fn description(mut node: v1::NodeDescription) -> Option<v1::NodeDescription>
     Some(node)
 }
 
-/// Shortens the problems that a node reports without a request. They can become alerts.
-pub fn problems(mut checks: Vec<v1::Check>) -> Vec<v1::Check> {
-    for check in &mut checks {
-        check.text = text(std::mem::take(&mut check.text));
-    }
-    within(DESCRIPTION_BYTES_MAX, checks)
-}
-
 fn within<T: Message>(bytes_max: usize, items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut bytes = 0;
     let fits = |it: &T| {

@@ -11,7 +11,6 @@ use common::doctor::{Check, Topic};
 use common::formats::units::display_bytes;
 use common::node::load::{is_clock_wrong, is_disk_almost_full};
 use facts::{Daemon, Engine, Facts, Kernel, Modules, Route, TimeService, Voltage, WiFi};
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
@@ -258,9 +257,9 @@ fn without_fault(topic: Topic, facts: &Facts) -> Option<Check> {
             (None, _) if facts.daemon == Daemon::Stopped => {
                 skipped("cannot read its rules: run with sudo")
             }
-            (None, _) => skipped("`iptables -S` or `nft list ruleset` fails, or takes too long"),
+            (None, _) => skipped("`iptables -S` fails, or takes too long"),
             (Some(_), None) => skipped("this machine has no IPv4 address"),
-            (Some(firewall), Some(_)) => passed(&open_firewall(&firewall.active_programs())),
+            (Some(_), Some(_)) => passed("neither ufw nor firewalld needs a rule for skep"),
         },
         // `common::doctor::judge_links` has the verdict about these.
         Topic::Connections => None,
@@ -282,15 +281,6 @@ fn without_fault(topic: Topic, facts: &Facts) -> Option<Check> {
             passed(&format!("{free} free in {}", disk.folder))
         }
     }
-}
-
-fn open_firewall(programs: &BTreeSet<&str>) -> String {
-    if programs.is_empty() {
-        return "none is active".to_owned();
-    }
-
-    let names = Vec::from_iter(programs.iter().copied()).join(" and ");
-    format!("no rule of {names} blocks skep")
 }
 
 #[cfg(test)]

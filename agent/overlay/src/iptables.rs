@@ -99,7 +99,7 @@ async fn drops_forwarded_packets() -> bool {
 
 /// Whether the INPUT chain filters at all: it has other rules than skep's, or a policy other than
 /// ACCEPT.
-async fn has_input_rules() -> bool {
+pub async fn has_input_rules() -> bool {
     let Some(rules) = output(&["-w", "-S", INPUT]).await else {
         return false;
     };

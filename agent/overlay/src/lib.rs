@@ -14,6 +14,7 @@ mod wireguard;
 
 pub use conntrack::{forget_closed_connections, has_open_connections};
 pub use error::KernelError;
+pub use iptables::has_input_rules;
 pub use kernel::KernelNetwork;
 pub use keys::WireGuardKeys;
 pub use netlink::AddressChanges;

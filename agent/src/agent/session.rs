@@ -13,7 +13,6 @@ use agent_core::distance::Distance;
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
 use common::Version;
-use common::doctor::Check;
 use common::domains::traffic::TrafficReport;
 use common::network::report::NetworkReport;
 use common::node::load::ScalingMetrics;
@@ -126,7 +125,6 @@ pub(crate) struct Session {
     pub(crate) loads: watch::Receiver<v1::Loads>,
     pub(crate) traffic: watch::Receiver<TrafficReport>,
     other_writers: watch::Receiver<Vec<RunningWriter>>,
-    firewall_problems: watch::Receiver<Vec<Check>>,
     network: watch::Receiver<NetworkReport>,
     replications: watch::Receiver<replication::Reports>,
     home: watch::Receiver<HomeReport>,
@@ -172,7 +170,6 @@ pub(crate) struct SessionHandle {
 pub(crate) struct NodeReports {
     pub(crate) loads: watch::Receiver<v1::Loads>,
     pub(crate) traffic: watch::Receiver<TrafficReport>,
-    pub(crate) firewall_problems: watch::Receiver<Vec<Check>>,
     pub(crate) network: watch::Receiver<NetworkReport>,
     pub(crate) replications: watch::Receiver<replication::Reports>,
     pub(crate) home: watch::Receiver<HomeReport>,
@@ -221,7 +218,6 @@ pub(crate) fn start(
         loads: node_reports.loads,
         traffic: node_reports.traffic,
         other_writers: engine.other_writers.clone(),
-        firewall_problems: node_reports.firewall_problems,
         network: node_reports.network,
         replications: node_reports.replications,
         home: node_reports.home,

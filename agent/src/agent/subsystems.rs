@@ -5,9 +5,10 @@ use crate::agent::offline::Offline;
 use crate::agent::operations::DockerExtras;
 use crate::agent::task_io::TaskIo;
 use crate::agent::wiring::Wiring;
-use crate::doctor::{self, network_watch};
+use crate::doctor::network_watch;
 use crate::engine::docker::Docker;
 use crate::images::Images;
+use crate::network::firewall_watch;
 use crate::replication::{self, Replications};
 use crate::transfer::{Bandwidth, Peers};
 use crate::usage::sampler::Sampler;
@@ -76,16 +77,10 @@ fn start_sampler(wiring: &Wiring<'_>, docker: &Docker) {
 }
 
 fn watch_firewall(wiring: &Wiring<'_>) {
-    let Wiring {
-        scope, channels, ..
-    } = wiring;
-
-    let watch = doctor::firewall::watch(
-        channels.membership.subscribe(),
-        wiring.networks.clone(),
-        channels.firewall_problems.clone(),
-    );
-    scope.spawn_until_cancelled("firewall watch", OnFailure::Log, watch);
+    let watch = firewall_watch::run(wiring.networks.clone());
+    wiring
+        .scope
+        .spawn_until_cancelled("firewall watch", OnFailure::Log, watch);
 }
 
 /// Starts a task for each part of the network report.

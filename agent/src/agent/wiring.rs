@@ -8,7 +8,6 @@ use crate::membership::Membership;
 use crate::network::Networks;
 use crate::replication;
 use crate::usage::sampler::Targets;
-use common::doctor::Check;
 use common::network::report::NetworkReport;
 use common::volume::home_report::HomeReport;
 use proto::v1;
@@ -35,7 +34,6 @@ pub(super) struct Channels {
     /// The tasks whose load is measured.
     pub(super) sampled: watch::Sender<Targets>,
     pub(super) loads: watch::Sender<v1::Loads>,
-    pub(super) firewall_problems: watch::Sender<Vec<Check>>,
     pub(super) network: watch::Sender<NetworkReport>,
     pub(super) replications: watch::Sender<replication::Reports>,
     pub(super) home: watch::Sender<HomeReport>,
@@ -49,7 +47,6 @@ impl Channels {
             is_removed: watch::Sender::new(false),
             sampled: watch::Sender::default(),
             loads: watch::Sender::default(),
-            firewall_problems: watch::Sender::default(),
             network: watch::Sender::default(),
             replications: watch::Sender::default(),
             home: watch::Sender::default(),
@@ -62,7 +59,6 @@ impl Channels {
         NodeReports {
             loads: self.loads.subscribe(),
             traffic: networks.traffic.subscribe(),
-            firewall_problems: self.firewall_problems.subscribe(),
             network: self.network.subscribe(),
             replications: self.replications.subscribe(),
             home: self.home.subscribe(),

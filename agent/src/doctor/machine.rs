@@ -1,10 +1,11 @@
-//! Facts about the kernel, the clock and the hardware.
+//! Facts about the kernel, the firewall, the clock and the hardware.
 
 use super::programs;
 use crate::engine::docker::FreeSpace;
 use crate::usage::machine::{DEVICE_CLASSES, number, voltage_alarm};
 use agent_core::doctor::MODULES;
 use agent_core::doctor::facts::{Disk, File, Kernel, Modules, TimeService, Uplink, Voltage, WiFi};
+use agent_core::doctor::firewall::Firewall;
 use common::network::{Subnet, is_virtual_interface};
 use nix::ifaddrs::InterfaceAddress;
 use std::collections::BTreeSet;
@@ -13,11 +14,26 @@ use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+const UFW_PROFILE: &str = "/etc/ufw/applications.d/skep";
 const MODULES_FOLDER: &str = "/lib/modules";
 /// Raspberry Pi OS has had the first since bookworm. The second is then only a note that says so.
 const CMDLINE_FILES: [&str; 2] = ["/boot/firmware/cmdline.txt", "/boot/cmdline.txt"];
 /// The bit of `vcgencmd get_throttled` for under-voltage at any time since the boot.
 const WAS_UNDER_VOLTAGE: u32 = 1 << 16;
+
+/// Returns `None` if the rules cannot be read, which needs root.
+pub(super) async fn firewall() -> Option<Firewall> {
+    let mut iptables = String::new();
+    if programs::exists("iptables") {
+        iptables = programs::output("iptables", &["-w", "-S"]).await?;
+    }
+
+    Some(Firewall {
+        iptables,
+        firewalld: programs::output("nft", &["list", "table", "inet", "firewalld"]).await,
+        has_ufw_profile: Path::new(UFW_PROFILE).exists(),
+    })
+}
 
 pub(super) fn kernel() -> Kernel {
     let release = read("/proc/sys/kernel/osrelease").trim().to_owned();

@@ -145,7 +145,6 @@ pub(crate) enum Received {
     Volumes(Vec<String>),
     Disconnect(v1::disconnect::Reason),
     Answer(Box<v1::SessionAnswer>),
-    FirewallProblems,
     OtherWriters,
     Home,
     Replications,
@@ -449,7 +448,6 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
         agent_message::Of::Replications(_) => (Received::Replications, None),
         agent_message::Of::Home(_) => (Received::Home, None),
         agent_message::Of::OtherWriters(_) => (Received::OtherWriters, None),
-        agent_message::Of::FirewallProblems(_) => (Received::FirewallProblems, None),
         agent_message::Of::Paths(_) => panic!("this manager asks for no paths"),
         agent_message::Of::Volumes(volumes) => {
             let names = volumes.volumes.into_iter().map(|it| it.name);

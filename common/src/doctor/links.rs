@@ -1,5 +1,5 @@
-//! Judges the links between nodes. A firewall on one node blocks the links of all others to it. It
-//! is reported once, on the node where it can be mended.
+//! Judges the links between nodes. A fault of one node, such as a stopped daemon, breaks the links
+//! of all others to it. It is reported once, on the node where it can be fixed.
 
 use super::{Check, Fix, MachineReport, Outcome, Topic};
 use crate::network::{Protocol, ports};
@@ -40,7 +40,7 @@ impl NodePort {
         }
     }
 
-    pub const fn udp(number: u16) -> NodePort {
+    const fn udp(number: u16) -> NodePort {
         NodePort {
             number,
             protocol: Protocol::Udp,
@@ -71,7 +71,7 @@ impl fmt::Display for NodePort {
 }
 
 /// Returns a list such as `7374/tcp (image copies), 7374/udp (heartbeats)`.
-pub fn display_ports(ports: &[NodePort]) -> String {
+fn display_ports(ports: &[NodePort]) -> String {
     let described: Vec<String> = ports
         .iter()
         .map(|it| format!("{it} ({})", it.purpose()))
@@ -148,15 +148,14 @@ fn culprit<'a>(
     link: &Link,
     other: Option<&'a MachineReport>,
 ) -> Option<&'a MachineReport> {
-    let drops_packets =
-        |it: &MachineReport| it.has_problem(Topic::Firewall) || it.has_problem(Topic::Kernel);
+    let drops_packets = |it: &MachineReport| it.has_problem(Topic::Kernel);
     if let Some(other) = other
         && (drops_packets(other) || other.has_problem(Topic::Daemon))
     {
         return Some(other);
     }
 
-    // Answers over UDP arrive like new connections. Those over TCP pass the node's own firewall.
+    // A kernel without the modules for tunnels can still use TCP.
     let is_only_udp = link.blocked.iter().all(|it| it.protocol == Protocol::Udp);
     (is_only_udp && drops_packets(own)).then_some(own)
 }
@@ -165,8 +164,8 @@ fn blocked(link: &Link, other: Option<&MachineReport>) -> Check {
     let name = other.map_or_else(|| link.address.to_string(), |it| it.name.clone());
     let advice = match other {
         Some(_) => format!(
-            "skep finds no rule on {name} that explains this: allow the ports in the router or the \
-             provider's firewall between the nodes, and check the rules for outgoing packets"
+            "allow these ports in the firewalls of both nodes, and in any router between this one \
+             and {name}"
         ),
         None => format!("check that {name} is on, and run `sudo skep doctor` there"),
     };
@@ -205,7 +204,7 @@ mod tests {
             has_encrypted_tunnel: true,
             ..report(2, None)
         };
-        let firewall = Some(Topic::Firewall);
+        let kernel = Some(Topic::Kernel);
         let healthy = || Some(report(2, None));
         let with = |topic| Some(report(2, Some(topic)));
         let of_first = "skipped: some fail because of the problems of rasp1";
@@ -218,10 +217,10 @@ mod tests {
             (None, &[][..], healthy(), "ok: reaches the other node"),
             (None, tcp, healthy(), no_images),
             (None, tcp, with(Topic::Disk), no_images),
-            (None, tcp, with(Topic::Firewall), of_second),
+            (None, tcp, with(Topic::Kernel), of_second),
             (None, udp, with(Topic::Daemon), of_second),
-            (firewall, udp, healthy(), of_first),
-            (firewall, tcp, healthy(), no_images),
+            (kernel, udp, healthy(), of_first),
+            (kernel, tcp, healthy(), no_images),
             (None, udp, None, no_tunnel),
             (None, wireguard, healthy(), "ok: reaches the other node"),
             (None, wireguard, Some(encrypting), no_encryption),

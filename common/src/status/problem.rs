@@ -115,8 +115,6 @@ string_enum! {
         /// Two machines have the identity of one node.
         NodeCloned = "node-cloned",
         NodeDown = "node-down",
-        /// The firewall of a node drops packets that the cluster needs.
-        Firewall = "firewall",
         /// Two nodes are up, but the tunnel between them carries no packets.
         PathBlocked = "path-blocked",
         CrashLoop = "crash-loop",
@@ -305,7 +303,6 @@ impl ProblemKind {
             | Kind::Stolen
             | Kind::NodeCloned
             | Kind::NodeDown
-            | Kind::Firewall
             | Kind::PathBlocked
             | Kind::CrashLoop
             | Kind::UpdateFailed

@@ -35,7 +35,6 @@ use crate::planner::{CREATED_PER_PLAN_MAX, Planner, eviction};
 use crate::state::State;
 use crate::state::change::{Atomicity, Batch};
 use crate::state::outcome::Event;
-use common::doctor::Check;
 use common::domains::traffic::TrafficReport;
 use common::image::NodeImage;
 use common::network::report::NetworkReport;
@@ -152,11 +151,6 @@ pub enum Input {
     Home {
         session: SessionId,
         report: HomeReport,
-    },
-    /// All that the node's firewall blocks. A session begins without such problems.
-    FirewallProblems {
-        session: SessionId,
-        problems: Vec<Check>,
     },
     /// All containers on the node that write to some data, and are not its tasks.
     OtherWriters {
@@ -372,11 +366,6 @@ impl Leader {
                 }
             }
             Input::Home { session, report } => self.home_reported(session, report, now),
-            Input::FirewallProblems { session, problems } => {
-                if let Some(node) = self.sessions.node(session) {
-                    self.reported.set_firewall_problems(node, problems);
-                }
-            }
             Input::OtherWriters { session, writers } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.reported.set_other_writers(node, writers);
@@ -560,7 +549,6 @@ impl Leader {
         self.reported.set_up_to_date(id, false);
         self.reported.forget_paths(id);
         self.reported.forget_home(id);
-        self.reported.set_firewall_problems(id, Vec::new());
         self.reported.networks.remove(&id);
         self.reported.set_other_writers(id, Vec::new());
         match hello.images {

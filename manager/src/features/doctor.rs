@@ -25,7 +25,7 @@ pub(crate) async fn examine_nodes(
         return Ok(reports);
     }
 
-    // No firewall explains it. A node that has just joined or was promoted may not listen yet.
+    // A node that has just joined or was promoted may not listen yet.
     tokio::time::sleep(SECOND_LOOK_AFTER).await;
     examine_once(cluster).await
 }

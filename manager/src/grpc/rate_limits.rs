@@ -113,7 +113,6 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
             | Of::Paths(_)
             | Of::Replications(_)
             | Of::Answer(_)
-            | Of::FirewallProblems(_)
             | Of::OtherWriters(_)
             | Of::Home(_)
             | Of::Network(_)

@@ -5,15 +5,14 @@
 //! stand in for `systemctl`, `timedatectl`, `iw` and the installation of modules.
 
 use serde_json::Value;
-use tests::calls::exec_in_service;
 use tests::cluster::{
-    WAIT_LIMIT, boot, doctor_reports, form_started, links_work, rows, running, skep, text,
-    wait_running,
+    WAIT_LIMIT, boot, doctor_reports, form_started, links_work, running, skep, text, wait_running,
 };
 use tests::hosts::{Clock, Daemon, Host, Lab, Signal};
 use tests::terminal::Terminal;
 
 const UFW_PROFILE: &[u8] = include_bytes!("../../../deploy/ufw/skep");
+const UFW_IS_CLOSED: &str = "ufw has no rule for skep's ports";
 /// sudo may not be installed, and the tests run as root.
 const SUDO: &str = r#"sudo() { "$@"; }"#;
 
@@ -262,7 +261,7 @@ fn missing_module(lab: &Lab) {
 fn ufw_before_init(lab: &Lab) {
     let host = lab.host(1);
     host.shell("ufw --force enable").ok();
-    let fault = Fault::of(lab, 1, "ufw blocks 7373/tcp");
+    let fault = Fault::of(lab, 1, UFW_IS_CLOSED);
     let commands = fault.commands();
 
     let init = host.skep(&["init", "--advertise-addr", host.address()]);
@@ -309,25 +308,12 @@ fn faults_of_a_running_cluster_are_mended() {
     lab.wait_for("all links", WAIT_LIMIT, || links_work(lab.host(1)));
 
     ufw_on_the_manager(&lab);
-    nftables_on_the_worker(&lab);
     iptables_on_the_worker(&lab);
     firewall_between_the_nodes(&lab);
     lost_large_packets(&lab);
     bridge_in_the_subnet_of_a_network(&lab);
     wrong_clock(&lab, &clock);
     stopped_engine_of_a_worker(&lab);
-}
-
-/// Returns the command that `skep status` has for a firewall.
-fn firewall_status(lab: &Lab) -> Option<String> {
-    let status = rows(lab.host(1), &["status"]);
-    let problems = status.first()?["Problems"].as_array()?;
-    let problem = problems.iter().find(|it| it["Kind"] == "firewall")?;
-    Some(format!(
-        "{}\n{}",
-        text(problem, "Text"),
-        text(problem, "Command")
-    ))
 }
 
 /// The worker keeps its session, but cannot open the stream for `exec`.
@@ -343,66 +329,26 @@ fn ufw_on_the_manager(lab: &Lab) {
     manager.shell("ufw allow 22/tcp; ufw --force enable").ok();
     assert!(exec().refused().contains("`skep doctor`"));
 
-    let fault = Fault::of(lab, 1, "ufw blocks 7373/tcp");
+    let fault = Fault::of(lab, 1, UFW_IS_CLOSED);
     let commands = fault.commands();
     assert!(commands[0].ends_with("app skep"), "{commands:?}");
-    lab.wait_for("the problem in `skep status`", WAIT_LIMIT, || {
-        firewall_status(lab).is_some_and(|it| it.contains("7373/tcp") && it.ends_with(&commands[0]))
-    });
     // The worker's report needs no new connection.
-    assert_eq!(Fault::of(lab, 2, "cannot reach").checks(), Some(Vec::new()));
+    let blocked = Fault::of(lab, 2, "cannot reach rasp1 on 7373/tcp");
+    assert!(blocked.commands().is_empty());
 
     fault.mend();
     exec().ok();
-    lab.wait_for("a clean status", WAIT_LIMIT, || {
-        firewall_status(lab).is_none()
-    });
-}
-
-fn nftables_on_the_worker(lab: &Lab) {
-    let worker = lab.host(2);
-    let rules = "table inet filter {
-        chain input {
-            type filter hook input priority filter; policy drop;
-            iif lo accept
-            ct state established,related accept
-        }
-        chain forward {
-            type filter hook forward priority filter; policy drop;
-        }
-    }\n";
-    worker.write_file("/etc/nftables.conf", rules.as_bytes());
-    worker.shell("nft -f /etc/nftables.conf").ok();
-
-    // The manager reports the faults, and the worker mends them itself.
-    let fault = Fault::of(lab, 2, "nftables blocks");
-    fault.commands();
-    worker.shell("skep-agent doctor --fix");
-    fault.wait_until_gone();
-
-    // The next boot loads the same rules.
-    worker
-        .shell("nft delete table inet filter; nft -f /etc/nftables.conf")
-        .ok();
-    fault.wait_until_gone();
-    let container = &tests::cluster::containers(worker, "web")[0];
-    for address in exec_in_service(lab, "web", &["find", "tasks.web"]).lines() {
-        let address = format!("{address}:80");
-        worker
-            .docker(&["exec", container, "/testbox", "get", &address])
-            .ok();
-    }
-    worker
-        .docker(&["exec", container, "/testbox", "find", "web"])
-        .ok();
-    lab.wait_for("all links", WAIT_LIMIT, || links_work(lab.host(1)));
+    blocked.wait_until_gone();
 }
 
 fn iptables_on_the_worker(lab: &Lab) {
-    let rule = "iptables -A INPUT -p tcp --dport 7374 -j REJECT";
-    lab.host(2).shell(rule).ok();
+    let rule = "INPUT -p tcp --dport 7374 -j REJECT";
+    lab.host(2).shell(&format!("iptables -A {rule}")).ok();
 
-    Fault::of(lab, 2, "iptables blocks 7374/tcp (image copies)").mend();
+    let fault = Fault::of(lab, 1, "cannot reach rasp2 on 7374/tcp (image copies)");
+    assert!(fault.commands().is_empty());
+    lab.host(2).shell(&format!("iptables -D {rule}")).ok();
+    fault.wait_until_gone();
     assert!(links_work(lab.host(1)));
 }
 

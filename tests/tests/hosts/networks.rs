@@ -251,9 +251,8 @@ fn check_doctor(lab: &Lab) {
         .ok();
     lab.wait_for("the blocked port is reported", WAIT_LIMIT, || {
         let output = first.skep(&["doctor"]);
-        !output.is_ok()
-            && output.stdout.contains("iptables blocks 7375/udp")
-            && output.stdout.contains(&format!("On {},", second.name()))
+        let problem = format!("cannot reach {} on 7375/udp", second.name());
+        !output.is_ok() && output.stdout.contains(&problem)
     });
 
     let undo = format!("iptables -D {rule}; iptables -D {unrelated}; nft delete table ip skep-10");

@@ -125,16 +125,8 @@ pub struct Cluster {
     /// The addresses of the other nodes.
     pub peers: BTreeSet<IpAddr>,
     pub networks: Vec<Network>,
-    /// The ports of the proxy, if visitors come to them directly.
-    pub proxy_ports: Vec<u16>,
     /// Why the agent cannot configure the networks in the kernel.
     pub network_error: Option<String>,
-}
-
-impl Cluster {
-    pub(super) fn has_encrypted_network(&self) -> bool {
-        self.networks.iter().any(|it| it.is_encrypted)
-    }
 }
 
 /// An overlay network of the cluster.
@@ -142,7 +134,6 @@ impl Cluster {
 pub struct Network {
     pub name: Name,
     pub subnet: Subnet,
-    pub is_encrypted: bool,
 }
 
 /// An entry of the machine's routing table.

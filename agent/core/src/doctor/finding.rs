@@ -1,8 +1,7 @@
 //! The faults that `skep doctor` can find on a machine, each with its message and its remedy.
 
 use super::facts::{Disk, File, Network, Route, TimeService, Uplink};
-use super::firewall::{ClosedPorts, Program};
-use common::doctor::{Check, Fix, Outcome, Topic, display_ports};
+use common::doctor::{Check, Fix, Outcome, Topic};
 use common::formats::units::display_bytes;
 use common::node::NodeKind;
 use std::collections::BTreeSet;
@@ -43,14 +42,10 @@ pub enum Finding {
         seconds: u64,
         service: Option<TimeService>,
     },
-    PortsClosed(ClosedPorts),
-    VisitorsBlocked {
-        program: Program,
-        ports: Vec<u16>,
-    },
-    ContainersBlocked {
-        program: Program,
-        urgency: Urgency,
+    /// A firewall is active, and none of its rules mentions skep's ports.
+    FirewallClosed {
+        program: &'static str,
+        fix: Fix,
     },
     LargePacketsLost {
         uplink: Uplink,
@@ -75,21 +70,11 @@ pub enum Finding {
     DiskFull(Disk),
 }
 
-/// When a fault does harm. The more urgent value is the greater one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// When a fault does harm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
     Later,
     Now,
-}
-
-impl Urgency {
-    pub(super) fn now_if(does_harm: bool) -> Urgency {
-        if does_harm {
-            Urgency::Now
-        } else {
-            Urgency::Later
-        }
-    }
 }
 
 impl Finding {
@@ -126,9 +111,7 @@ impl Finding {
             Finding::NoMemoryCgroup(_) => (Topic::Cgroups, Later),
             Finding::ClockNotSynchronized(_) => (Topic::Clock, Later),
             Finding::ClockDiffers { .. } => (Topic::Clock, Now),
-            Finding::PortsClosed(ClosedPorts { urgency, .. })
-            | Finding::ContainersBlocked { urgency, .. } => (Topic::Firewall, *urgency),
-            Finding::VisitorsBlocked { .. } => (Topic::Firewall, Now),
+            Finding::FirewallClosed { .. } => (Topic::Firewall, Later),
             Finding::LargePacketsLost { .. } => (Topic::Mtu, Now),
             Finding::NetworkOverlaps { .. } | Finding::BridgeOverlaps { .. } => {
                 (Topic::Subnets, Now)
@@ -179,21 +162,8 @@ impl Finding {
             Finding::ClockDiffers { seconds, .. } => {
                 format!("the clock differs from the leader's by {seconds} s")
             }
-            Finding::PortsClosed(closed) => format!(
-                "{} blocks {}",
-                closed.program.name(),
-                display_ports(&closed.ports)
-            ),
-            Finding::VisitorsBlocked { program, ports } => {
-                let ports: Vec<String> = ports.iter().map(|it| format!("{it}/tcp")).collect();
-                format!(
-                    "{} blocks {} (domains)",
-                    program.name(),
-                    ports.join(" and ")
-                )
-            }
-            Finding::ContainersBlocked { program, .. } => {
-                format!("{} blocks {}", program.name(), program.container_packets())
+            Finding::FirewallClosed { program, .. } => {
+                format!("{program} has no rule for skep's ports, so it may block other nodes")
             }
             Finding::LargePacketsLost {
                 uplink,
@@ -262,9 +232,7 @@ impl Finding {
             Finding::NoMemoryCgroup(cmdline) => enable_memory_cgroup(cmdline.as_ref()),
             Finding::ClockNotSynchronized(service) => synchronize(Some(*service)),
             Finding::ClockDiffers { service, .. } => synchronize(*service),
-            Finding::PortsClosed(closed) => closed.fix(),
-            Finding::VisitorsBlocked { program, ports } => program.open_for_visitors(ports),
-            Finding::ContainersBlocked { program, .. } => program.open_for_containers(),
+            Finding::FirewallClosed { fix, .. } => fix.clone(),
             Finding::LargePacketsLost {
                 uplink, path_mtu, ..
             } => Fix::manual([format!(

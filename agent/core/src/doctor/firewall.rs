@@ -1,269 +1,171 @@
-//! Finds the packets of skep that the machine's own firewall drops.
+//! The commands that open ufw or firewalld for skep.
 //!
-//! It reads the rules instead of sending packets, for three reasons. This works before there is a
-//! second node. It shows which program must be changed. And open connections, which a new firewall
-//! keeps, do not hide the fault.
-
-mod commands;
-mod iptables;
-mod nftables;
-mod rules;
-
-pub use commands::Program;
-pub use iptables::parse_iptables;
-pub use nftables::{filtering_tables, parse_nftables};
-pub use rules::{Hook, Table};
+//! The rules are not evaluated: only the probes between nodes show what is really blocked. The
+//! commands open all ports at once, so that a promotion or a first encrypted network needs no
+//! further change.
 
 use super::facts::{Cluster, Uplink};
-use super::finding::{Finding, Urgency};
+use super::finding::Finding;
 use crate::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
-use commands::is_plain_name;
-use common::doctor::NodePort;
+use common::doctor::Fix;
 use common::network::{Protocol, Subnet, ports};
-use rules::{BaseChain, Device, Packet};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-const FIREWALLD_TABLE: &str = "inet firewalld";
-/// The chain that chooses the zone, in firewalld 1 and in firewalld 2.
-const FIREWALLD_ZONE_CHAINS: [&str; 2] = ["filter_INPUT_ZONES", "filter_INPUT_POLICIES"];
 /// ufw has rules in this chain while it is enabled.
-const UFW_CHAIN: &str = "ufw-before-input";
+const UFW_RULE: &str = "-A ufw-before-input";
 
-/// The rules and the configuration of the machine's own firewall.
+/// The rules of the machine's own firewall, as text.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Firewall {
-    pub tables: Vec<Table>,
+    /// The output of `iptables -S`, which has the rules of ufw.
+    pub iptables: String,
+    /// The nftables table of firewalld, which exists only while that runs.
+    pub firewalld: Option<String>,
     /// Whether skep's application profile for ufw is installed.
     pub has_ufw_profile: bool,
-    /// The content of the file from which nftables is loaded at boot.
-    pub nftables_conf: String,
 }
 
-/// Ports that a firewall has closed for other nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClosedPorts {
-    pub program: Program,
-    pub ports: Vec<NodePort>,
-    /// The networks and addresses for which the ports must be opened.
-    pub sources: BTreeSet<Subnet>,
-    /// Whether the source only stands for the addresses of future nodes, which the user must enter.
-    pub is_source_placeholder: bool,
-    pub manager_port: u16,
-    pub urgency: Urgency,
+/// Ports from `first` to `last`.
+struct PortRange {
+    protocol: Protocol,
+    first: u16,
+    last: u16,
 }
 
 impl Firewall {
-    /// Returns the names of the programs whose rules can drop incoming packets.
-    pub fn active_programs(&self) -> BTreeSet<&'static str> {
-        let mut names = BTreeSet::new();
-        for table in &self.tables {
-            for chain in table.base_chains.iter().filter(|it| it.hook == Hook::Input) {
-                if chain.drops_by_default || table.chains.contains_key(&chain.name) {
-                    names.insert(self.program(table, chain, None).name());
-                }
-            }
-        }
-        names
-    }
-
-    pub fn findings(&self, uplink: &Uplink, cluster: &Cluster) -> Vec<Finding> {
+    /// Returns a finding for each active firewall whose rules do not mention skep's ports.
+    pub(super) fn findings(&self, uplink: &Uplink, cluster: &Cluster) -> Vec<Finding> {
+        let sources = sources(uplink, cluster);
+        let manager_port = cluster.manager_port.unwrap_or(ports::MANAGER);
         let mut findings = Vec::new();
-        // All chains of firewalld have the same program, and so they share one finding.
-        let mut blocking_containers: BTreeMap<Program, Urgency> = BTreeMap::new();
 
-        for table in &self.tables {
-            for chain in &table.base_chains {
-                let closed = self.closed_ports(table, chain, uplink, cluster);
-                findings.extend(closed.map(Finding::PortsClosed));
-                findings.extend(self.blocked_visitors(table, chain, uplink, cluster));
-
-                let program = self.program(table, chain, None);
-                if let Some(urgency) = blocks_containers(table, chain, &program, cluster) {
-                    let highest = blocking_containers.entry(program).or_insert(urgency);
-                    *highest = urgency.max(*highest);
-                }
-            }
+        let mut ufw_rules = self.iptables.lines().filter(|it| it.starts_with("-A ufw-"));
+        if self.iptables.contains(UFW_RULE) && !ufw_rules.any(mentions_skep) {
+            findings.push(Finding::FirewallClosed {
+                program: "ufw",
+                fix: fix(&sources, |it| self.open_ufw(it, manager_port)),
+            });
         }
 
-        for (program, urgency) in blocking_containers {
-            findings.push(Finding::ContainersBlocked { program, urgency });
+        if self
+            .firewalld
+            .as_deref()
+            .is_some_and(|it| !mentions_skep(it))
+        {
+            findings.push(Finding::FirewallClosed {
+                program: "firewalld",
+                fix: fix(&sources, |it| open_firewalld(it, manager_port)),
+            });
         }
         findings
     }
 
-    fn closed_ports(
-        &self,
-        table: &Table,
-        chain: &BaseChain,
-        uplink: &Uplink,
-        cluster: &Cluster,
-    ) -> Option<ClosedPorts> {
-        if chain.hook != Hook::Input {
-            return None;
-        }
+    /// `prepend` also overrides a rule that denies the ports.
+    fn open_ufw(&self, sources: &[String], manager_port: u16) -> Vec<String> {
+        let mut commands = Vec::new();
 
-        // Without other nodes, the next one is expected on the local network.
-        let mut senders: Vec<Subnet> = cluster.peers.iter().copied().map(Subnet::single).collect();
-        if senders.is_empty() {
-            senders.push(uplink.subnet);
-        }
+        for source in sources {
+            let allow = format!("sudo ufw prepend allow from {source} to any");
+            if self.has_ufw_profile && manager_port == ports::MANAGER {
+                commands.push(format!("{allow} app skep"));
+                continue;
+            }
 
-        let mut closed = BTreeSet::new();
-        let mut sources = BTreeSet::new();
-        let mut first_blocked = None;
-        for port in own_ports(cluster) {
-            for sender in &senders {
-                let packet = from_node(*sender, port, uplink);
-                if table.blocks(chain, &packet) {
-                    closed.insert(port);
-                    sources.insert(widened(*sender, uplink));
-                    first_blocked.get_or_insert(packet);
-                }
+            for range in port_ranges(manager_port) {
+                let numbers = range.numbers(':');
+                commands.push(format!("{allow} port {numbers} proto {}", range.protocol));
             }
         }
-
-        let packet = first_blocked?;
-        Some(ClosedPorts {
-            program: self.program(table, chain, Some(&packet)),
-            urgency: Urgency::now_if(closed.iter().any(|it| is_used(*it, cluster))),
-            ports: closed.into_iter().collect(),
-            sources,
-            is_source_placeholder: cluster.peers.is_empty() && !is_private_network(uplink.subnet),
-            manager_port: cluster.manager_port.unwrap_or(ports::MANAGER),
-        })
+        commands
     }
+}
 
-    /// Unlike a published port, the proxy is behind the machine's firewall.
-    fn blocked_visitors(
-        &self,
-        table: &Table,
-        chain: &BaseChain,
-        uplink: &Uplink,
-        cluster: &Cluster,
-    ) -> Option<Finding> {
-        let packet = |port: u16| from_node(uplink.subnet, NodePort::tcp(port), uplink);
-        let mut ports = cluster.proxy_ports.clone();
-        ports.retain(|it| chain.hook == Hook::Input && table.blocks(chain, &packet(*it)));
-
-        let program = self.program(table, chain, Some(&packet(*ports.first()?)));
-        Some(Finding::VisitorsBlocked { program, ports })
+impl PortRange {
+    fn numbers(&self, separator: char) -> String {
+        if self.first == self.last {
+            self.first.to_string()
+        } else {
+            format!("{}{separator}{}", self.first, self.last)
+        }
     }
+}
 
-    /// Returns the program that has made the chain. firewalld has a zone for each `packet`.
-    fn program(&self, table: &Table, chain: &BaseChain, packet: Option<&Packet<'_>>) -> Program {
-        match table.name.as_deref() {
-            None if table.chains.contains_key(UFW_CHAIN) => Program::Ufw {
-                has_profile: self.has_ufw_profile,
-            },
-            None => Program::Iptables,
-            Some(FIREWALLD_TABLE) => Program::Firewalld {
-                zone: packet.and_then(|it| firewalld_zone(table, it)),
-            },
-            Some(name) => Program::Nftables {
-                table: name.to_owned(),
-                chain: chain.name.clone(),
-                hook: chain.hook,
-                is_in_conf: self.is_in_conf(name, &chain.name),
-            },
+fn mentions_skep(rules: &str) -> bool {
+    let mut numbers = rules.split(|it: char| !it.is_ascii_digit());
+    numbers.any(|it| matches!(it.parse(), Ok(ports::MANAGER | ports::TRANSFER)))
+}
+
+/// Without any source, the user must fill in the commands.
+fn fix(sources: &[String], commands: impl Fn(&[String]) -> Vec<String>) -> Fix {
+    if sources.is_empty() {
+        return Fix::manual(commands(&["ADDRESS".to_owned()]))
+            .and_then("replace ADDRESS with that of each machine that will join");
+    }
+    Fix::automatic(commands(sources))
+}
+
+/// The commands concern the default zone. Unlike with ufw, skep cannot admit its tunnels itself.
+fn open_firewalld(sources: &[String], manager_port: u16) -> Vec<String> {
+    let mut commands = Vec::new();
+
+    for source in sources {
+        for range in port_ranges(manager_port) {
+            commands.push(format!(
+                "sudo firewall-cmd --permanent --add-rich-rule='rule family=ipv4 source \
+                 address={source} port port={} protocol={} accept'",
+                range.numbers('-'),
+                range.protocol
+            ));
         }
     }
 
-    /// Whether rules can be appended to the file. One for a chain that it does not define, or after
-    /// an unfinished line, would keep the whole firewall from loading.
-    fn is_in_conf(&self, table: &str, chain: &str) -> bool {
-        let defines = |heading: String| {
-            let mut lines = self.nftables_conf.lines();
-            lines.any(|it| it.trim_start().starts_with(&heading))
-        };
-        let has_chain =
-            defines(format!("table {table} {{")) && defines(format!("chain {chain} {{"));
-        has_chain && self.nftables_conf.ends_with('\n')
-    }
-}
-
-fn firewalld_zone(table: &Table, packet: &Packet<'_>) -> Option<String> {
-    let chains = FIREWALLD_ZONE_CHAINS.into_iter();
-    let targets = chains.flat_map(|it| table.targets(it, packet));
-    let mut names = targets.filter_map(|it| it.strip_prefix("filter_IN_"));
-
-    let zone = names.find(|it| !it.starts_with("policy_"))?;
-    is_plain_name(zone).then(|| zone.to_owned())
-}
-
-/// Returns `None` if the chain lets all packets of containers pass.
-fn blocks_containers(
-    table: &Table,
-    chain: &BaseChain,
-    program: &Program,
-    cluster: &Cluster,
-) -> Option<Urgency> {
-    let mut packets = match program {
-        // skep adds its own rules to iptables once it has networks, and those for input come first.
-        Program::Ufw { .. } | Program::Iptables => {
-            if chain.hook == Hook::Input || cluster.networks.is_empty() {
-                return None;
-            }
-            from_tunnels(chain.hook)
-        }
-        // Docker Engine puts its bridges into a zone that accepts everything.
-        Program::Firewalld { .. } => from_tunnels(chain.hook),
-        Program::Nftables { .. } => [from_tunnels(chain.hook), from_bridges(chain.hook)].concat(),
-    };
-    packets.retain(|it| table.blocks(chain, it));
-
-    if packets.is_empty() {
-        return None;
-    }
-
-    let is_only_encryption = packets
-        .iter()
-        .all(|it| it.input == Device::Named(WIREGUARD_DEVICE));
-    let is_used = if is_only_encryption {
-        cluster.has_encrypted_network()
-    } else {
-        !cluster.networks.is_empty()
-    };
-    Some(Urgency::now_if(is_used || !cluster.is_member))
-}
-
-/// Returns the ports on which this node listens.
-fn own_ports(cluster: &Cluster) -> Vec<NodePort> {
-    let mut ports = vec![
-        NodePort::TRANSFERS,
-        NodePort::HEARTBEATS,
-        NodePort::TUNNEL,
-        NodePort::WIREGUARD,
+    let devices = [
+        Tunnel::Plain.device(),
+        Tunnel::Encrypted.device(),
+        WIREGUARD_DEVICE,
     ];
-    if let Some(number) = cluster.manager_port {
-        ports.extend([NodePort::tcp(number), NodePort::udp(number)]);
-    }
-    ports
+    let flags = devices.map(|it| format!("--add-interface={it}")).join(" ");
+    commands.push(format!(
+        "sudo firewall-cmd --permanent --zone=trusted {flags}"
+    ));
+    commands.push("sudo firewall-cmd --reload".to_owned());
+    commands
 }
 
-/// Whether the cluster needs the port today. A machine that is about to join needs all.
-fn is_used(port: NodePort, cluster: &Cluster) -> bool {
-    if !cluster.is_member {
-        return true;
-    }
+fn port_ranges(manager_port: u16) -> Vec<PortRange> {
+    let mut ranges = Vec::new();
 
-    let is_used_with_peers = match port {
-        NodePort::TUNNEL => !cluster.networks.is_empty(),
-        NodePort::WIREGUARD => cluster.has_encrypted_network(),
-        NodePort::HEARTBEATS => true,
-        // The search for managers, on UDP, is only needed after their addresses have changed.
-        NodePort { protocol, .. } => protocol == Protocol::Tcp,
-    };
-    is_used_with_peers && !cluster.peers.is_empty()
+    for (protocol, last) in [
+        (Protocol::Tcp, ports::TRANSFER),
+        (Protocol::Udp, ports::WIREGUARD),
+    ] {
+        let range = |first, last| PortRange {
+            protocol,
+            first,
+            last,
+        };
+
+        if manager_port == ports::MANAGER {
+            ranges.push(range(ports::MANAGER, last));
+        } else {
+            ranges.push(range(manager_port, manager_port));
+            ranges.push(range(ports::TRANSFER, last));
+        }
+    }
+    ranges
 }
 
-/// Returns the whole local network for a node in it, so that the next node needs no new rule.
-fn widened(sender: Subnet, uplink: &Uplink) -> Subnet {
-    if is_private_network(uplink.subnet) && uplink.subnet.covers(sender) {
-        uplink.subnet
-    } else {
-        sender
-    }
+/// Returns the local network, so that the next node needs no new rule, and the nodes outside of it.
+fn sources(uplink: &Uplink, cluster: &Cluster) -> Vec<String> {
+    let local = is_private_network(uplink.subnet).then_some(uplink.subnet);
+    let distant = cluster
+        .peers
+        .iter()
+        .filter(|peer| local.is_none_or(|it| !it.contains(**peer)));
+
+    let mut sources = Vec::from_iter(local.map(|it| it.to_string()));
+    sources.extend(distant.map(IpAddr::to_string));
+    sources
 }
 
 /// Whether the subnet has room for other nodes, and only for the user's machines. That of a rented
@@ -275,63 +177,3 @@ fn is_private_network(subnet: Subnet) -> bool {
     };
     is_private && subnet.host_bits() > 0
 }
-
-fn from_node(sender: Subnet, port: NodePort, uplink: &Uplink) -> Packet<'_> {
-    Packet {
-        protocol: Some(port.protocol.as_str()),
-        port: Some(port.number),
-        source: Some(sender),
-        destination: Some(uplink.address),
-        ..on_device(Device::Named(&uplink.device))
-    }
-}
-
-fn from_tunnels(hook: Hook) -> Vec<Packet<'static>> {
-    let from_tunnel = on_device(Device::Named(Tunnel::Plain.device()));
-    match hook {
-        Hook::Input => vec![
-            Packet {
-                protocol: Some("icmp"),
-                ..from_tunnel
-            },
-            Packet {
-                protocol: Some("udp"),
-                port: Some(ports::ENCRYPTED_TUNNEL),
-                ..on_device(Device::Named(WIREGUARD_DEVICE))
-            },
-        ],
-        Hook::Forward => vec![Packet {
-            output: Some(Device::Bridge),
-            ..from_tunnel
-        }],
-    }
-}
-
-fn from_bridges(hook: Hook) -> Vec<Packet<'static>> {
-    let packet = match hook {
-        Hook::Input => Packet {
-            protocol: Some("udp"),
-            port: Some(ports::DNS),
-            ..on_device(Device::Bridge)
-        },
-        Hook::Forward => Packet {
-            output: Some(Device::Named(Tunnel::Plain.device())),
-            ..on_device(Device::Bridge)
-        },
-    };
-    vec![packet]
-}
-
-fn on_device(input: Device<'_>) -> Packet<'_> {
-    Packet {
-        protocol: None,
-        port: None,
-        source: None,
-        destination: None,
-        input,
-        output: None,
-    }
-}
-
-#[cfg(test)]
-mod tests;

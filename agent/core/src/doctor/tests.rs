@@ -9,7 +9,7 @@ use expect_test::expect;
 
 type Change = fn(&mut Facts);
 
-pub(super) fn uplink() -> Uplink {
+fn uplink() -> Uplink {
     Uplink {
         device: "eth0".to_owned(),
         address: [10, 0, 0, 1].into(),
@@ -19,7 +19,7 @@ pub(super) fn uplink() -> Uplink {
 }
 
 /// Commands that `--fix` runs have the prefix `$`, and the others `#`.
-pub(super) fn describe(check: &Check) -> String {
+fn describe(check: &Check) -> String {
     let prompt = if check.fix.is_automatic { '$' } else { '#' };
 
     let mut text = format!("{} {}: {}\n", check.outcome, check.topic, check.text);
@@ -53,7 +53,6 @@ fn healthy() -> Facts {
             networks: vec![Network {
                 name: "back".parse().unwrap(),
                 subnet: "10.192.0.0/20".parse().unwrap(),
-                is_encrypted: false,
             }],
             ..Cluster::default()
         },
@@ -108,6 +107,21 @@ fn route(device: &str, subnet: &str) -> Route {
     }
 }
 
+fn ufw(rule: &str) -> Option<Firewall> {
+    Some(Firewall {
+        iptables: format!("-P INPUT DROP\n-A ufw-before-input -j ufw-user-input\n{rule}"),
+        firewalld: None,
+        has_ufw_profile: true,
+    })
+}
+
+fn firewalld(rule: &str) -> Option<Firewall> {
+    Some(Firewall {
+        firewalld: Some(rule.to_owned()),
+        ..Firewall::default()
+    })
+}
+
 fn wifi(saves_power: Option<bool>, has_network_manager: bool) -> Option<WiFi> {
     Some(WiFi {
         saves_power,
@@ -141,7 +155,7 @@ fn a_healthy_machine_passes_all_checks() {
         ok kernel: Linux 6.6.31+rpt-rpi-v8 has all modules
         ok cgroups: memory limits work
         ok clock: synchronized with a time server
-        ok firewall: none is active
+        ok firewall: neither ufw nor firewalld needs a rule for skep
         ok mtu: packets of 1500 bytes arrive
         ok subnets: none overlap
         ok wi-fi: power saving is off
@@ -157,7 +171,7 @@ fn a_fact_that_is_not_available_is_neither_a_fault_nor_a_success() {
         skipped engine: cannot use the socket of Docker Engine: run with sudo
         skipped kernel: Linux 6.6.31+rpt-rpi-v8 has no list of its modules
         skipped clock: `timedatectl` does not answer
-        skipped firewall: `iptables -S` or `nft list ruleset` fails, or takes too long
+        skipped firewall: `iptables -S` fails, or takes too long
         skipped wi-fi: cannot read the power saving mode: install `iw`
     "#]]
     .assert_eq(&verdicts(&[
@@ -167,6 +181,60 @@ fn a_fact_that_is_not_available_is_neither_a_fault_nor_a_success() {
         |it| it.firewall = None,
         |it| it.wifi = wifi(None, true),
     ]));
+}
+
+#[test]
+fn an_active_firewall_gets_the_commands_that_open_it() {
+    expect![[r#"
+        warning firewall: ufw has no rule for skep's ports, so it may block other nodes
+          $ sudo ufw prepend allow from 10.0.0.0/24 to any app skep
+          $ sudo ufw prepend allow from 100.64.0.7 to any app skep
+        warning firewall: ufw has no rule for skep's ports, so it may block other nodes
+          $ sudo ufw prepend allow from 10.0.0.0/24 to any port 4000 proto tcp
+          $ sudo ufw prepend allow from 10.0.0.0/24 to any port 7374 proto tcp
+          $ sudo ufw prepend allow from 10.0.0.0/24 to any port 4000 proto udp
+          $ sudo ufw prepend allow from 10.0.0.0/24 to any port 7374:7376 proto udp
+        warning firewall: ufw has no rule for skep's ports, so it may block other nodes
+          # sudo ufw prepend allow from ADDRESS to any app skep
+          - replace ADDRESS with that of each machine that will join
+        warning firewall: firewalld has no rule for skep's ports, so it may block other nodes
+          $ sudo firewall-cmd --permanent --add-rich-rule='rule family=ipv4 source address=10.0.0.0/24 port port=7373-7374 protocol=tcp accept'
+          $ sudo firewall-cmd --permanent --add-rich-rule='rule family=ipv4 source address=10.0.0.0/24 port port=7373-7376 protocol=udp accept'
+          $ sudo firewall-cmd --permanent --zone=trusted --add-interface=vxskep --add-interface=vxskep-sealed --add-interface=wgskep
+          $ sudo firewall-cmd --reload
+    "#]]
+    .assert_eq(&verdicts(&[
+        |it| {
+            it.firewall = ufw("");
+            it.cluster.peers = [[10, 0, 0, 2].into(), [100, 64, 0, 7].into()].into();
+        },
+        |it| {
+            it.firewall = ufw("");
+            it.cluster.manager_port = Some(4000);
+        },
+        |it| {
+            it.firewall = ufw("");
+            it.uplink = Some(Uplink {
+                subnet: "203.0.113.0/24".parse().unwrap(),
+                ..uplink()
+            });
+        },
+        |it| it.firewall = firewalld("tcp dport 22 accept"),
+    ]));
+}
+
+#[test]
+fn a_firewall_with_a_rule_for_skep_is_no_fault() {
+    for firewall in [
+        ufw("-A ufw-user-input -s 10.0.0.0/24 -p tcp -m multiport --dports 7373:7374 -j ACCEPT"),
+        firewalld("ip saddr 10.0.0.0/24 tcp dport 7373-7374 accept"),
+    ] {
+        let facts = Facts {
+            firewall,
+            ..healthy()
+        };
+        assert_eq!(judge(&facts), judge(&healthy()));
+    }
 }
 
 #[test]

@@ -195,10 +195,6 @@ impl Session {
         self.path_states.mark_unchanged();
 
         // This precedes the load, from which a new leader concludes that the node has reported all.
-        if !self.firewall_problems.borrow_and_update().is_empty() {
-            self.send_firewall_problems(&stream);
-        }
-
         if *self.network.borrow_and_update() != NetworkReport::default() {
             self.send_network(&stream);
         }
@@ -277,9 +273,6 @@ impl Session {
                     let states = v1::PathStates::from(&*self.path_states.borrow_and_update());
                     stream.send(agent_message::Of::Paths(states));
                 }
-                Ok(()) = self.firewall_problems.changed(), if stream.has_room() => {
-                    self.send_firewall_problems(&stream);
-                }
                 Ok(()) = self.other_writers.changed(), if stream.has_room() => {
                     self.send_other_writers(&stream);
                 }
@@ -334,12 +327,6 @@ impl Session {
             self.reported = Some(now.clone());
             self.is_reported_as_distant = is_distant;
         }
-    }
-
-    fn send_firewall_problems(&mut self, stream: &Stream) {
-        let problems = self.firewall_problems.borrow_and_update();
-        let checks = limits::problems(problems.iter().map(v1::Check::from).collect());
-        stream.send(agent_message::Of::FirewallProblems(v1::Checks { checks }));
     }
 
     fn send_network(&mut self, stream: &Stream) {

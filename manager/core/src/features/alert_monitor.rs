@@ -135,10 +135,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         ProblemKind::CrashLoop => (0, 60),
         ProblemKind::ReplicasMissing => (120, 30),
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),
-        ProblemKind::Firewall
-        | ProblemKind::Proxy
-        | ProblemKind::Stalled
-        | ProblemKind::DataMissing => (30, 30),
+        ProblemKind::Proxy | ProblemKind::Stalled | ProblemKind::DataMissing => (30, 30),
         // A new leader waits for minutes before it calls anything overdue.
         ProblemKind::Overdue => (60, 240),
         ProblemKind::FailoverPossible | ProblemKind::Address => (30, 10),
@@ -219,8 +216,7 @@ fn is_unchanged(
     let lacks_value = |load: NodeLoad| *kind == ProblemKind::DiskFull && load.disk_bytes == 0;
     let is_measured = matches!(
         kind,
-        ProblemKind::Firewall
-            | ProblemKind::Proxy
+        ProblemKind::Proxy
             | ProblemKind::DiskFull
             | ProblemKind::TooHot
             | ProblemKind::UnderVoltage

@@ -11,7 +11,6 @@ pub(crate) use replications::Point;
 
 use crate::state::State;
 use common::container::{ContainerSpec, ImageShare};
-use common::doctor::Check;
 use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
 use common::network::report::NetworkReport;
@@ -60,8 +59,6 @@ pub struct ReportedState {
     pub split_off: BTreeSet<NodeId>,
     /// Only nodes that have found a fault during their session are listed.
     pub networks: BTreeMap<NodeId, NetworkReport>,
-    /// Only nodes whose firewall has problems are listed.
-    firewall_problems: BTreeMap<NodeId, Vec<Check>>,
     /// The containers with data that are not tasks.
     other_writers: BTreeMap<NodeId, Vec<RunningWriter>>,
     /// Why and when a machine with the node's identity was last refused.
@@ -399,18 +396,6 @@ impl ReportedState {
             .then_some(overload)
     }
 
-    pub fn set_firewall_problems(&mut self, node: NodeId, problems: Vec<Check>) {
-        if problems.is_empty() {
-            self.firewall_problems.remove(&node);
-        } else {
-            self.firewall_problems.insert(node, problems);
-        }
-    }
-
-    pub(crate) fn firewall_problems(&self, node: NodeId) -> &[Check] {
-        self.firewall_problems.get(&node).map_or(&[], Vec::as_slice)
-    }
-
     pub fn set_clock_offset(&mut self, node: NodeId, millis: i64) {
         self.clock_offset_millis.insert(node, millis);
     }
@@ -501,6 +486,5 @@ impl ReportedState {
         self.node_loads.remove(&node);
         self.node_loads_at.remove(&node);
         self.overloads.remove(&node);
-        self.firewall_problems.remove(&node);
     }
 }

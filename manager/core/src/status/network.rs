@@ -28,10 +28,7 @@ pub(super) fn problems_of_paths(view: ClusterView<'_>) -> Vec<Problem> {
         .keys()
         .filter_map(|it| view.state.node(*it).map(|it| &**it))
         .collect();
-    suspects.sort_by_key(|node| {
-        let has_firewall = !view.reported.firewall_problems(node.id).is_empty();
-        (has_firewall, blocked[&node.id].len())
-    });
+    suspects.sort_by_key(|node| blocked[&node.id].len());
 
     let mut problems = Vec::new();
     for node in suspects.into_iter().rev() {
@@ -186,15 +183,8 @@ fn of_paths(view: ClusterView<'_>, node: &Node, others: &BTreeSet<NodeId>) -> Pr
     let reason = "pings through the tunnel get no answer, as behind a firewall, NAT or a full link";
 
     let subject = Subject::Node(node.name.clone());
-    Problem {
-        // A cause that does not exist is dropped when the problems are linked.
-        caused_by: Some(ProblemId {
-            kind: ProblemKind::Firewall,
-            subject: subject.clone(),
-        }),
-        reason: Some(reason.to_owned()),
-        ..Problem::new(ProblemKind::PathBlocked, subject, summary, "skep doctor")
-    }
+    Problem::new(ProblemKind::PathBlocked, subject, summary, "skep doctor")
+        .because(reason.to_owned())
 }
 
 /// Returns a problem if a task does not listen where a domain leads, or on any published port.

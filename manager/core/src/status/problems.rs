@@ -8,7 +8,6 @@ use crate::planner::reported_state::SessionRefusal;
 use crate::planner::scheduler::filter;
 use crate::state::{State, homes, volume_groups};
 use common::cluster::event::ObjectKind;
-use common::doctor::Check;
 use common::formats::text::one_line;
 use common::formats::units::{display_age, display_bytes};
 use common::node::load::{NodeLoad, is_clock_wrong, is_disk_almost_full};
@@ -247,8 +246,6 @@ pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
     problems.extend(of_clone(view, node));
 
     if view.state.is_up(node.id) {
-        let blocks = view.reported.firewall_problems(node.id).iter();
-        problems.extend(blocks.map(|it| of_firewall(node, it)));
         problems.extend(super::writers::problems(view, node));
         problems.extend(super::stale_mounts::problems(view, node));
 
@@ -325,21 +322,6 @@ fn of_clone(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
     );
     let command = format!("skep node inspect --pretty {name}");
     Some(node_problem(ProblemKind::NodeCloned, name, summary, command).because(advice))
-}
-
-fn of_firewall(node: &Node, check: &Check) -> Problem {
-    let name = &node.name;
-
-    // The user pastes the command into a shell on another machine than the one that has sent it.
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || " ./:=-".contains(it);
-    let remedy = match &check.fix.commands[..] {
-        [only] if only.starts_with("sudo ") && only.chars().all(is_plain) => only.clone(),
-        _ => format!("sudo {} doctor --fix", node.kind.program()),
-    };
-
-    let text = format!("on node {name}, {}", check.text);
-    let command = format!("ssh -t {name} {remedy}");
-    node_problem(ProblemKind::Firewall, name, text, command)
 }
 
 fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {

@@ -120,7 +120,6 @@ impl LeaderProcess {
             | Input::Volumes { .. }
             | Input::Paths { .. }
             | Input::Replications { .. }
-            | Input::FirewallProblems { .. }
             | Input::OtherWriters { .. }
             | Input::Home { .. }
             | Input::Loads { .. }

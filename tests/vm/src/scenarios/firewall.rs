@@ -6,23 +6,16 @@ use crate::lab::{Lab, wait_for};
 
 pub(super) fn ufw(lab: &Lab<'_>) {
     let manager = manager(lab);
-    let status = || manager.shell("skep status").stdout;
 
-    for machine in [worker(lab), manager] {
+    for (machine, program) in [(worker(lab), "skep-agent"), (manager, "skep")] {
         machine.shell("ufw allow 22/tcp; ufw --force enable").ok();
+        assert_contains(&manager.shell("skep doctor").refused(), "ufw has no rule");
 
-        let problem = format!("on node {}, ufw blocks", machine.name());
-        wait_for("`skep status` reports the firewall", || {
-            status().contains(&problem)
+        // The exit code is 1 until the heartbeats arrive again.
+        machine.shell(&format!("{program} doctor --fix"));
+        wait_for("the problem is gone", || {
+            manager.shell("skep doctor").is_ok()
         });
-        assert_contains(&manager.shell("skep doctor").refused(), "ufw blocks");
-
-        let report = status();
-        let start = report.find("ssh -t").expect("the problem has a remedy");
-        let remedy = report[start..].lines().next().unwrap_or_default();
-        manager.type_command(remedy).ok();
-
-        wait_for("the problem is gone", || !status().contains("ufw"));
     }
 
     // Open connections pass the firewall in any case, so only new ones test the remedy.

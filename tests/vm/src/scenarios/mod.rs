@@ -73,7 +73,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "ufw",
-        description: "skep reports ports that ufw blocks, and its remedy opens them",
+        description: "`skep doctor` reports an active ufw, and `--fix` opens skep's ports",
         layout: cluster::LAYOUT,
         run: firewall::ufw,
     },

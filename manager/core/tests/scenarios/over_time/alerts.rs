@@ -2,7 +2,6 @@
 
 use crate::world::{World, web};
 use common::cluster::alert::{Notification, Receiver, ReceiverKind};
-use common::doctor::{Check, Fix, Outcome, Topic};
 use common::node::load::NodeLoad;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::{IdGen, NodeId, Stamp};
@@ -24,15 +23,6 @@ fn load(second: u64) -> NodeLoad {
         is_under_voltage: is_sick && second % 200 < 10,
         certificate_seconds_left: 86_400 * if is_sick { 3 } else { 80 },
         ..NodeLoad::default()
-    }
-}
-
-fn blocked_port(commands: &[&str]) -> Check {
-    Check {
-        topic: Topic::Firewall,
-        outcome: Outcome::Problem,
-        text: "ufw blocks 7373/tcp".to_owned(),
-        fix: Fix::automatic(commands.iter().copied()),
     }
 }
 
@@ -71,11 +61,6 @@ fn play(seed: u64) -> Vec<Notification> {
         }
         if second % 10 == 0 {
             cluster.reported.set_node_load(NodeId(1), load(second));
-            let is_blocked = (1_000..1_600).contains(&second);
-            let blocks = is_blocked.then(|| blocked_port(&["sudo ufw allow skep"]));
-            cluster
-                .reported
-                .set_firewall_problems(NodeId(1), Vec::from_iter(blocks));
         }
         cluster.converge();
         let view = cluster.view();
@@ -106,8 +91,6 @@ fn each_cause_fires_once_and_is_resolved_once() {
         [resolved] crash-loop web
         [firing] disk-full rasp1
         [resolved] disk-full rasp1
-        [firing] firewall rasp1
-        [resolved] firewall rasp1
         [firing] node-down rasp3
         [resolved] node-down rasp3
         [firing] quorum
@@ -133,8 +116,6 @@ fn the_end_of_an_alert_says_what_is_over() {
         this is over: service web keeps failing, and runs 0 of 3 tasks
         the disk of node rasp1 is almost full: 512MiB of 8GiB are free
         this is over: the disk of node rasp1 is almost full: 512MiB of 8GiB are free
-        on node rasp1, ufw blocks 7373/tcp
-        this is over: on node rasp1, ufw blocks 7373/tcp
         node rasp3 has been down for 10 seconds
         node rasp3 is no longer down
         the cluster loses its quorum if one more manager fails
@@ -164,31 +145,5 @@ fn an_alert_has_the_whole_summary_and_never_the_reason() {
             panic!("{kind} fires no alert");
         };
         assert_eq!(text, "web: broken");
-    }
-}
-
-#[test]
-fn the_command_for_a_firewall_never_runs_anything_on_the_user_s_machine() {
-    let general = "ssh -t rasp1 sudo skep doctor --fix";
-    for (commands, expected) in [
-        (
-            &["sudo ufw allow skep"][..],
-            "ssh -t rasp1 sudo ufw allow skep",
-        ),
-        (&["sudo ufw allow 1", "sudo ufw allow 2"], general),
-        (&["sudo true; rm -r ~"], general),
-        (&["sudo true\nrm file"], general),
-        (&["-oProxyCommand=reboot"], general),
-    ] {
-        let mut cluster = World::with_service(web(1), Stamp::default());
-        let blocks = vec![blocked_port(commands)];
-        cluster.reported.set_firewall_problems(NodeId(1), blocks);
-        let view = cluster.view();
-
-        let found = problems(view, Quorum::default());
-        let problem = found.iter().find(|it| it.kind == ProblemKind::Firewall);
-        let problem = problem.expect("the node has reported it");
-        assert_eq!(problem.summary, "on node rasp1, ufw blocks 7373/tcp");
-        assert_eq!(problem.command, expected);
     }
 }

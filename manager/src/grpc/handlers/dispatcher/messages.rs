@@ -104,12 +104,6 @@ pub(super) fn read(
             session,
             reports: reports.try_into()?,
         },
-        Of::FirewallProblems(v1::Checks { checks }) => {
-            // A newer agent may have checks that this manager does not support.
-            let checks = limits::problems(checks).into_iter();
-            let problems = checks.filter_map(|it| it.try_into().ok()).collect();
-            Input::FirewallProblems { session, problems }
-        }
         Of::OtherWriters(list) => Input::OtherWriters {
             session,
             writers: commands::read_writers(list),
