@@ -2,7 +2,6 @@
 
 mod build;
 mod finder;
-mod push;
 mod receiver;
 mod registry;
 mod relay;

@@ -204,7 +204,6 @@ async fn with_images(
             frame::Of::RemovedImages(Box::pin(images.remove(&removal)).await)
         }
         Request::ListImages(v1::Empty {}) => Box::pin(images.list()).await,
-        Request::LoadImages(bytes) => Box::pin(images.load(bytes, from_manager)).await,
         Request::BuildImage(options) => {
             Box::pin(images.build(options, from_manager, to_manager)).await
         }

@@ -1,14 +1,15 @@
 //! Builds an image at the request of a manager, which sends the context in the same stream.
 
 use super::Images;
-use super::push::receive;
 use super::space::NoSpace;
 use crate::engine::docker::BuilderError;
 use crate::engine::{OperationResult, PullProgress, host};
 use agent_core::container::{ImageRequest, OperationFailure};
+use bytes::Bytes;
 use common::container::ImageShare;
 use common::image::platform::Platform;
 use proto::{v1, v1::frame};
+use std::io;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Streaming;
@@ -21,6 +22,10 @@ const OUTPUT_MAX: usize = 16;
 /// memory limits, and by default Raspberry Pi OS has none at all.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 const MEMORY_CHECK_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, thiserror::Error)]
+#[error("the connection was interrupted")]
+struct Interrupted;
 
 #[derive(Debug, thiserror::Error)]
 enum BuildError {
@@ -167,5 +172,33 @@ impl Images {
 async fn out_of_memory() {
     while host::available_memory_bytes().is_none_or(|it| it >= MEMORY_BYTES_MIN) {
         tokio::time::sleep(MEMORY_CHECK_EVERY).await;
+    }
+}
+
+/// Passes the context to the engine while it arrives from the manager.
+async fn receive(
+    from_manager: &mut Streaming<v1::Frame>,
+    pieces: mpsc::Sender<io::Result<Bytes>>,
+) -> Result<(), Interrupted> {
+    loop {
+        let received = match from_manager.message().await {
+            Ok(Some(frame)) => frame.of,
+            Ok(None) | Err(_) => None,
+        };
+
+        match received {
+            Some(frame::Of::Content(piece)) => {
+                if pieces.send(Ok(piece.into())).await.is_err() {
+                    // The engine has refused the content.
+                    return Ok(());
+                }
+            }
+            Some(frame::Of::Complete(v1::Empty {})) => return Ok(()),
+            Some(_) | None => {
+                // Without an error, the engine could use a part of the content.
+                drop(pieces.send(Err(io::Error::other(Interrupted))).await);
+                return Err(Interrupted);
+            }
+        }
     }
 }

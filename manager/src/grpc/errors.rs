@@ -7,7 +7,6 @@ use crate::features::alerts::receivers::ReceiverError;
 use crate::features::certificates::CertificateError;
 use crate::features::error::OperationError;
 use crate::features::images::builds::BuildError;
-use crate::features::images::push::PushError;
 use crate::features::joining::JoinError;
 use crate::features::task_access::TaskAccessError;
 use futures_util::stream::BoxStream;
@@ -126,15 +125,6 @@ impl From<BuildError> for Status {
             BuildError::Cluster(cause) => cluster_code(cause),
         };
         Status::new(code, error.to_string())
-    }
-}
-
-impl From<PushError<Status>> for Status {
-    fn from(error: PushError<Status>) -> Status {
-        match error {
-            PushError::Upload(status) => status,
-            PushError::Operation(cause) => cause.into(),
-        }
     }
 }
 

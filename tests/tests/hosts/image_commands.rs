@@ -1,11 +1,9 @@
-//! `skep image`: lists, pushes, removes and prunes the images of all nodes.
+//! `skep image`: lists, removes and prunes the images of all nodes.
 
 use tests::cluster::{WAIT_LIMIT, boot, form, rows, text, wait_running};
 use tests::hosts::{Host, Lab};
 use tests::images::testbox;
 use tests::terminal::Terminal;
-
-const ARCHIVE: &str = "/root/image.tar";
 
 /// A value of an image in `skep image ls`. Empty if no node has the image.
 fn shown(host: &Host, image: &str, key: &str) -> String {
@@ -14,20 +12,14 @@ fn shown(host: &Host, image: &str, key: &str) -> String {
     found.map(|it| text(it, key).to_owned()).unwrap_or_default()
 }
 
-/// Pushes an image, runs it on both nodes, and removes the service again.
-fn push_and_run(lab: &Lab, image: &str) {
+/// Loads an image on one node, runs it on both nodes, and removes the service again.
+fn load_and_run(lab: &Lab, image: &str) {
     let host = lab.host(1);
     // Images with the same content would be one version.
-    host.write_file(ARCHIVE, &testbox(image).file("name", image).archive());
-    let pushed = host.skep(&["image", "push", ARCHIVE]).ok();
-    assert!(pushed.starts_with("Loaded image on rasp"), "{pushed}");
+    host.load_image(&testbox(image).file("name", image).archive());
     lab.wait_for("one node has the image", WAIT_LIMIT, || {
         shown(host, image, "Nodes").starts_with("rasp")
     });
-    assert!(
-        !shown(host, image, "Nodes").contains(','),
-        "only one node receives the image"
-    );
     let create = [
         "service",
         "create",
@@ -59,7 +51,7 @@ fn push_and_run(lab: &Lab, image: &str) {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn images_are_pushed_and_removed() {
+fn images_are_listed_and_removed() {
     let lab = boot("imgcmd", 2);
     form(&lab, 1);
     let host = lab.host(1);
@@ -69,7 +61,7 @@ fn images_are_pushed_and_removed() {
         || shown(host, "box:1", "Nodes") == "rasp1,rasp2",
     );
 
-    push_and_run(&lab, "app:1");
+    load_and_run(&lab, "app:1");
     host.skep(&["image", "rm", "app:1"]).ok();
     for host in lab.hosts() {
         assert!(
@@ -81,7 +73,7 @@ fn images_are_pushed_and_removed() {
         );
     }
 
-    push_and_run(&lab, "job:1");
+    load_and_run(&lab, "job:1");
     let refused = host.skep(&["image", "prune"]).refused();
     assert!(refused.contains("add --force to continue"), "{refused}");
     let terminal = Terminal::open(&lab, host, (120, 24));

@@ -111,16 +111,6 @@ impl Docker {
         named.map_err(|error| self.error(error))?;
         Ok(true)
     }
-
-    /// Loads an archive in the format of `docker save`. Returns the names of its images, or the IDs
-    /// of those without a name.
-    pub(crate) async fn load_archive(
-        &self,
-        archive: mpsc::Receiver<io::Result<Bytes>>,
-    ) -> Result<Vec<String>, LoadError> {
-        let client = self.client().await?;
-        load(&client, ReceiverStream::new(archive)).await
-    }
 }
 
 pub(super) fn has_containerd_store(info: &SystemInfo) -> bool {

@@ -5,7 +5,6 @@ use super::{Answer, conflict};
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
 use crate::state::lookup::NotFound;
-use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
 use common::service::ServiceSpec;
 use common::{Name, NodeId};
@@ -218,12 +217,4 @@ pub fn unused(state: &State, reported: &ReportedState, node: NodeId) -> Vec<Stri
 
     images.sort_by_key(|it| it.created.max(it.tagged));
     images.into_iter().map(|it| it.version.clone()).collect()
-}
-
-/// The node that receives an image from a user.
-pub fn push_target(state: &State, platform: &Platform) -> Answer<NodeId> {
-    match state.least_busy_node(platform, |_| true) {
-        Some(node) => Ok(node),
-        None => conflict(format!("no node is up that can run images for {platform}")),
-    }
 }

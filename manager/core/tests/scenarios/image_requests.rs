@@ -128,15 +128,6 @@ fn needed_images_are_only_removed_by_force() {
 }
 
 #[test]
-fn a_pushed_image_goes_to_a_node_that_can_run_it() {
-    let (state, _) = cluster();
-    let target = |it: &str| images::push_target(&state, &it.parse().expect("a platform"));
-    assert_eq!(target("linux/amd64"), Ok(A));
-    assert_eq!(target("linux/arm/v6"), Ok(B));
-    assert!(target("linux/riscv64").is_err());
-}
-
-#[test]
 fn a_pinned_version_is_needed_whatever_its_names_are() {
     let (mut state, mut reported) = cluster();
     let base = state

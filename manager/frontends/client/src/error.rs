@@ -10,7 +10,6 @@ use runtime::sealing::SealingError;
 use std::error::Error as StdError;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
 use tonic::{Code, Status};
 
 pub(crate) const NO_LOCAL_FILES: &str = "a Compose file from a URL cannot use files of this \
@@ -104,15 +103,6 @@ pub enum Error {
     #[error("the connection to the task was lost")]
     TaskConnectionLost,
 
-    // Images of Docker Engine on this machine.
-    #[error("cannot run `docker`: {0}")]
-    CannotRunDocker(#[source] io::Error),
-    /// `reason` is what `docker` has printed.
-    #[error("this machine has no image {image}: {reason}")]
-    NoLocalImage { image: String, reason: String },
-    #[error("`docker save {image}` failed: {status}")]
-    ExportFailed { image: String, status: ExitStatus },
-
     // Builds.
     #[error("{} is not a directory (a Compose file can also name a repository, as in https://HOST/NAME.git)", .0.display())]
     ContextIsNoDirectory(PathBuf),
@@ -204,9 +194,6 @@ impl Error {
             | Error::SealConfig { .. }
             | Error::SealLogin { .. }
             | Error::CredentialHelper { .. }
-            | Error::CannotRunDocker(_)
-            | Error::NoLocalImage { .. }
-            | Error::ExportFailed { .. }
             | Error::ContextIsNoDirectory(_)
             | Error::BuildFailed { .. }
             | Error::BuildInterrupted

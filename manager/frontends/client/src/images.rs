@@ -1,7 +1,5 @@
 //! Calls for the images of all nodes. A name can also be an ID, or a prefix of an ID.
 
-pub(crate) mod push;
-
 use crate::connection::{Answer, Client, Force};
 use crate::error::Error;
 use crate::views::{ImageView, convert_all};

@@ -79,7 +79,6 @@ pub use domains::{RequestLog, ServedRequest};
 pub use error::{Error, ErrorKind};
 pub use event::Event;
 pub use images::PrunedImages;
-pub use images::push::{ImageArchive, PushProgress, Pushed};
 pub use logs::{LastLines, LogLine, LogOptions, LogSource, Logs};
 pub use membership::{DaemonStatus, Initialized, Invitation, Joined, LeaveReport, Membership};
 pub use monitoring::{Events, LoadOf, Measure};

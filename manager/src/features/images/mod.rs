@@ -2,7 +2,6 @@
 
 pub(crate) mod builds;
 pub(crate) mod copies;
-pub(crate) mod push;
 pub(crate) mod removal;
 pub(crate) mod reports;
 pub(crate) mod search;

@@ -74,8 +74,6 @@ table::calls! {
 
         build_image(Streaming<BuildImageRequest>) -> Replies<BuildImageResponse> as BuildImageStream
             = images::build, Users, LeaderStream, Privileged;
-        push_image(Streaming<PushImageRequest>) -> PushImageResponse
-            = images::push, Users, LeaderStream, Privileged;
         remove_images(RemoveImagesRequest) -> RemoveImagesResponse
             = images::remove, Users, Leader, Privileged;
         prune_images(PruneImagesRequest) -> RemoveImagesResponse

@@ -2,7 +2,6 @@
 
 use super::convert::replies;
 use crate::features::images::builds::{self, BuildRequest, ContextPart};
-use crate::features::images::push::{self, Archive};
 use crate::features::images::removal::{self, Prune};
 use crate::features::images::reports;
 use crate::features::images::search::{self, Wanted};
@@ -91,39 +90,6 @@ pub(crate) async fn prune(
     };
     let nodes = removal::prune(call.cluster(), which).await?;
     Ok(v1::RemoveImagesResponse { nodes })
-}
-
-pub(crate) async fn push(
-    call: &Context,
-    mut messages: Streaming<v1::PushImageRequest>,
-) -> Reply<v1::PushImageResponse> {
-    let Some(first) = messages.message().await? else {
-        return Err(invalid("the archive is empty"));
-    };
-    let platform = match first.platform {
-        Some(platform) => Platform::try_from(platform)?,
-        None => contacted_platform(call).unwrap_or_default(),
-    };
-
-    let rest = messages.map(|message| message.map(|it| it.content));
-    let archive = Archive {
-        platform,
-        bytes: first.bytes,
-        pieces: stream::iter([Ok(first.content)]).chain(rest).boxed(),
-    };
-
-    let pushed = push::push(call.cluster(), archive).await?;
-    Ok(v1::PushImageResponse {
-        node_name: pushed.node_name,
-        images: pushed.images,
-    })
-}
-
-/// Returns the platform of the node on which the user ran the command.
-fn contacted_platform(call: &Context) -> Option<Platform> {
-    let state = call.cluster().state();
-    let node = state.node(call.contacted_node()?)?;
-    Some(node.description.platform.clone())
 }
 
 pub(crate) async fn build(

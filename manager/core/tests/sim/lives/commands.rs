@@ -37,7 +37,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     (
         "it concerns neither a volume, nor a member, nor where a task with data runs",
         "build, join-token, context create, context use, context rm, image rm, image \
-         prune, image push, network create, network rm, network connect, network disconnect, \
+         prune, network create, network rm, network connect, network disconnect, \
          network prune, config create, config rm, secret create, secret rm, login, logout, \
          domain config, domain retry, address add, address rm, \
          autolock, unlock, ca, alert add, alert rm, doctor, node stolen",

@@ -5,13 +5,9 @@ use crate::args::objects::{InspectJson, Ls};
 use crate::error::CliError;
 use crate::render::images::{self, Width};
 use crate::terminal::out;
-use crate::terminal::progress::status_line;
 use clap::{Args, Subcommand};
-use client::{Client, Force, ImageArchive, PrunedImages, PushProgress};
-use common::image::platform::Platform;
+use client::{Client, Force, PrunedImages};
 use common::status::image::RemovedImages;
-use std::os::fd::AsFd as _;
-use std::path::Path;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImageCommand {
@@ -37,28 +33,12 @@ pub(super) enum ImageCommand {
     /// Without --all, this removes only untagged images, and images that skep downloaded for a
     /// service that no longer uses them. Images that are needed for a rollback are always kept.
     Prune {
-        /// Also remove unused images that you have built, pushed, or pulled with `docker pull`
+        /// Also remove unused images that you have built, loaded, or pulled with `docker pull`
         #[arg(long, short)]
         all: bool,
         /// Do not ask for confirmation
         #[arg(long, short)]
         force: bool,
-    },
-    /// Copy an image from this machine to the cluster
-    ///
-    /// One node receives the image. The other nodes copy it from there when they need it.
-    #[command(after_help = "\
-Examples:
-  skep image push app:1                     # from Docker Engine on this machine
-  skep image push ./app.tar                 # a file that `docker save` has written
-  docker save app:1 | ssh rasp1 skep image push -")]
-    Push {
-        /// Platform of the image, such as linux/arm/v7, if skep cannot detect it
-        #[arg(long)]
-        platform: Option<Platform>,
-        /// Name of an image, or an archive; `-` is standard input
-        #[arg(value_name = "IMAGE|FILE|-")]
-        source: String,
     },
 }
 
@@ -92,7 +72,6 @@ pub(super) async fn run(client: &Client, command: ImageCommand) -> Result<(), Cl
             };
             prune(client, which, force).await
         }
-        ImageCommand::Push { platform, source } => Box::pin(push(client, &source, platform)).await,
     }
 }
 
@@ -125,48 +104,6 @@ async fn prune(client: &Client, which: PrunedImages, force: bool) -> Result<(), 
     let nodes = client.prune_images(which).await?;
     out::write(images::pruned(&nodes))?;
     check_failures(&nodes)
-}
-
-async fn push(client: &Client, source: &str, platform: Option<Platform>) -> Result<(), CliError> {
-    let mut archive = open_archive(source).await?;
-    archive.platform = platform.or(archive.platform);
-
-    let status = status_line();
-    let show = |progress| status.set_message(progress_message(source, progress));
-    let pushed = client.push_image(archive, show).await?;
-    status.finish_and_clear();
-
-    for image in &pushed.images {
-        out::line(&format!("Loaded image on {}: {image}", pushed.node_name))?;
-    }
-    Ok(())
-}
-
-async fn open_archive(source: &str) -> Result<ImageArchive, client::Error> {
-    let path = Path::new(source);
-
-    if source == "-" {
-        let input = std::io::stdin().as_fd().try_clone_to_owned();
-        let input = input.map_err(|it| client::Error::unreadable(path, it))?;
-        let content = tokio::fs::File::from_std(input.into());
-        Ok(ImageArchive::from_reader(source, content))
-    } else if path.is_file() || source.starts_with(['.', '/']) {
-        ImageArchive::from_file(path)
-    } else {
-        ImageArchive::from_docker(source).await
-    }
-}
-
-fn progress_message(source: &str, progress: PushProgress) -> String {
-    let megabytes = |bytes: u64| bytes.div_ceil(1_000_000);
-    let sent = megabytes(progress.sent_bytes);
-
-    let Some(total_bytes) = progress.total_bytes else {
-        return format!("pushing {source}: {sent} MB");
-    };
-    // An archive is a little larger than its image.
-    let total = megabytes(total_bytes).max(sent);
-    format!("pushing {source}: {sent} of {total} MB")
 }
 
 fn check_failures(nodes: &[RemovedImages]) -> Result<(), CliError> {

@@ -122,7 +122,6 @@ const GOOD: &[&str] = &[
     "image inspect web:1",
     "image rm -f web:1 5e0b9e41d6a3",
     "image prune -a -f",
-    "image push --platform linux/arm/v7 -",
     "node ps --format {{.ID}}",
     "service rm web",
     "version",
