@@ -201,17 +201,17 @@ fn first_of_three_boards(name: &str) -> Lab {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn three_commands_lead_to_a_site_that_outlasts_any_board() {
+fn the_readme_leads_to_a_site_that_outlasts_any_board() {
     let lab = first_of_three_boards("add-three");
     let first = lab.host(1);
     let address = first.address_beside(50);
 
-    let added = first
-        .shell(&format!("skep add -y --address {address} rasp2 rasp3"))
-        .ok();
-    assert_eq!(reachable_managers(first), 3, "{added}");
-    assert!(added.contains(&format!("holds {address}")), "{added}");
+    let added = first.shell("skep add -y --role manager rasp2 rasp3").ok();
+    lab.wait_for("three managers", WAIT_LIMIT, || {
+        reachable_managers(first) == 3
+    });
     assert!(added.contains("IF THIS FAILS"), "{added}");
+    first.shell(&format!("skep address add {address}")).ok();
 
     first.write_file("/root/blog/compose.yml", BLOG.as_bytes());
     first.shell("cd /root/blog; skep stack deploy").ok();
@@ -219,35 +219,4 @@ fn three_commands_lead_to_a_site_that_outlasts_any_board() {
         let status = first.shell("skep status").stdout;
         status.contains("blog_db is back within") && !status.contains("stays down")
     });
-}
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_second_board_gets_the_set_up_for_two() {
-    let lab = first_of_three_boards("add-two");
-    let first = lab.host(1);
-    let address = first.address_beside(50);
-
-    let terminal = Terminal::open(&lab, first, (300, 80));
-    terminal.enter("HOME=/root skep add rasp2");
-    for (question, answer) in [
-        ("Promote rasp2? [Y/n]", ""),
-        ("(Enter for none):", address.as_str()),
-        ("Continue? [y/N]", "y"),
-    ] {
-        terminal.expect(question);
-        terminal.enter(answer);
-    }
-    lab.wait_for("the forecast", 4 * WAIT_LIMIT, || {
-        terminal.screen().contains("until you run `skep recover`")
-    });
-    assert!(terminal.screen().contains(&format!("holds {address}")));
-
-    first.shell("skep service create --name db --mount source=rows,target=/data box:1 write /data/row 1").ok();
-    lab.wait_for("the standby", 2 * WAIT_LIMIT, || {
-        first.shell("skep volume ls").stdout.contains(" old)")
-    });
-
-    first.shell("skep add -y rasp3").ok();
-    assert_eq!(reachable_managers(first), 3);
 }

@@ -94,7 +94,8 @@ fn create_cluster(first: &Machine, guide: &mut Guide) {
     assert_contains(&guide.run(first, "install.sh"), "skep init");
     guide.run(first, "usermod");
     assert_contains(&guide.run(first, "skep init"), "192.168.1.11:7373");
-    assert_contains(&guide.run(first, "skep add"), "holds 192.168.1.50");
+    guide.run(first, "skep add");
+    assert_contains(&guide.run(first, "skep address add"), "holds 192.168.1.50");
 
     let list = guide.take("skep node ls");
     wait_for("three managers are ready", || {

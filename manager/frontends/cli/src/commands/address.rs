@@ -63,7 +63,7 @@ pub(super) async fn run(client: &Client, command: AddressCommand) -> Result<(), 
 }
 
 /// Adds the address, and waits until a node holds it.
-pub(super) async fn add(client: &Client, floating: FloatingAddress) -> Result<(), CliError> {
+async fn add(client: &Client, floating: FloatingAddress) -> Result<(), CliError> {
     let address = floating.address;
     out::line(&format!("Checking that no device has {address}"))?;
 

@@ -3,9 +3,7 @@
 mod add;
 mod health;
 mod installer;
-mod layout;
 mod machine;
-mod offer;
 mod package;
 mod release;
 mod remote;
@@ -20,16 +18,12 @@ use client::Client;
 pub(super) enum InstallCommand {
     /// Install skep on other machines over SSH, and let them join the cluster
     ///
-    /// If the machines share a local network with the cluster, it offers three managers, or the
-    /// set-up for two boards, and a floating address. It ends with the forecast.
-    ///
     /// Each machine downloads its package from the release that this skep was installed from, and
     /// verifies its signature. A skep that is not from a release installs a copy of itself.
     #[command(after_help = "\
 Examples:
   skep add pi@rasp2 pi@rasp3
-  skep add --yes --address 192.168.1.50 pi@rasp2 pi@rasp3
-  skep add --role worker pi@rasp2
+  skep add --role manager pi@rasp2 pi@rasp3
   skep add --package skep_0.1.0-1_arm64.deb pi@rasp2")]
     Add(add::Add),
     /// Upgrade skep on one node after another, over SSH; tasks keep running

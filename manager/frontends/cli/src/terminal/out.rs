@@ -90,18 +90,13 @@ fn ask_to_continue(warning: &str, flag: &str) -> Result<bool, CliError> {
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
-/// Whether there is a terminal for questions.
-pub(crate) fn can_ask() -> bool {
-    Term::stderr().is_term()
-}
-
 /// Asks a question. `alternative` says in the error what a user without a terminal can do instead.
 pub(crate) fn ask(
     question: &str,
     read_answer: fn(&Term) -> io::Result<String>,
     alternative: &str,
 ) -> Result<String, CliError> {
-    if !can_ask() {
+    if !Term::stderr().is_term() {
         return Err(CliError::Usage(format!(
             "there is no terminal for input: {alternative}"
         )));

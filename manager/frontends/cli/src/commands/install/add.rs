@@ -2,9 +2,7 @@
 
 use super::health::wait_until_healthy;
 use super::installer::{check, install};
-use super::layout::Attendance;
 use super::machine::Machine;
-use super::offer::{Boards, SetUp};
 use super::package::{
     NoPackage, Package, Program, Source, choose_package, own_program, parse_package,
 };
@@ -22,24 +20,19 @@ use command_line::doctor::{Offer, WITHOUT_SUDO, offer_to_open_firewall};
 use common::doctor::MachineReport;
 use common::node::Role;
 use common::status::node::Liveness;
-use std::net::Ipv4Addr;
 
 #[derive(Debug, Args)]
 pub(crate) struct Add {
-    /// Role of the new nodes: worker or manager [default: worker, unless they complete three
-    /// managers in one local network]
+    /// Role of the new nodes: worker or manager [default: worker]
     #[arg(long, value_parser = choice(ROLES))]
     role: Option<Role>,
-    /// Floating address to add: a free one outside the range of your DHCP server
-    #[arg(long)]
-    address: Option<Ipv4Addr>,
     /// Install skep-agent, a smaller program that can only be a worker
     #[arg(long, conflicts_with = "role")]
     agent: bool,
     /// Package to install instead of a download; repeat it for several architectures
     #[arg(long = "package", value_name = "FILE", value_parser = parse_package)]
     packages: Vec<Package>,
-    /// Ask nothing; existing nodes keep their roles
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
     /// Machine to add; the user must be root, or be allowed to use sudo
@@ -57,14 +50,14 @@ fn parse_destination(text: &str) -> Result<Destination, BadDestination> {
 }
 
 /// What happens on one machine.
-pub(super) struct Step {
+struct Step {
     remote: Remote,
     /// The host name of the machine.
-    pub(super) name: String,
-    pub(super) machine: Machine,
-    pub(super) source: Source,
+    name: String,
+    machine: Machine,
+    source: Source,
     /// The name that the machine has in the cluster, once it has joined.
-    pub(super) node_name: Option<String>,
+    node_name: Option<String>,
     /// The node that is down, and that the machine continues as.
     replaces: Option<NodeView>,
 }
@@ -79,14 +72,7 @@ pub(super) async fn run(
     let nodes = client.nodes(&[]).await?.value;
 
     let mut steps = plan(client, &given, &nodes, local).await?;
-    let boards = Boards {
-        nodes: &nodes,
-        steps: &steps,
-    };
-    let set_up = choose_set_up(client, &given, boards).await?;
-
     out::lines(steps.iter().map(|it| describe(it, role)))?;
-    out::lines(set_up.describe(boards))?;
     out::confirm(given.yes)?;
 
     let mut added = Ok(());
@@ -95,14 +81,6 @@ pub(super) async fn run(
         if added.is_err() {
             break;
         }
-    }
-
-    if added.is_ok() {
-        let joined = Boards {
-            nodes: &nodes,
-            steps: &steps,
-        };
-        added = set_up.apply(client, joined).await;
     }
 
     // `--yes` stands for no questions, and does not cover a change of a firewall.
@@ -122,30 +100,6 @@ pub(super) async fn run(
 
     added?;
     forecast::print(client).await
-}
-
-async fn choose_set_up(
-    client: &Client,
-    given: &Add,
-    boards: Boards<'_>,
-) -> Result<SetUp, CliError> {
-    let mut set_up = SetUp {
-        proposal: None,
-        address: given.address,
-    };
-
-    let is_repair = boards.steps.iter().any(|it| it.replaces.is_some());
-    if given.role.is_some() || given.agent || is_repair {
-        return Ok(set_up);
-    }
-
-    let attendance = if out::can_ask() && !given.yes {
-        Attendance::Interactive
-    } else {
-        Attendance::Unattended
-    };
-    set_up.offer(client, boards, attendance).await?;
-    Ok(set_up)
 }
 
 /// Offers to run on a new node the commands that this node itself has reported.

@@ -1,7 +1,6 @@
 //! What is known about a machine before skep is installed there, and what follows from that.
 
 use common::WallTime;
-use common::network::Subnet;
 use std::collections::BTreeMap;
 
 const CLOCK_OFFSET_SECONDS_MAX: u64 = 300;
@@ -39,21 +38,6 @@ impl Machine {
 
     pub(super) fn architecture(&self) -> &str {
         debian_architecture(self.fact("architecture"))
-    }
-
-    /// Returns the size of its memory, or zero if that is unknown.
-    pub(super) fn memory_bytes(&self) -> u64 {
-        let kibibytes: u64 = self.fact("memory-kib").parse().unwrap_or(0);
-        kibibytes.saturating_mul(1024)
-    }
-
-    /// Returns the local networks in which it has an address.
-    pub(super) fn lans(&self) -> Vec<Subnet> {
-        let subnet = |text: &str| {
-            let (address, prefix_bits) = text.split_once('/')?;
-            Subnet::new(address.parse().ok()?, prefix_bits.parse().ok()?)
-        };
-        self.fact("lans").split(' ').filter_map(subnet).collect()
     }
 
     /// Returns the version of the package `skep` or `skep-agent`, with its revision.

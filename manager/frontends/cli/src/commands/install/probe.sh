@@ -11,9 +11,6 @@ echo "fact machine $(uname -m)"
 echo "fact kernel $(uname -r)"
 echo "fact seconds $(date +%s)"
 echo "fact packages $(dpkg-query -W -f '${db:Status-Status}:${Version} ' skep skep-agent 2>/dev/null)"
-echo "fact memory-kib $(awk '/^MemTotal:/ { print $2 }' /proc/meminfo)"
-# The devices of most VPNs have no broadcast.
-echo "fact lans $(ip -4 addr | awk '/^[0-9]/ { lan = /BROADCAST/ } lan && $1 == "inet" { printf "%s ", $2 }')"
 fact systemd '[ -d /run/systemd/system ]'
 fact dpkg 'command -v dpkg'
 fact engine 'command -v dockerd || [ -S /var/run/docker.sock ]'
