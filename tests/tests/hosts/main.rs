@@ -7,7 +7,6 @@ mod autolock;
 mod autoscaling;
 mod backups;
 mod benchmarks;
-mod bug_report;
 mod build;
 mod certificates;
 mod clocks;

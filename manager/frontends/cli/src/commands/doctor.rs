@@ -1,11 +1,9 @@
 //! `skep doctor`: gets the reports from the best source that answers. That is the leader for all
 //! nodes, the daemon for its machine, or else this process. `command_line::doctor` does the rest.
 
-use super::bug_report;
 use super::local_node::LocalNode;
 use crate::error::CliError;
 use crate::render::open_ports::open_ports;
-use clap::Args;
 use client::{Address, Client};
 use command_line::doctor::{DoctorOptions, Examination, Offer};
 use common::doctor::{Depth, MachineReport, judge_links};
@@ -14,27 +12,12 @@ use runtime::net::ConnectError;
 
 const ON_WORKER: &str = "This node is a worker. On a manager, `skep doctor` checks all nodes.";
 
-#[derive(Debug, Args)]
-pub(super) struct Doctor {
-    #[command(flatten)]
-    options: DoctorOptions,
-    /// Write a file for a bug report into this directory; it has no secrets, variables, commands or
-    /// logs
-    #[arg(long, conflicts_with_all = ["fix", "verbose", "format"])]
-    report: bool,
-}
-
 pub(super) async fn run(
     client: &Client,
-    given: &Doctor,
+    options: &DoctorOptions,
     node: Option<LocalNode>,
 ) -> Result<(), CliError> {
-    if given.report {
-        let machines = async { Ok(Box::pin(examine(client, node)).await?.reports) };
-        return Box::pin(bug_report::write(client, machines)).await;
-    }
-
-    command_line::doctor::run(&given.options, || Box::pin(examine(client, node))).await
+    command_line::doctor::run(options, || Box::pin(examine(client, node))).await
 }
 
 /// Prints the faults of the daemon's machine, if it has any.

@@ -6,7 +6,6 @@ mod address;
 mod alert;
 mod autolock;
 mod backup;
-mod bug_report;
 mod build;
 mod ca;
 mod cluster;
@@ -50,6 +49,7 @@ use crate::terminal::events::print as print_event;
 use crate::terminal::password;
 use clap::{CommandFactory, Parser, Subcommand};
 use client::{Address, Client};
+use command_line::doctor::DoctorOptions;
 use command_line::{DaemonOptions, PurgeOptions};
 use common::config::ConfigKind;
 use common::image::registry::Registry;
@@ -214,9 +214,8 @@ Examples:
 Examples:
   sudo skep doctor
   sudo skep doctor --fix
-  sudo skep doctor --report
   skep doctor --format json")]
-    Doctor(doctor::Doctor),
+    Doctor(DoctorOptions),
     /// Manage configs: files for containers
     #[command(subcommand)]
     Config(configs::ConfigCommand),

@@ -1,4 +1,4 @@
-//! The last measurements of a node, in `node inspect --pretty` and in bug reports.
+//! The last measurements of a node, in `node inspect --pretty`.
 
 use super::output::{Column, List};
 use common::formats::units::display_bytes;

@@ -3,7 +3,6 @@
 pub(super) mod addresses;
 pub(super) mod alerts;
 pub(super) mod backups;
-pub(super) mod bug_report;
 pub(super) mod cluster;
 pub(super) mod configs;
 pub(super) mod contexts;
