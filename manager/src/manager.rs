@@ -2,7 +2,6 @@
 
 use crate::cluster::ClusterHandle;
 use crate::features::git::GitPaths;
-use crate::features::measurements::KeptMeasurements;
 use crate::features::{background, images};
 use crate::grpc::DashboardAccess;
 use crate::grpc::local_role::{Backend, LocalRole};
@@ -36,7 +35,6 @@ impl Manager {
 
             let backend = Backend {
                 cluster,
-                kept_measurements: KeptMeasurements::default(),
                 image_pulls: images::search::SharedPulls::default(),
             };
             Ok(Manager { backend })

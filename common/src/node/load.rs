@@ -1,6 +1,5 @@
 //! Resource usage that agents report to the leader, for autoscaling and alerts.
 
-use crate::time::Stamp;
 use std::time::Duration;
 
 /// Certificates, schedules and the times of logs depend on the clocks.
@@ -84,13 +83,6 @@ pub struct NodeLoad {
     pub proxy_failures: u32,
     /// Whether the proxy has just closed a connection, because its clients needed too much memory.
     pub was_proxy_full: bool,
-}
-
-/// The load of a node, with the time at which the leader has received it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Measurement {
-    pub received: Stamp,
-    pub load: NodeLoad,
 }
 
 /// What the agent samples every second, because the task's service is scaled by it.

@@ -14,7 +14,6 @@ pub mod forecast;
 pub mod git;
 pub mod image_search;
 pub mod log_reader;
-pub mod measurements;
 pub mod prefetch;
 pub mod spare_copies;
 pub mod split_brain;

@@ -26,7 +26,6 @@ pub(crate) mod images;
 pub mod joining;
 pub mod keys;
 pub(crate) mod logs;
-pub(crate) mod measurements;
 pub mod metrics;
 pub(crate) mod registries;
 mod retry;

@@ -3,7 +3,6 @@
 
 use crate::cluster::ClusterHandle;
 use crate::features::images::search::SharedPulls;
-use crate::features::measurements::KeptMeasurements;
 
 /// The current role of this node, which decides how it answers gRPC calls.
 #[derive(Debug, Clone, Default)]
@@ -30,6 +29,5 @@ pub enum LocalRole {
 #[derive(Debug, Clone)]
 pub struct Backend {
     pub cluster: ClusterHandle,
-    pub(crate) kept_measurements: KeptMeasurements,
     pub(crate) image_pulls: SharedPulls,
 }

@@ -4,7 +4,7 @@ use super::Malformed;
 use super::field::{Field, enums, same_messages};
 use crate::{limits, v1};
 use common::network::report::NetworkReport;
-use common::node::load::{HistoryPeriod, Load, Measurement, NodeLoad, ScalingMetrics};
+use common::node::load::{HistoryPeriod, Load, NodeLoad, ScalingMetrics};
 use common::node::overload::Overload;
 use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
@@ -12,7 +12,6 @@ use std::net::Ipv4Addr;
 
 same_messages! {
     "load": Load;
-    "measurement": Measurement;
     "node_load": NodeLoad;
     "scaling_metrics": ScalingMetrics;
 }

@@ -1,6 +1,5 @@
 //! `skep events`, `logs` and `top`.
 
-use common::node::load::HistoryPeriod;
 use std::collections::BTreeMap;
 use tests::cluster::{WAIT_LIMIT, boot, form, form_with, leader, rows, running, status, text};
 use tests::hosts::{Daemon, binary};
@@ -185,22 +184,4 @@ fn stats_and_top_show_the_usage_on_all_nodes() {
     });
     terminal.tmux(&["send-keys", "q"]);
     terminal.expect("exit 0\nclient>");
-}
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn the_last_measurements_of_the_leader_survive_it() {
-    let lab = boot("measured", 3);
-    form(&lab, 3);
-    let first = leader(lab.host(1)).expect("there is a leader");
-    let survivor = lab.host(first % 3 + 1);
-
-    // No command shows what a follower has received.
-    std::thread::sleep(2 * HistoryPeriod::Hour.step());
-    lab.power_off(first);
-
-    let inspect = format!("skep node inspect --pretty rasp{first}");
-    lab.wait_for("the measurements", WAIT_LIMIT, || {
-        survivor.shell(&inspect).stdout.contains("DISK FREE")
-    });
 }

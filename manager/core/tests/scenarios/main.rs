@@ -30,7 +30,6 @@ mod leases;
 mod liveness;
 mod log_reader;
 mod machines;
-mod measurements;
 mod networks;
 mod new_cluster;
 mod over_time;

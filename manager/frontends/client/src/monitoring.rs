@@ -4,10 +4,9 @@ use crate::connection::{Answer, Client};
 use crate::error::Error;
 use crate::views::convert_all;
 use crate::watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT};
-use common::NodeId;
 use common::cluster::event::ClusterEvent;
 use common::doctor::{Depth, MachineReport};
-use common::node::load::{HistoryPeriod, Load, Measurement};
+use common::node::load::{HistoryPeriod, Load};
 use common::status::Diagnosis;
 use common::status::problem::ClusterStatus;
 use common::status::usage::NodeUsage;
@@ -114,19 +113,6 @@ impl Client {
         let response = self.control().await?.read_usage(request).await?;
 
         Ok(convert_all(response.into_inner().nodes)?)
-    }
-
-    /// Returns what a node has measured before the managers last lost contact with it, the newest
-    /// first. The list is empty if that has not happened since the answering manager has started.
-    pub async fn last_measurements(&self, node: NodeId) -> Result<Vec<Measurement>, Error> {
-        let request = v1::ReadLastMeasurementsRequest { node: node.0 };
-        let response = self
-            .control()
-            .await?
-            .read_last_measurements(request)
-            .await?;
-
-        Ok(convert_all(response.into_inner().measurements)?)
     }
 
     /// Returns the recent load of a node or a service, the newest sample first.

@@ -13,7 +13,6 @@ mod forms;
 mod images;
 mod kept_copies;
 mod logs;
-mod measurements;
 mod node;
 mod overview;
 mod ports;

@@ -92,8 +92,6 @@ table::calls! {
             = usage::read, Users, Leader, OnlyReads;
         read_load_history(ReadLoadHistoryRequest) -> LoadHistory
             = usage::history, Users, Leader, OnlyReads;
-        read_last_measurements(ReadLastMeasurementsRequest) -> LastMeasurements
-            = usage::last_measurements, Users, LeaderOrStale, OnlyReads;
         list_events(ListEventsRequest) -> ListEventsResponse
             = events::list, Users, LeaderOrStale, OnlyReads;
         list_problems(Empty) -> ClusterStatus
@@ -174,8 +172,6 @@ table::calls! {
             = raft::get_quorum, Unauthenticated, Local, OnlyReads;
         transfer_leadership(RaftMessage) -> RaftMessage
             = raft::transfer_leadership, Managers, Local, Privileged;
-        share_measurements(NewestMeasurements) -> Empty
-            = usage::share_measurements, Managers, Local, Privileged;
     }
 
     // `agent::node::local` handles these, but they pass the same middleware.

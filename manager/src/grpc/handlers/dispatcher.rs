@@ -7,7 +7,6 @@ use super::convert::until_error;
 use crate::cluster::ClusterHandle;
 use crate::cluster::leader::LeaderHandle;
 use crate::features::certificates;
-use crate::features::measurements::KeptMeasurements;
 use crate::grpc::access;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Replies, Reply, invalid};
@@ -98,7 +97,6 @@ pub(crate) async fn session(
         cluster: cluster.clone(),
         leader,
         running,
-        measurements: call.backend.kept_measurements.clone(),
     };
     let task = session.run(incoming);
     cluster.scope().spawn("session", OnFailure::Log, task);
@@ -190,7 +188,6 @@ struct Session {
     cluster: ClusterHandle,
     leader: LeaderHandle,
     running: RunningCall,
-    measurements: KeptMeasurements,
 }
 
 impl Session {
@@ -226,13 +223,6 @@ impl Session {
                 }
             };
 
-            if let Input::Loads {
-                node: Some(load), ..
-            } = &input
-            {
-                self.measurements
-                    .add_from_agent(&self.cluster, self.node, *load);
-            }
             if self.leader.send(input).await.is_err() {
                 return;
             }

@@ -3,7 +3,6 @@
 use crate::features::usage::{self, Detail, HistoryOf};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, invalid, not_found};
-use common::NodeId;
 use manager_core::state::lookup;
 use proto::v1::{self, read_load_history_request::Of};
 
@@ -40,30 +39,4 @@ pub(crate) async fn history(
     Ok(v1::LoadHistory {
         loads: loads.iter().map(v1::Load::from).collect(),
     })
-}
-
-pub(crate) async fn last_measurements(
-    call: &Context,
-    request: v1::ReadLastMeasurementsRequest,
-) -> Reply<v1::LastMeasurements> {
-    let kept = &call.backend.kept_measurements;
-    let last = kept.last(call.cluster(), NodeId(request.node));
-
-    Ok(v1::LastMeasurements {
-        measurements: last.iter().map(Into::into).collect(),
-    })
-}
-
-pub(crate) async fn share_measurements(
-    call: &Context,
-    request: v1::NewestMeasurements,
-) -> Reply<v1::Empty> {
-    let mut newest = Vec::new();
-    for (node, measurement) in request.nodes {
-        newest.push((NodeId(node), measurement.try_into()?));
-    }
-
-    let kept = &call.backend.kept_measurements;
-    kept.add_from_leader(call.cluster(), newest);
-    Ok(v1::Empty {})
 }

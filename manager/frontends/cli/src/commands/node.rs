@@ -11,7 +11,7 @@ use crate::args::filter::NodeFilter;
 use crate::args::objects::{Inspect, Ls, Names};
 use crate::args::pairs::parse_label;
 use crate::error::CliError;
-use crate::render::{measurements, node_json, nodes};
+use crate::render::{node_json, nodes};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Client, Force};
@@ -198,11 +198,7 @@ async fn inspect(client: &Client, given: &Inspect) -> Result<(), CliError> {
         return out::write(node_json::inspect(&found.value).render(&given.json.format)?);
     }
 
-    let mut pages = Vec::new();
-    for node in &found.value {
-        let last = client.last_measurements(node.id).await?;
-        pages.push(nodes::pretty(node, found.now) + &measurements::section(&last));
-    }
+    let pages = Vec::from_iter(found.value.iter().map(|it| nodes::pretty(it, found.now)));
     out::write(pages.join("\n"))
 }
 

@@ -15,7 +15,6 @@ pub(super) mod images;
 mod json;
 pub(super) mod logins;
 pub(super) mod logs;
-pub(super) mod measurements;
 pub(super) mod networks;
 pub(super) mod node_json;
 pub(super) mod nodes;

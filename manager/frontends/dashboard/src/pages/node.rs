@@ -2,7 +2,7 @@
 
 use super::forms::Button;
 use super::widgets::{Tone, badge, counted, meter, size_of};
-use super::{Page, Sections, chart, data, measurements, problems, tasks};
+use super::{Page, Sections, chart, data, problems, tasks};
 use crate::actions::Action;
 use crate::error::PageError;
 use crate::session::Session;
@@ -37,7 +37,6 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
     });
     let cards = entries(own);
 
-    let last_measurements = client.last_measurements(node.id).await?;
     let subject = chart::Subject {
         of: LoadOf::Node(name.as_str()),
         limits: node.description.resources,
@@ -48,7 +47,6 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
         head(node),
         problems::section(page, &cards).await?,
         chart::section(page, &subject).await,
-        measurements::section(&last_measurements, nodes.now),
         tasks::section(&tasks.value, nodes.now),
         data::of_services(session, &volumes),
         maintenance(session, node, &tasks.value),
