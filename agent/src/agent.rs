@@ -35,6 +35,7 @@ use crate::engine::{ContainerEngine, host, own_images::OwnImages};
 use crate::network::{self, Networks};
 use crate::usage::Usage;
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
+use agent_core::container::ContainerId;
 use agent_core::container::Operation;
 use agent_core::doctor::facts::Daemon;
 use agent_core::lease::BootTime;
@@ -501,17 +502,11 @@ impl Agent {
         }
     }
 
-    fn container_of(&self, request: &v1::TaskRequest) -> Option<task_io::TaskContainer> {
+    fn container_of(&self, request: &v1::TaskRequest) -> Option<ContainerId> {
         let Some(v1::task_request::Target::Task(task)) = request.target else {
             return None;
         };
-        let task = common::TaskId(task);
-
-        let assignment = self.worker.assignment(task)?;
-        Some(task_io::TaskContainer {
-            id: self.worker.container(task)?.clone(),
-            addresses: assignment.addresses.values().copied().collect(),
-        })
+        self.worker.container(common::TaskId(task)).cloned()
     }
 
     fn examine(&self, id: u64, request: v1::ExamineRequest) {

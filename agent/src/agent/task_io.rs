@@ -1,9 +1,7 @@
-//! Connects a user to the processes, files and ports of a task on this node: `skep exec`, `run`,
-//! `cp` and `forward`.
+//! Connects a user to the processes and files of a task on this node: `skep exec`, `run` and `cp`.
 
 mod cleanup;
 mod copy;
-mod port;
 mod process;
 
 use crate::engine::docker::{AccessError, Docker, Process};
@@ -15,7 +13,6 @@ use proto::v1::task_request::{Operation, Target};
 use proto::v1::{self, frame};
 use runtime::supervisor::Scope;
 use std::io;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -38,16 +35,8 @@ pub(crate) enum TaskIoError {
     UnknownSignal,
     #[error("the task has no container on its node")]
     NoContainer,
-    #[error("the task is not running")]
-    NotRunning,
     #[error("a volume has only files")]
     NotAFileOperation,
-    #[error("{0} is not a port")]
-    InvalidPort(u32),
-    #[error("cannot connect to port {port} of the task: {source}")]
-    Connect { port: u16, source: io::Error },
-    #[error("the task has closed the connection: {0}")]
-    ConnectionClosed(#[source] io::Error),
     #[error("cannot write {}: {source}", path.display())]
     CleanupFile { path: PathBuf, source: io::Error },
     #[error(transparent)]
@@ -65,12 +54,7 @@ pub(crate) struct TaskIo {
 pub(crate) struct TaskIoRequest {
     pub(crate) request: v1::TaskRequest,
     /// `None` if the target is a volume, or if the task has no container on this node.
-    pub(crate) container: Option<TaskContainer>,
-}
-
-pub(crate) struct TaskContainer {
-    pub(crate) id: ContainerId,
-    pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) container: Option<ContainerId>,
 }
 
 /// The frames from the client. Data is acknowledged when it is read, so that the client sends more.
@@ -188,7 +172,7 @@ impl TaskIo {
     async fn run(
         &self,
         request: v1::TaskRequest,
-        container: Option<TaskContainer>,
+        container: Option<ContainerId>,
         input: Input<'_>,
         output: Output<'_>,
     ) -> Outcome<i32> {
@@ -199,18 +183,12 @@ impl TaskIo {
             return Ok(0);
         }
 
-        let TaskContainer { id, addresses } = container.ok_or(TaskIoError::NoContainer)?;
+        let id = container.ok_or(TaskIoError::NoContainer)?;
         match operation {
             Operation::Exec(exec) => return self.exec(&id, exec, input, output).await,
             Operation::Attach(v1::Empty {}) => return self.attach(id, input, output).await,
             Operation::Download(path) => self.download(&id, &path, output).await?,
             Operation::Upload(path) => self.upload(&id, &path, input, output).await?,
-            Operation::Connect(port) => {
-                let process = self.docker.process(&id).await;
-                let process = process.ok_or(TaskIoError::NotRunning)?;
-                let stream = port::connect(process, addresses, port).await?;
-                port::relay(stream, input, output).await?;
-            }
         }
         Ok(0)
     }

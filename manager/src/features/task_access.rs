@@ -1,4 +1,4 @@
-//! `skep exec`, `run`, `cp` and `forward`: relays frames between the client and a task's node.
+//! `skep exec`, `run` and `cp`: relays frames between the client and a task's node.
 
 use crate::cluster::node_streams::{NodeStream, NodeStreamError, StreamResult, ToNode};
 use crate::cluster::{ClusterError, ClusterHandle};

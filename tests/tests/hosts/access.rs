@@ -1,4 +1,4 @@
-//! `skep exec`, `run`, `cp` and `forward`. The client runs on a manager that is not the leader, and
+//! `skep exec`, `run` and `cp`. The client runs on a manager that is not the leader, and
 //! the task on a worker.
 
 use nix::sys::signal::Signal;
@@ -193,7 +193,7 @@ fn exec_and_run_work_in_scripts() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn files_and_connections_reach_a_task() {
+fn files_reach_a_task() {
     let cluster = Cluster::new("cp");
     cluster
         .shell(
@@ -230,20 +230,4 @@ fn files_and_connections_reach_a_task() {
             .contains("no such dir")
     );
     cluster.wait_until_worker("one container", "[ $(docker ps -aq | wc -l) = 1 ]");
-
-    let client = cluster.client();
-    let forward = ["sh", "-c", &script("exec skep forward web 8080:80 81")].map(str::to_owned);
-    client.start_program("forward", &forward);
-    let log_has = |text| client.program_log("forward").contains(text);
-    cluster
-        .0
-        .wait_for("the listeners", WAIT_LIMIT, || log_has("port 81 of web"));
-    let download = "curl -fsS --noproxy '*' 127.0.0.1:8080/site/sub/large | cmp - site/sub/large";
-    client.run(&["sh", "-c", &script(download)]).ok();
-    client
-        .run(&["curl", "--noproxy", "*", "127.0.0.1:81"])
-        .refused();
-    cluster.0.wait_for("the reason", WAIT_LIMIT, || {
-        log_has("cannot connect to port 81")
-    });
 }

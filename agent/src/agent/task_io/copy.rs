@@ -41,9 +41,7 @@ impl TaskIo {
         match operation {
             Operation::Download(path) => self.download(&helper, &inside(&path), output).await,
             Operation::Upload(path) => self.upload(&helper, &inside(&path), input, output).await,
-            Operation::Exec(_) | Operation::Attach(_) | Operation::Connect(_) => {
-                Err(TaskIoError::NotAFileOperation)
-            }
+            Operation::Exec(_) | Operation::Attach(_) => Err(TaskIoError::NotAFileOperation),
         }
     }
 

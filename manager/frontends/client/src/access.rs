@@ -1,5 +1,4 @@
-//! Access to a task on any node: its processes, its files and its ports. Files can also be those of
-//! a volume.
+//! Access to the processes and files of a task on any node. Files can also be those of a volume.
 //!
 //! Each call opens a stream in both directions. Its [`Input`] can be moved to another task or
 //! thread. Dropping the stream and its inputs cancels the request, which ends a process.
@@ -71,20 +70,6 @@ pub struct Download(TaskStream);
 #[derive(Debug)]
 pub struct Upload(TaskStream);
 
-/// A TCP connection to a port of a task.
-#[derive(Debug)]
-pub struct PortConnection(TaskStream);
-
-/// What arrives on a connection to a port of a task.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PortEvent {
-    Data(Vec<u8>),
-    /// The task sends no more data, but may still read.
-    EndOfData,
-    /// This is the last event.
-    Closed,
-}
-
 impl Client {
     pub async fn exec(&self, task: TaskId, exec: &Exec) -> Result<Process, Error> {
         let operation = Operation::Exec(task_request::Exec {
@@ -123,14 +108,6 @@ impl Client {
 
         let stream = TaskStream::open(self, to.into_target(), operation).await?;
         Ok(Upload(stream))
-    }
-
-    /// Connects to a TCP port in the network namespace of a task. It need not be published.
-    pub async fn connect_to_port(&self, task: TaskId, port: u16) -> Result<PortConnection, Error> {
-        let operation = Operation::Connect(port.into());
-
-        let stream = TaskStream::open(self, Target::Task(task.0), operation).await?;
-        Ok(PortConnection(stream))
     }
 }
 
@@ -193,28 +170,5 @@ impl Upload {
     pub async fn finish(mut self) -> Result<(), Error> {
         self.0.next().await?;
         Ok(())
-    }
-}
-
-impl PortConnection {
-    pub fn input(&self) -> Input {
-        self.0.input.clone()
-    }
-
-    /// Waits for the next event. The input only flows while a caller waits here.
-    pub async fn next(&mut self) -> Result<PortEvent, Error> {
-        loop {
-            match self.0.next().await? {
-                Of::Data(data) => return Ok(PortEvent::Data(data)),
-                Of::EndOfData(_) => return Ok(PortEvent::EndOfData),
-                Of::ExitCode(_) => return Ok(PortEvent::Closed),
-                Of::Request(_)
-                | Of::Started(_)
-                | Of::Consumed(_)
-                | Of::StandardError(_)
-                | Of::Resize(_)
-                | Of::Signal(_) => {}
-            }
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! The call of `skep exec`, `run`, `cp` and `forward`.
+//! The call of `skep exec`, `run` and `cp`.
 
 use super::convert::{replies, until_error};
 use crate::features::task_access;

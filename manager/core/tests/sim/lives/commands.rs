@@ -21,7 +21,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "it only reads",
         "stack plan, stack watch, stack config, stack ls, stack ps, stack services, stack \
          history, service ls, service ps, service inspect, service history, service \
-         logs, cron ls, outdated, ps, logs, forward, node ls, node \
+         logs, cron ls, outdated, ps, logs, node ls, node \
          inspect, node ps, context show, context ls, completion, image ls, image inspect, \
          network ls, network inspect, volume ls, volume inspect, volume kept ls, volume export, \
          config ls, config inspect, secret ls, secret inspect, domain ls, domain logs, domain \

@@ -1,9 +1,8 @@
-//! `skep exec`, `run`, `cp` and `forward`: finds a task, and opens a stream to it.
+//! `skep exec`, `run` and `cp`: finds a task, and opens a stream to it.
 
 mod cp;
 mod exec;
 mod find;
-mod forward;
 mod run;
 mod terminal;
 
@@ -38,12 +37,6 @@ Examples:
   skep cp site/. web.2:/srv              # the contents of a directory
   skep cp shop_data:/ - > data.tar       # a volume, as a tar archive")]
     Cp(cp::Cp),
-    /// Forward local ports to a task, without publishing them
-    #[command(after_help = "\
-Examples:
-  skep forward db 5432
-  skep forward web 8080:80")]
-    Forward(forward::Forward),
 }
 
 pub(super) async fn run(client: &Client, command: AccessCommand) -> Result<(), CliError> {
@@ -51,6 +44,5 @@ pub(super) async fn run(client: &Client, command: AccessCommand) -> Result<(), C
         AccessCommand::Exec(given) => Box::pin(exec::run(client, given)).await,
         AccessCommand::Run(given) => Box::pin(run::run(client, *given)).await,
         AccessCommand::Cp(given) => Box::pin(cp::run(client, given)).await,
-        AccessCommand::Forward(given) => Box::pin(forward::run(client, given)).await,
     }
 }

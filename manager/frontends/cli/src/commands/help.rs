@@ -25,9 +25,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 10] = [
     DAILY_COMMANDS,
     (
         "Applications",
-        &[
-            "stack", "service", "build", "run", "cp", "forward", "cron", "outdated",
-        ],
+        &["stack", "service", "build", "run", "cp", "cron", "outdated"],
     ),
     (
         "Cluster",

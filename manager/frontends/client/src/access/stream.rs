@@ -10,7 +10,6 @@ use proto::v1;
 use proto::v1::task_frame::{Of, Started, TerminalSize};
 use proto::v1::task_request::{Operation, Target};
 use std::io::Read;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -87,21 +86,7 @@ impl TaskStream {
 
 impl Input {
     /// Sends all data of a reader, and then the end of the data. An error of the reader counts as
-    /// its end. It returns early if the stream ends.
-    pub async fn send_all(&self, mut data: impl AsyncRead + Unpin) {
-        let mut buffer = vec![0; TASK_DATA_BYTES_MAX];
-        while let Ok(count @ 1..) = data.read(&mut buffer).await {
-            let frame = Of::Data(buffer[..count].to_vec()).into();
-            if self.unconsumed.send(()).await.is_err() || self.frames.send(frame).await.is_err() {
-                return;
-            }
-        }
-
-        let end = Of::EndOfData(v1::Empty {});
-        drop(self.frames.send(end.into()).await);
-    }
-
-    /// Does the same as [`Input::send_all`], on a thread outside the async runtime.
+    /// its end. It returns early if the stream ends. Call it on a thread outside the async runtime.
     pub fn blocking_send_all(&self, mut data: impl Read) {
         let mut buffer = vec![0; TASK_DATA_BYTES_MAX];
         while let Ok(count @ 1..) = data.read(&mut buffer) {

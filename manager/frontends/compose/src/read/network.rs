@@ -111,7 +111,7 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
              service"
         );
         let hint = if address.is_loopback() {
-            "`skep forward SERVICE PORT` reaches it from another machine, and keeps it private"
+            "to reach it from another machine, use an SSH tunnel to that node"
         } else {
             "choose the node that has this address with a constraint"
         };

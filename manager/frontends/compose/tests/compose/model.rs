@@ -76,13 +76,13 @@ fn ports() {
               any:3000 Tcp Ingress; any:3001 Tcp Ingress; any:3002 Tcp Ingress; 9090:80 Tcp Ingress; 9091:81 Tcp Ingress
             ports: ['127.0.0.1:80:81', '127.0.0.1::82', '127.0.0.1:5000-5001:6000-6001']
               127.0.0.1 80:81 Tcp Host; 127.0.0.1 any:82 Tcp Host; 127.0.0.1 5000:6000 Tcp Host; 127.0.0.1 5001:6001 Tcp Host
-              warning: compose.yml:4:13: the port on 127.0.0.1 is published with `mode: host`, only on nodes that run the service; `skep forward SERVICE PORT` reaches it from another machine, and keeps it private
-              warning: compose.yml:4:32: the port on 127.0.0.1 is published with `mode: host`, only on nodes that run the service; `skep forward SERVICE PORT` reaches it from another machine, and keeps it private
-              warning: compose.yml:4:49: the port on 127.0.0.1 is published with `mode: host`, only on nodes that run the service; `skep forward SERVICE PORT` reaches it from another machine, and keeps it private
+              warning: compose.yml:4:13: the port on 127.0.0.1 is published with `mode: host`, only on nodes that run the service; to reach it from another machine, use an SSH tunnel to that node
+              warning: compose.yml:4:32: the port on 127.0.0.1 is published with `mode: host`, only on nodes that run the service; to reach it from another machine, use an SSH tunnel to that node
+              warning: compose.yml:4:49: the port on 127.0.0.1 is published with `mode: host`, only on nodes that run the service; to reach it from another machine, use an SSH tunnel to that node
             ports: ['[::1]:80:81', '::1:82:83']
               ::1 80:81 Tcp Host; ::1 82:83 Tcp Host
-              warning: compose.yml:4:13: the port on ::1 is published with `mode: host`, only on nodes that run the service; `skep forward SERVICE PORT` reaches it from another machine, and keeps it private
-              warning: compose.yml:4:28: the port on ::1 is published with `mode: host`, only on nodes that run the service; `skep forward SERVICE PORT` reaches it from another machine, and keeps it private
+              warning: compose.yml:4:13: the port on ::1 is published with `mode: host`, only on nodes that run the service; to reach it from another machine, use an SSH tunnel to that node
+              warning: compose.yml:4:28: the port on ::1 is published with `mode: host`, only on nodes that run the service; to reach it from another machine, use an SSH tunnel to that node
             ports: [{target: 80, published: '90', mode: host, host_ip: 10.0.0.1, protocol: udp}]
               10.0.0.1 90:80 Udp Host
             ports: [{target: 80}, {target: 80-81, published: 90-91, mode: host}]
