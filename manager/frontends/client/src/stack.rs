@@ -9,7 +9,6 @@
 //! 5. [`Client::watch`] follows the steps of the [`Deployment`]. Any client can do that.
 
 mod builds;
-mod changes;
 mod checkout;
 mod compose_files;
 mod deployment;
@@ -20,7 +19,6 @@ mod pasted;
 mod prepared;
 
 pub use builds::StackBuildOptions;
-pub use changes::FilesSnapshot;
 pub use checkout::Checkout;
 pub use compose_files::{ComposeFiles, is_url};
 pub use deployment::Deployment;

@@ -33,9 +33,9 @@ pub struct Context {
     directory: PathBuf,
     /// The path of the Dockerfile in the archive.
     pub(super) dockerfile: String,
-    pub(crate) dockerfile_text: Vec<u8>,
+    dockerfile_text: Vec<u8>,
     /// The paths are relative to the directory, and sorted. The Dockerfile is not among them.
-    pub(crate) files: Vec<(PathBuf, Metadata)>,
+    files: Vec<(PathBuf, Metadata)>,
 }
 
 impl Context {

@@ -164,7 +164,7 @@ pub(super) fn digest_of_build(image: &ImageRef, build: &Build) -> Result<String,
     image_build(due, &StackBuildOptions::default())?.digest()
 }
 
-pub(super) fn open_context(build: &Build) -> Result<Context, Error> {
+fn open_context(build: &Build) -> Result<Context, Error> {
     Context::open(&build.context, dockerfile(build, &build.context))
 }
 

@@ -17,19 +17,12 @@ use crate::terminal::out;
 use crate::terminal::progress::Verbosity;
 use clap::{Arg, Args};
 use client::Client;
-use client::stack::{
-    Accepted, Checkout, ComposeFiles, DeployOptions, FilesSnapshot, PreparedStack, Purpose,
-    StackPlan, is_url,
-};
+use client::stack::{Accepted, Checkout, DeployOptions, PreparedStack, Purpose, StackPlan};
 use common::Name;
 use common::container::ImageShare;
 use common::image::ResolveImage;
 use common::stack::git::GitSource;
 use compose::Loaded;
-use std::path::PathBuf;
-use std::time::Duration;
-
-const WATCH_PERIOD: Duration = Duration::from_millis(500);
 
 /// The help texts are those of `stack deploy`; `describe_plan` replaces them for `stack plan`.
 #[derive(Debug, Args)]
@@ -61,9 +54,6 @@ pub(crate) struct StackFlags {
 pub(crate) struct Deploy {
     #[command(flatten)]
     flags: StackFlags,
-    /// Deploy again on each change of the files, until Ctrl-C
-    #[arg(long, short, conflicts_with = "build")]
-    watch: bool,
     #[command(flatten)]
     builds: BuildFlags,
     #[command(flatten)]
@@ -197,70 +187,13 @@ pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
 }
 
 pub(super) async fn deploy(client: &Client, given: Deploy) -> Result<(), CliError> {
-    if !given.watch {
-        return deploy_once(client, &given).await;
-    }
-
-    tokio::select! {
-        result = Box::pin(deploy_on_changes(client, &given)) => result,
-        Ok(()) = tokio::signal::ctrl_c() => Err(CliError::Interrupted(
-            "interrupted; a deployment that has begun continues in the background".to_owned(),
-        )),
-    }
-}
-
-async fn deploy_on_changes(client: &Client, given: &Deploy) -> Result<(), CliError> {
-    let flags = &given.flags;
-    let files = flags.project.files(flags.stack.as_ref(), &flags.services);
-
-    let is_local = |path: &PathBuf| path.to_str().is_none_or(|it| it != "-" && !is_url(it));
-    if !files.files.iter().all(is_local) || matches!(flags.stack, Some(StackArgument::Git(_))) {
-        return Err(CliError::usage(
-            "--watch needs Compose files on this machine",
-        ));
-    }
-
-    let mut deployed = client.snapshot_files(&files);
-    loop {
-        match deploy_once(client, given).await {
-            Err(error @ (CliError::Interrupted(_) | CliError::OutputClosed)) => return Err(error),
-            // The next edit may mend it.
-            Err(error) => out::error(&error.to_string()),
-            Ok(()) => {}
-        }
-
-        out::note("watching the files for changes; Ctrl-C ends that");
-        deployed = next_change(client, &files, &deployed).await;
-    }
-}
-
-/// Waits until the files differ from the deployed ones, and an editor has finished saving them.
-async fn next_change(
-    client: &Client,
-    files: &ComposeFiles,
-    deployed: &FilesSnapshot,
-) -> FilesSnapshot {
-    let mut previous = client.snapshot_files(files);
-    loop {
-        tokio::time::sleep(WATCH_PERIOD).await;
-
-        let current = client.snapshot_files(files);
-        if current != *deployed && current == previous {
-            return current;
-        }
-        previous = current;
-    }
-}
-
-async fn deploy_once(client: &Client, given: &Deploy) -> Result<(), CliError> {
     let Deploy {
         flags,
         builds,
         confirm,
         waiting,
         registry_auth,
-        watch: _,
-    } = given;
+    } = &given;
 
     let project = flags.load(client).await?;
     if flags.project.is_named_by_download(flags.stack.as_ref()) {
