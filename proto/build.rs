@@ -37,7 +37,7 @@ const FILES: [&str; 28] = [
 ];
 
 /// Messages with secrets or keys. They have their own `Debug`, which hides these fields.
-const HIDDEN: [&str; 17] = [
+const HIDDEN: [&str; 16] = [
     ".skep.v1.UnlockKey",
     ".skep.v1.OpenDashboardResponse",
     ".skep.v1.DashboardToken",
@@ -48,7 +48,6 @@ const HIDDEN: [&str; 17] = [
     ".skep.v1.Configs",
     ".skep.v1.DeliveredConfig",
     ".skep.v1.MapUpdate",
-    ".skep.v1.EncodedMap",
     ".skep.v1.Piece",
     ".skep.v1.CheckLoginRequest",
     ".skep.v1.SealedLogin",

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-/// How often an agent sends a heartbeat to the leader. Large clusters use a multiple.
+/// How often an agent sends a heartbeat to the leader.
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 /// The period of a [distant](NodeDescription::is_distant) node. It is shorter than that of the
 /// keepalive pings, so an idle connection needs none.

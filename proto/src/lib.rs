@@ -7,7 +7,6 @@
 mod call_failure;
 pub mod convert;
 pub mod limits;
-pub mod map_encoder;
 pub mod pieces;
 
 pub use call_failure::CallFailure;

@@ -3,7 +3,6 @@
 use common::node::HEARTBEAT_PERIOD;
 use common::task::assignment::AssignmentSet;
 use common::time::backoff;
-use std::ops::Range;
 use std::time::Duration;
 
 /// Selects the manager to which the agent connects next. It follows redirects from followers to the
@@ -20,20 +19,15 @@ pub struct ManagerSelector {
     /// Redirects in a row. They are limited, because two managers may redirect to each other.
     redirects_in_row: u32,
     failures: u32,
-    /// The time over which nodes spread their connections. It is zero in small clusters, and grows
-    /// with the heartbeat period.
-    stagger: Duration,
     needs_lease: bool,
 }
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+/// How long a manager has to accept a connection.
+pub const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT_PERIODS: u32 = 3;
 /// A new session could only be with the same, busy manager. TCP notices a dead machine earlier.
 const ANSWER_LIMIT_OF_ONLY_MANAGER: Duration = Duration::from_secs(15);
 const REDIRECTS_MAX: u32 = 3;
-/// Parts of the stagger. The first attempt begins after the election.
-const FIRST_TURN_PERCENT: Range<u64> = 50..200;
-const LATER_TURN_PERCENT: Range<u64> = 0..50;
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
@@ -46,7 +40,6 @@ impl ManagerSelector {
             discovered: Vec::new(),
             redirects_in_row: 0,
             failures: 0,
-            stagger: Duration::ZERO,
             needs_lease: false,
         }
     }
@@ -58,13 +51,7 @@ impl ManagerSelector {
         self.managers.get(self.next).map(String::as_str)
     }
 
-    /// Takes the period that the leader has set for workers.
-    pub fn set_heartbeat_period(&mut self, period: Duration) {
-        self.stagger = period.saturating_sub(HEARTBEAT_PERIOD);
-    }
-
-    /// A node whose tasks have leases must renew them in time, so it never waits for its turn.
-    /// That also holds after those tasks have ended, which is harmless.
+    /// Notes whether a task has a lease. That is kept after the task has ended, which is harmless.
     pub fn on_assignments(&mut self, set: &AssignmentSet) {
         let (AssignmentSet::Complete(put) | AssignmentSet::Changes { put, .. }) = set;
         self.needs_lease |= put.iter().any(|it| it.lease_length().is_some());
@@ -74,22 +61,9 @@ impl ManagerSelector {
         self.needs_lease
     }
 
-    /// A handshake that is given up and repeated only adds to the load of a busy manager. But
-    /// a node with a lease must not spend it on a manager without power.
-    pub fn connect_limit(&self) -> Duration {
-        if self.needs_lease {
-            CONNECT_LIMIT
-        } else {
-            CONNECT_LIMIT + 2 * self.stagger
-        }
-    }
-
-    /// Returns how long the leader may be silent in a session. The session's
-    /// `period` is the default one until the welcome arrives, and a longer one on the leader's own
-    /// node.
+    /// Returns how long the leader may be silent in a session with this heartbeat period.
     pub fn answer_limit(&self, period: Duration) -> Duration {
-        let period_of_workers = HEARTBEAT_PERIOD + self.stagger;
-        let limit = period.max(period_of_workers) * ANSWER_LIMIT_PERIODS;
+        let limit = period.max(HEARTBEAT_PERIOD) * ANSWER_LIMIT_PERIODS;
 
         if self.has_choice() {
             limit
@@ -104,30 +78,9 @@ impl ManagerSelector {
     }
 
     /// Returns how long to wait before the next connection, or `None` to connect at once.
-    ///
-    /// All nodes lose a leader at the same time. Thousands of them would delay the election with
-    /// their handshakes (thundering herd), so they wait for it, and then connect one after another.
     pub fn retry_delay(&self, random: u64) -> Option<Duration> {
         let rounds = self.rounds_failed()?;
-        let delay = backoff::delay(RETRY_FIRST, RETRY_MAX, rounds, random);
-
-        if self.needs_lease {
-            return Some(delay);
-        }
-        Some(delay + self.wait_for_turn(random))
-    }
-
-    /// Returns a random part of the stagger.
-    fn wait_for_turn(&self, random: u64) -> Duration {
-        let turns = if self.failures == 1 {
-            FIRST_TURN_PERCENT
-        } else {
-            LATER_TURN_PERCENT
-        };
-
-        let percent = turns.start + random % (turns.end - turns.start);
-        let percent = u32::try_from(percent).expect("the ranges end at 200");
-        self.stagger * percent / 100
+        Some(backoff::delay(RETRY_FIRST, RETRY_MAX, rounds, random))
     }
 
     /// Returns how many times all managers have failed, or `None` to connect without a delay.
@@ -227,21 +180,5 @@ mod tests {
         check("redirected d", "d", None);
         check("redirected a", "a", None);
         check("redirected d", "d", Some(0));
-    }
-
-    #[test]
-    fn only_the_nodes_of_a_large_cluster_spread_their_connections() {
-        let after_loss = |period_millis, needs_lease| {
-            let mut selector = ManagerSelector::new(["a", "b", "c"].map(str::to_owned).into());
-            selector.set_heartbeat_period(Duration::from_millis(period_millis));
-            selector.needs_lease = needs_lease;
-            selector.opened("a");
-            selector.failed();
-            let delays = [0, 149].map(|it| selector.retry_delay(it).unwrap().as_millis());
-            (selector.address().unwrap().to_owned(), delays)
-        };
-        assert_eq!(after_loss(500, false), ("b".to_owned(), [25, 49]));
-        assert_eq!(after_loss(3_000, false), ("b".to_owned(), [1_275, 5_024]));
-        assert_eq!(after_loss(3_000, true), ("b".to_owned(), [25, 49]));
     }
 }

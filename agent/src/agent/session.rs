@@ -10,7 +10,8 @@ use crate::membership::Membership;
 use crate::replication;
 use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::distance::Distance;
-use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
+use agent_core::manager_selector::{CONNECT_LIMIT, ManagerSelector};
+use agent_core::{lease::BootTime, reports::ReportBatch};
 use common::ServiceId;
 use common::Version;
 use common::domains::traffic::TrafficReport;
@@ -370,7 +371,7 @@ impl Session {
 
     async fn try_open(&mut self, manager: &str) -> Result<Stream, SessionEnd> {
         self.certificates.mark_unchanged();
-        let limit = self.manager_selector.connect_limit();
+        let limit = CONNECT_LIMIT;
         let target = address::without_detour(manager, self.address);
         let connect =
             runtime::net::connect(&target, Expect::Manager, Some(&self.credentials), limit);

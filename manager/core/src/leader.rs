@@ -9,7 +9,6 @@
 
 pub mod assignments;
 pub mod config_assignments;
-mod inherited_tasks;
 pub mod liveness;
 pub mod map_version;
 pub mod membership;
@@ -18,7 +17,6 @@ pub mod network_map;
 pub mod outbox;
 mod pending_reports;
 mod proposal;
-mod rounds;
 mod scaled_services;
 mod sessions;
 
@@ -80,8 +78,6 @@ pub struct Leader {
     waiting: BTreeMap<TaskId, PendingReason>,
     /// There are inputs that no plan covers yet.
     plan_due: bool,
-    /// The last plan could not create all tasks.
-    has_backlog: bool,
     /// When to plan again even if no input arrives.
     plan_at: Option<Timestamp>,
     /// The state refused some changes of the last plan.
@@ -258,7 +254,6 @@ impl Leader {
 
         let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
         planner.on_event(&state, Event::Resync);
-        planner.spread_checks(&state, now.at);
 
         let sessions = Sessions::new(&state);
         Leader {
@@ -273,7 +268,6 @@ impl Leader {
             proposal: ProposalState::Idle,
             waiting: BTreeMap::new(),
             plan_due: true,
-            has_backlog: false,
             plan_at: None,
             last_plan_was_partial: false,
         }
@@ -629,10 +623,6 @@ impl Leader {
         self.sessions
             .send(session, AgentCommand::HeartbeatAck { number, lease });
 
-        let period = self.liveness.heartbeat_period(node);
-        self.sessions
-            .set_heartbeat_period(session, &self.state, period);
-
         self.reported.set_up_to_date(node, true);
         self.liveness
             .on_heartbeat(node, &heartbeat.engine_failure, now.at);
@@ -736,23 +726,13 @@ impl Leader {
             self.sessions.acknowledge_received();
         }
 
-        let round_at = self
-            .sessions
-            .send_changes(&self.state, self.has_backlog, now.at);
+        self.sessions.send_changes(&self.state);
 
-        let next_at = [check_at, self.next_plan_at(now.at), round_at]
+        let next_at = [check_at, self.next_plan_at(now.at)]
             .into_iter()
             .flatten()
             .min();
         (std::mem::take(&mut self.sessions.out), next_at)
-    }
-
-    /// Returns whether [`Leader::plan_and_send`] may have work that takes long in a large cluster.
-    pub fn has_work(&self, now: Timestamp) -> bool {
-        let may_find_failures = self.liveness.paused_until(now).is_none();
-        may_find_failures
-            || self.is_plan_due(now)
-            || self.sessions.is_round_due(self.has_backlog, now)
     }
 
     fn is_plan_due(&self, now: Timestamp) -> bool {
@@ -772,10 +752,6 @@ impl Leader {
 
     /// Queues the nodes that have failed for the next plan. Returns when to check again.
     fn report_failed_nodes(&mut self, now: Stamp) -> Option<Timestamp> {
-        if let Some(until) = self.liveness.paused_until(now.at) {
-            return Some(until);
-        }
-
         let overdue = self.liveness.overdue(now.at);
         for (id, reason) in self.judge(overdue, now.at) {
             self.plan_due |= self
@@ -817,7 +793,6 @@ impl Leader {
 
         self.plan_at = plan.wake_at;
         self.plan_due = plan.unfinished;
-        self.has_backlog = plan.has_backlog;
 
         if !plan.changes.is_empty() {
             self.sessions.proposal_started();

@@ -49,15 +49,11 @@ use common::task::Task;
 use common::volume::VolumeName;
 use common::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// Limits the new tasks of a plan, and so the size of a log entry. The next plan creates the rest.
 pub const CREATED_PER_PLAN_MAX: usize = 4_000;
 /// A plan ends when it has checked so many tasks, so that heartbeats do not wait for it.
 const CHECKED_PER_PLAN_MAX: usize = 20_000;
-/// How long a check may be postponed after an election. It is much less than the minute after which
-/// a scheduled run counts as missed.
-const CHECK_DELAY_MAX: Duration = Duration::from_secs(20);
 
 /// Decides the changes that reconcile the actual state of the cluster with the desired state. It
 /// keeps only what to check next, and the recent load of services. That may be lost at any time:
@@ -94,8 +90,6 @@ pub struct Plan {
     pub inspected: BTreeSet<VolumeName>,
     /// The plan reached its limit. The next plan has to continue.
     pub unfinished: bool,
-    /// The plan has created tasks before it reached its limit, so more are likely to follow.
-    pub has_backlog: bool,
 }
 
 impl Plan {
@@ -234,32 +228,6 @@ impl Planner {
         }
     }
 
-    /// Postpones the checks that exceed one plan, to one plan per second. After an election, the
-    /// agents of a large cluster need the leader more. A change makes its service due at once.
-    pub fn spread_checks(&mut self, state: &State, now: Timestamp) {
-        let mut tasks = 0;
-        self.dirty.retain(|service| {
-            let plans_before = tasks / CHECKED_PER_PLAN_MAX;
-            tasks += state.task_count_of(*service);
-            if plans_before == 0 {
-                return true;
-            }
-
-            let delay = Duration::from_secs(plans_before as u64).min(CHECK_DELAY_MAX);
-            self.timers.insert(*service, now + delay);
-            false
-        });
-
-        // The previous leader may not have finished their failover.
-        self.mark_services_on_down_nodes(state);
-    }
-
-    fn mark_services_on_down_nodes(&mut self, state: &State) {
-        for node in state.nodes().filter(|it| it.status.state.is_down()) {
-            self.dirty.extend(state.services_on(node.id));
-        }
-    }
-
     /// Marks the service. If it is ending, the services on which it depends may be next.
     fn mark_changed(&mut self, state: &State, service: ServiceId) {
         self.dirty.insert(service);
@@ -392,7 +360,6 @@ impl Planner {
             draft.wake_at(*at);
         }
 
-        let has_backlog = unfinished && draft.created() > 0;
         let inspected = draft.take_inspected();
         let (changes, wake_at) = draft.finish();
         Plan {
@@ -401,7 +368,6 @@ impl Planner {
             waiting,
             inspected,
             unfinished,
-            has_backlog,
         }
     }
 

@@ -24,7 +24,6 @@ pub mod lookup;
 mod lost_writes;
 mod milestones;
 pub mod networks;
-mod node_tasks;
 pub mod obstacles;
 pub mod outcome;
 pub(crate) mod ports;

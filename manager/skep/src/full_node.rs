@@ -127,11 +127,7 @@ impl FullNode {
             feed: manager.cluster().feed().clone(),
             local_role: self.local_role.subscribe(),
         };
-        if let Err(error) = port.start(listener) {
-            stop(&scope).await;
-            manager.stop().await;
-            return Err(error.into());
-        }
+        port.serve(listener);
 
         if !record.listen.ip().is_loopback() {
             let answers =

@@ -2,13 +2,9 @@
 
 use super::error::ClusterError;
 use super::outbox::{self, OutboxReader, OutboxWriter};
-use common::network::map::MapUpdate;
 use manager_core::leader::{Input, Leader, SessionId};
-use proto::map_encoder::MapEncoder;
-use proto::v1;
 use runtime::supervisor::panic_text;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// A read-only query of the leader's memory. It runs in the leader loop.
@@ -34,21 +30,12 @@ pub(super) enum Message {
 pub struct LeaderHandle {
     pub(super) inbox: mpsc::Sender<Message>,
     pub(super) generation: u64,
-    pub(super) map_encoder: Arc<Mutex<MapEncoder>>,
 }
 
 impl LeaderHandle {
     /// Returns a number that is higher for each leader loop that this manager starts.
     pub(crate) fn generation(&self) -> u64 {
         self.generation
-    }
-
-    /// Encodes an update for one agent. All sessions share the work.
-    pub(crate) fn encode_map(&self, update: MapUpdate) -> v1::EncodedMap {
-        let encoder = self.map_encoder.lock();
-        encoder
-            .unwrap_or_else(PoisonError::into_inner)
-            .encode(update)
     }
 
     pub(crate) async fn send(&self, input: Input) -> Result<(), ClusterError> {

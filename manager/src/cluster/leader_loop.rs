@@ -23,8 +23,6 @@ use tokio::time::{Instant, sleep_until};
 /// With this many tasks or nodes, planning may block the thread for a long time.
 const MANY_TASKS: usize = 5_000;
 const MANY_NODES: usize = 200;
-/// Up to this many queued messages are handled without `run_blocking`, which would cost more.
-const FEW_MESSAGES: usize = 16;
 
 pub(super) struct LeaderLoop {
     core: Leader,
@@ -76,8 +74,7 @@ impl LeaderLoop {
     pub(super) async fn run(mut self) {
         loop {
             // Take all queued messages first, so that one plan and one commit cover them.
-            let has_many_messages = self.messages.len() > FEW_MESSAGES;
-            self.step(has_many_messages, Self::receive_queued);
+            self.step(Self::receive_queued);
             self.plan();
 
             tokio::select! {
@@ -106,11 +103,11 @@ impl LeaderLoop {
 
     /// Runs a step with `run_blocking` if it may be long. Raft shares this thread, and its
     /// heartbeats must not wait.
-    fn step<T>(&mut self, has_much_work: bool, step: impl FnOnce(&mut Self) -> T) -> T {
+    fn step<T>(&mut self, step: impl FnOnce(&mut Self) -> T) -> T {
         let state = self.core.state();
         let is_large = state.task_count() >= MANY_TASKS || state.node_count() >= MANY_NODES;
 
-        if has_much_work && is_large {
+        if is_large {
             run_blocking(|| step(self))
         } else {
             step(self)
@@ -196,8 +193,7 @@ impl LeaderLoop {
         });
 
         let now = self.raft_node.clock.now();
-        let has_work = self.core.has_work(now.at);
-        let (outputs, wake_at) = self.step(has_work, |it| it.core.plan_and_send(now));
+        let (outputs, wake_at) = self.step(|it| it.core.plan_and_send(now));
 
         for output in outputs {
             self.perform(output);

@@ -59,7 +59,6 @@ async fn lead_when_elected(
         handle.send_replace(Some(LeaderHandle {
             inbox: inbox.clone(),
             generation,
-            map_encoder: Default::default(),
         }));
 
         let has_loop_failed = tokio::select! {

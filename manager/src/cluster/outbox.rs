@@ -53,10 +53,6 @@ impl OutboxWriter {
 }
 
 impl OutboxReader {
-    pub(crate) fn leader(&self) -> &LeaderHandle {
-        &self.leader
-    }
-
     pub(crate) fn pop_renewal(&self) -> Option<AgentCommand> {
         lock(&self.outbox).pop_renewal()
     }

@@ -34,7 +34,7 @@ macro_rules! hidden {
 
 hidden! {
     NewConfig ConfigView GetSealingKeyResponse Configs DeliveredConfig MapUpdate UnlockKey
-    CheckLoginRequest SealedLogin BuildOptions Backup SecretBytes CertifiedKey Piece EncodedMap
+    CheckLoginRequest SealedLogin BuildOptions Backup SecretBytes CertifiedKey Piece
 }
 
 /// Converts messages with a config or secret: protobuf has its kind and its content as two fields.

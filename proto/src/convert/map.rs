@@ -9,7 +9,6 @@ use common::network::map::{
     PublishedPort, Segment, ServiceRows,
 };
 use common::secret::Secret;
-use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -44,15 +43,6 @@ where
         put: Field::read(put, "map")?,
         remove: Field::read(gone, "map")?,
     })
-}
-
-impl TryFrom<v1::EncodedMap> for MapUpdate {
-    type Error = Malformed;
-
-    fn try_from(encoded: v1::EncodedMap) -> Result<MapUpdate, Malformed> {
-        let wire = v1::MapUpdate::decode(encoded.data.as_slice());
-        wire.map_err(|it| Malformed::because("map", it))?.try_into()
-    }
 }
 
 impl TryFrom<v1::MapUpdate> for MapUpdate {

@@ -1,6 +1,5 @@
 //! Tests of the conversion of the network map.
 
-use crate::map_encoder::MapEncoder;
 use crate::v1;
 use common::network::external::{ExternalContainer, ExternalEndpoint};
 use common::network::map::{
@@ -138,8 +137,8 @@ fn full() -> MapUpdate {
 #[test]
 fn updates() {
     for update in [full(), MapUpdate::default()] {
-        let encoded = MapEncoder::default().encode(update.clone());
-        assert_eq!(MapUpdate::try_from(encoded), Ok(update));
+        let wire = v1::MapUpdate::from(&update);
+        assert_eq!(MapUpdate::try_from(wire), Ok(update));
     }
 }
 

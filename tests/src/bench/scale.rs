@@ -53,22 +53,20 @@ pub enum Workload {
     /// Stacks as real ones are: four services with ten replicas each, on a network of their own.
     /// Each tenth stack publishes a port.
     StacksWithNetworks,
-    /// The same services without networks and ports, as a reference.
-    StacksWithoutNetworks,
 }
 
 impl Workload {
     fn replicas(self) -> u32 {
         match self {
             Workload::LargeServices => 1_000,
-            Workload::StacksWithNetworks | Workload::StacksWithoutNetworks => 10,
+            Workload::StacksWithNetworks => 10,
         }
     }
 
     fn services_per_stack(self) -> usize {
         match self {
             Workload::LargeServices => usize::MAX,
-            Workload::StacksWithNetworks | Workload::StacksWithoutNetworks => 4,
+            Workload::StacksWithNetworks => 4,
         }
     }
 }
@@ -114,9 +112,6 @@ impl Setup {
 
     pub fn column(&self) -> String {
         let mut column = format!("{} nodes, {} tasks", self.nodes, self.tasks);
-        if self.workload == Workload::StacksWithoutNetworks {
-            column += ", no networks";
-        }
         if self.are_managers_slow {
             column += ", slow managers";
         }

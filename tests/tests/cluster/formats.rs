@@ -115,7 +115,7 @@ fn messages_are_accepted() {
         accept::<v1::NodeDescription, NodeDescription>(folder, "nodes");
         accept::<v1::Assignments, AssignmentSet>(folder, "assignments");
         accept::<v1::Configs, ConfigSet>(folder, "configs");
-        accept::<v1::EncodedMap, MapUpdate>(folder, "maps");
+        accept::<v1::MapUpdate, MapUpdate>(folder, "maps");
         accept::<v1::ReplicationOrders, Vec<ReplicationOrder>>(folder, "replications");
 
         accept_from_raft::<AppendEntriesRequest<TypeConfig>>(folder, "raft-append");

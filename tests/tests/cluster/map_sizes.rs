@@ -7,7 +7,8 @@ use common::network::map::{
 use common::task::Slot;
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use manager_core::leader::map_version::MapVersion;
-use proto::map_encoder::MapEncoder;
+use prost::Message as _;
+use proto::v1;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -82,7 +83,7 @@ fn version(replicas: u32) -> MapVersion {
 }
 
 fn bytes(update: &MapUpdate) -> usize {
-    MapEncoder::default().encode(update.clone()).data.len()
+    v1::MapUpdate::from(update).encoded_len()
 }
 
 #[test]

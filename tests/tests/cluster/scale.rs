@@ -12,7 +12,7 @@ fn tasks_run_after_a_node_loss_a_leader_change_and_an_update() {
 
 #[test]
 fn the_documents_show_the_published_results() {
-    for benchmark in ["compare", "cost", "scale", "scale-networks"] {
+    for benchmark in ["compare", "cost"] {
         let results = tests::bench::Results::read(benchmark).unwrap();
         for (path, expected) in results.documents(benchmark).unwrap() {
             let found = std::fs::read_to_string(&path).unwrap();

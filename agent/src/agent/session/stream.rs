@@ -450,10 +450,6 @@ impl Session {
             Of::Welcome(welcome) => {
                 heartbeat.period = Duration::from_millis(welcome.heartbeat_period_millis.max(1));
                 heartbeat.leader = welcome.leader.map(NodeId);
-                // The leader's own agent has a longer period, whatever the size of the cluster.
-                if heartbeat.leader != Some(self.credentials.current().node) {
-                    self.manager_selector.set_heartbeat_period(heartbeat.period);
-                }
 
                 self.membership.node_name = welcome.node_name;
                 match welcome.membership {

@@ -13,8 +13,6 @@ use std::time::Duration;
 /// The leader's own agent runs in the same process and reports engine failures immediately. A
 /// shorter period would only wake up an idle machine.
 const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
-/// In larger clusters the period is a multiple, which limits the load of the leader.
-const NODES_PER_PERIOD: usize = 1_000;
 const DOWN_AFTER_MIN: Duration = Duration::from_secs(2);
 const DOWN_AFTER_PERIODS: u32 = 4;
 /// Two missing heartbeats are enough if other nodes confirm that the node does not respond. Then
@@ -37,7 +35,7 @@ const LATENESS_ALLOWANCE_MAX: Duration = Duration::from_secs(15);
 /// Lateness is kept for this many windows of [`WINDOW`]. The last two count as recent.
 const WINDOWS: usize = 10;
 const WINDOW: Duration = Duration::from_secs(60);
-/// How long an agent has to connect again. In a large cluster, it waits for its turn first.
+/// How long an agent has to connect again.
 const RECONNECT_GRACE_PERIODS: u32 = 10;
 /// How long an agent has to return after it has announced its restart.
 const RESTART_GRACE: Duration = Duration::from_secs(30);
@@ -46,9 +44,6 @@ const ENGINE_DOWN_AFTER: Duration = Duration::from_secs(3);
 /// An overdue node is checked once more after this time. If the leader itself was delayed, the
 /// missing heartbeats may already be in its queue.
 const SECOND_CHECK_AFTER: Duration = Duration::from_millis(50);
-/// A check reads all nodes, so large clusters pause after it: this long for each 1,000 nodes.
-const CHECK_PAUSE_MILLIS: u64 = 20;
-const CHECK_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// If the leader's own check is later than this part of a period, missing heartbeats do not prove
 /// anything.
 const OWN_LATENESS_PERIOD_DIVISOR: u32 = 2;
@@ -108,11 +103,6 @@ struct Watched {
     silent_until: Timestamp,
 }
 
-fn period_for(nodes: usize) -> Duration {
-    let steps = nodes.div_ceil(NODES_PER_PERIOD).max(1);
-    HEARTBEAT_PERIOD * u32::try_from(steps).unwrap_or(u32::MAX)
-}
-
 /// Returns the timeout that applies without a confirmation by other nodes. It is short for reliable
 /// nodes, and longer for nodes that swap or have a bad Wi-Fi connection.
 fn down_after(period: Duration, allowance: Duration) -> Duration {
@@ -139,14 +129,14 @@ impl Watched {
         }
     }
 
-    /// Returns the longest time between its heartbeats. `common` is the period of the cluster.
-    fn period(&self, common: Duration) -> Duration {
+    /// Returns the longest time between its heartbeats.
+    fn period(&self) -> Duration {
         if self.is_own {
-            common.max(OWN_HEARTBEAT_PERIOD)
+            OWN_HEARTBEAT_PERIOD
         } else if self.is_distant {
-            common.max(DISTANT_HEARTBEAT_PERIOD)
+            DISTANT_HEARTBEAT_PERIOD
         } else {
-            common
+            HEARTBEAT_PERIOD
         }
     }
 
@@ -174,26 +164,20 @@ impl Watched {
         self.lateness.iter().copied().max().unwrap_or_default()
     }
 
-    fn reconnect_grace(&self, common: Duration) -> Duration {
-        let period = if self.is_own {
-            HEARTBEAT_PERIOD
-        } else {
-            common
-        };
-
+    fn reconnect_grace(&self) -> Duration {
         // A distant node notices later that it has lost its leader.
         let until_noticed = if self.is_distant {
             DISTANT_HEARTBEAT_PERIOD * DOWN_AFTER_PERIODS
         } else {
             Duration::ZERO
         };
-        until_noticed + period * RECONNECT_GRACE_PERIODS
+        until_noticed + HEARTBEAT_PERIOD * RECONNECT_GRACE_PERIODS
     }
 
     /// Returns how long after the last contact the node is overdue.
-    fn timeout(&self, common: Duration) -> Duration {
-        let period = self.period(common);
-        let reconnect_grace = self.reconnect_grace(common);
+    fn timeout(&self) -> Duration {
+        let period = self.period();
+        let reconnect_grace = self.reconnect_grace();
 
         match (self.down_after, self.connected) {
             (_, _) if self.restarting => RESTART_GRACE,
@@ -220,25 +204,25 @@ impl Watched {
     }
 
     /// Returns whether heartbeats are missing, even if the node has more time until it is down.
-    fn is_silent(&self, common: Duration, now: Timestamp) -> bool {
-        let mut limit = self.period(common) * SILENT_AFTER_PERIODS;
+    fn is_silent(&self, now: Timestamp) -> bool {
+        let mut limit = self.period() * SILENT_AFTER_PERIODS;
         if !self.connected {
-            limit = limit.max(common * RECONNECT_GRACE_PERIODS / 2);
+            limit = limit.max(HEARTBEAT_PERIOD * RECONNECT_GRACE_PERIODS / 2);
         }
         !self.restarting && now.since(self.last_seen) >= limit
     }
 
-    fn note_end_of_silence(&mut self, common: Duration, now: Timestamp) {
-        if self.is_silent(common, now) {
+    fn note_end_of_silence(&mut self, now: Timestamp) {
+        if self.is_silent(now) {
             self.silent_until = now;
         }
     }
 
     /// Returns when the node must be checked next.
-    fn due(&self, common: Duration) -> Timestamp {
+    fn due(&self) -> Timestamp {
         let silent = match self.overdue_since {
             Some(at) => at + SECOND_CHECK_AFTER,
-            None => self.last_seen + self.timeout(common),
+            None => self.last_seen + self.timeout(),
         };
         match &self.engine_failure {
             Some((since, _)) => silent.min(*since + ENGINE_DOWN_AFTER),
@@ -248,8 +232,8 @@ impl Watched {
 
     /// Returns why the node has failed, if it has. A missing heartbeat counts only in the second
     /// check, unless other nodes confirm it.
-    fn failure(&mut self, common: Duration, now: Timestamp) -> Option<DownReason> {
-        if self.last_seen + self.timeout(common) <= now {
+    fn failure(&mut self, now: Timestamp) -> Option<DownReason> {
+        if self.last_seen + self.timeout() <= now {
             let overdue_since = *self.overdue_since.get_or_insert(now);
             if self.is_confirmed_by_peers || overdue_since + SECOND_CHECK_AFTER <= now {
                 return Some(DownReason::Silent {
@@ -282,14 +266,10 @@ impl Liveness {
     /// Returns the period for the node's welcome. A distant node extends it by itself.
     pub fn heartbeat_period(&self, node: NodeId) -> Duration {
         if node == self.own {
-            self.common_period().max(OWN_HEARTBEAT_PERIOD)
+            OWN_HEARTBEAT_PERIOD
         } else {
-            self.common_period()
+            HEARTBEAT_PERIOD
         }
-    }
-
-    fn common_period(&self) -> Duration {
-        period_for(self.nodes.len())
     }
 
     /// Monitors a node from now on, or changes its fixed timeout.
@@ -360,9 +340,8 @@ impl Liveness {
             return false;
         };
 
-        let common = self.common_period();
-        let period = watched.period(common);
-        watched.is_silent(common, now)
+        let period = watched.period();
+        watched.is_silent(now)
             || watched.is_confirmed_by_peers && !watched.may_be_late
             || watched.silent_until > since + period * SILENT_AFTER_PERIODS
     }
@@ -370,14 +349,13 @@ impl Liveness {
     /// Records that the agent has a new connection. The time without one does not count as
     /// lateness, except for the previous leader: it has lost an election by being late.
     pub fn connected(&mut self, node: NodeId, now: Timestamp) {
-        let common = self.common_period();
         if let Some(watched) = self.nodes.get_mut(&node) {
-            watched.note_end_of_silence(common, now);
+            watched.note_end_of_silence(now);
 
             // A machine that has rebooted was overdue meanwhile.
             if watched.connected && watched.may_be_late && watched.overdue_since.is_none() {
                 let silence = now.since(watched.last_seen);
-                watched.record_lateness(silence.saturating_sub(watched.period(common)), now);
+                watched.record_lateness(silence.saturating_sub(watched.period()), now);
             }
 
             watched.last_seen = now;
@@ -387,13 +365,12 @@ impl Liveness {
     }
 
     pub fn on_heartbeat(&mut self, node: NodeId, engine_failure: &str, now: Timestamp) {
-        let common = self.common_period();
         let Some(watched) = self.nodes.get_mut(&node) else {
             return;
         };
 
-        let period = watched.period(common);
-        watched.note_end_of_silence(common, now);
+        let period = watched.period();
+        watched.note_end_of_silence(now);
         // The time of a restart does not count as lateness.
         if watched.connected && !watched.restarting {
             watched.record_lateness(now.since(watched.last_seen).saturating_sub(period), now);
@@ -434,10 +411,8 @@ impl Liveness {
             return;
         }
 
-        let common = self.common_period();
-        let is_up = |it: &Watched| {
-            it.connected && it.last_seen + it.period(common) + DOWN_AFTER_AGREED > now
-        };
+        let is_up =
+            |it: &Watched| it.connected && it.last_seen + it.period() + DOWN_AFTER_AGREED > now;
 
         let mut up = 0;
         let mut witnesses = BTreeMap::<NodeId, usize>::new();
@@ -456,19 +431,13 @@ impl Liveness {
         }
     }
 
-    /// Returns the end of the pause, or `None` if [`Liveness::overdue`] may be called now.
-    pub fn paused_until(&self, now: Timestamp) -> Option<Timestamp> {
-        let pause = Duration::from_millis(self.nodes.len() as u64 * CHECK_PAUSE_MILLIS / 1_000);
-        Some(self.last_check + pause.min(CHECK_PAUSE_MAX)).filter(|it| now < *it)
-    }
-
     /// Returns the nodes that have failed, including those that are already marked as down.
     ///
     /// The leader itself may have been delayed, by a full machine or a stopped process. Then it has
     /// not processed the heartbeats of that time, so every timeout is extended by the delay.
     pub fn overdue(&mut self, now: Timestamp) -> Vec<(NodeId, DownReason)> {
         let late = now.since(self.expected_check);
-        if late > self.common_period() / OWN_LATENESS_PERIOD_DIVISOR {
+        if late > HEARTBEAT_PERIOD / OWN_LATENESS_PERIOD_DIVISOR {
             let shift = late + GRACE_AFTER_OWN_LATENESS;
             for watched in self.nodes.values_mut() {
                 watched.last_seen = (watched.last_seen + shift).min(now);
@@ -481,8 +450,7 @@ impl Liveness {
         self.excuse_backlog(now);
         self.last_check = now;
         self.count_witnesses(now);
-        let common = self.common_period();
-        let failure = |(id, it): (&NodeId, &mut Watched)| Some((*id, it.failure(common, now)?));
+        let failure = |(id, it): (&NodeId, &mut Watched)| Some((*id, it.failure(now)?));
         self.nodes.iter_mut().filter_map(failure).collect()
     }
 
@@ -509,10 +477,9 @@ impl Liveness {
     /// Returns when to call [`Liveness::overdue`] next. The leader measures its own delay against
     /// this time.
     pub fn next_check_at(&mut self, is_up: impl Fn(NodeId) -> bool) -> Option<Timestamp> {
-        let common = self.common_period();
         let mut next: Option<Timestamp> = None;
         for (id, watched) in &self.nodes {
-            let due = watched.due(common);
+            let due = watched.due();
             if next.is_none_or(|it| due < it) && is_up(*id) {
                 next = Some(due);
             }

@@ -43,13 +43,6 @@ impl NetworkMapBuilder {
         &self.map
     }
 
-    pub(super) fn is_outdated(&self) -> bool {
-        self.is_proxy_outdated
-            || !self.peers.is_empty()
-            || !self.segments.is_empty()
-            || !self.services.is_empty()
-    }
-
     pub(super) fn set_listening_ports(&mut self, task: &Task, ports: &ListeningPorts) {
         if task.is_live() && self.listening_ports.get(&task.id) != Some(ports) {
             self.listening_ports.insert(task.id, ports.clone());

@@ -132,11 +132,6 @@ impl Leader {
         };
 
         for (task, observed) in reports {
-            // An earlier report to this leader may have had a message, which this one ends.
-            if self.sessions.inherited.has(node, task, &observed) && !self.reported.has_report(task)
-            {
-                continue;
-            }
             // A node may report only its own tasks.
             let known = self
                 .state

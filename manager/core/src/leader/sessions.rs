@@ -4,10 +4,8 @@
 //! changed, and the next round of messages sends the differences.
 
 use super::Output;
-use super::inherited_tasks::InheritedTasks;
 use super::map_version::{MapChanges, MapVersion};
 use super::outbox::Congestion;
-use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
 use crate::leader::assignments::{self, DirtyTask};
 use crate::leader::config_assignments::{self, SentConfigs};
@@ -162,7 +160,6 @@ struct Session {
     /// It is `None` until the first round.
     sent_replications: Option<Vec<ReplicationOrder>>,
     membership: Membership,
-    heartbeat_period: Duration,
     /// The number of the last message with task reports that has arrived.
     received: u64,
     /// The number of the last such message that a proposal includes.
@@ -228,7 +225,6 @@ pub(super) struct Sessions {
     by_node: BTreeMap<NodeId, SessionId>,
     /// Nodes for the next round, with their tasks that may have changed.
     changed: BTreeMap<NodeId, Vec<DirtyTask>>,
-    rounds: Rounds,
     /// Sessions with reports, or a disconnect, that wait for a commit.
     unacknowledged: BTreeSet<SessionId>,
     /// The next round must compare the membership of every session.
@@ -238,7 +234,6 @@ pub(super) struct Sessions {
     scaled: ScaledServices,
     /// What all agents were asked to inspect.
     inspected_paths: BTreeSet<String>,
-    pub(super) inherited: InheritedTasks,
     pub(super) map: NetworkMapBuilder,
     newest_map: Arc<MapVersion>,
     /// Some sessions do not have the newest map yet.
@@ -255,13 +250,11 @@ impl Sessions {
             sessions: BTreeMap::new(),
             by_node: BTreeMap::new(),
             changed: BTreeMap::new(),
-            rounds: Rounds::default(),
             unacknowledged: BTreeSet::new(),
             members_changed: false,
             memberships: None,
             scaled: ScaledServices::new(state),
             inspected_paths: BTreeSet::new(),
-            inherited: InheritedTasks::new(state),
             newest_map: Arc::new(MapVersion::new(map.map())),
             map,
             is_map_due: false,
@@ -302,7 +295,7 @@ impl Sessions {
 
         let membership = self.memberships(state).of(node.spec.role).clone();
         let (configs, sent_configs) = config_assignments::first(state, node.id, digests.configs);
-        let (set, sent_assignments) = self.first_assignments(state, node.id, digests.assignments);
+        let (set, sent_assignments) = Self::first_assignments(state, node.id, digests.assignments);
         let session = Session {
             node: node.id,
             sent_assignments,
@@ -312,7 +305,6 @@ impl Sessions {
             sent_volume_removals: BTreeSet::new(),
             sent_replications: None,
             membership: membership.clone(),
-            heartbeat_period,
             received: 0,
             in_proposal: 0,
             acknowledged: 0,
@@ -407,16 +399,11 @@ impl Sessions {
     /// Returns the first assignments of a session, and the tasks that the agent has afterwards. The
     /// message has no changes if the agent has reported the digest of these tasks.
     fn first_assignments(
-        &self,
         state: &State,
         node: NodeId,
         digest: Option<u64>,
     ) -> (AssignmentSet, AssignedTasks) {
-        let inherited = self
-            .inherited
-            .assigned_to(node)
-            .filter(|it| digest == Some(it.digest()));
-        let sent = inherited.unwrap_or_else(|| assignments::assigned_to(state, node));
+        let sent = assignments::assigned_to(state, node);
         if digest != Some(sent.digest()) {
             return (assignments::complete(state, node), sent);
         }
@@ -426,21 +413,6 @@ impl Sessions {
             remove: Vec::new(),
         };
         (no_changes, sent)
-    }
-
-    /// Sends another welcome if the period has changed. It grows with the size of the cluster.
-    pub(super) fn set_heartbeat_period(&mut self, id: SessionId, state: &State, period: Duration) {
-        if let Some(session) = self.sessions.get_mut(&id)
-            && std::mem::replace(&mut session.heartbeat_period, period) != period
-            && let Some(node) = state.node(session.node)
-        {
-            let welcome = AgentCommand::Welcome {
-                node_name: node.name.to_string(),
-                heartbeat_period: period,
-                membership: session.membership.clone(),
-            };
-            self.send(id, welcome);
-        }
     }
 
     /// Closes a session whose agent has closed its side of the stream. If the agent has announced
@@ -483,7 +455,6 @@ impl Sessions {
     pub(super) fn on_event(&mut self, state: &State, event: Event) {
         self.map.on_event(state, event);
         self.scaled.on_event(state, event);
-        self.inherited.on_event(event);
         if matches!(
             event,
             Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync
@@ -627,30 +598,8 @@ impl Sessions {
         self.proposal_committed();
     }
 
-    pub(super) fn is_round_due(&self, has_backlog: bool, now: Timestamp) -> bool {
-        let has_changes = !self.changed.is_empty() || self.is_map_due || self.map.is_outdated();
-        has_changes && self.rounds.paused_until(has_backlog, now).is_none()
-    }
-
-    /// Sends a round of messages. If the changes have to wait, it returns when to call it again.
-    pub(super) fn send_changes(
-        &mut self,
-        state: &State,
-        has_backlog: bool,
-        now: Timestamp,
-    ) -> Option<Timestamp> {
-        let paused_until = self.rounds.paused_until(has_backlog, now);
-        if paused_until.is_none() {
-            let before = self.out.len();
-            self.send_round(state);
-            let receivers = (self.out.len() - before).min(self.sessions.len());
-            self.rounds.sent(receivers, now);
-        }
-
-        paused_until
-    }
-
-    fn send_round(&mut self, state: &State) {
+    /// Sends a round of messages, with all that has changed since the last one.
+    pub(super) fn send_changes(&mut self, state: &State) {
         self.send_map(state);
         self.send_scaled_services();
 

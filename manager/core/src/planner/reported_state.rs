@@ -313,10 +313,6 @@ impl ReportedState {
         self.latest.insert(task, (observed, since));
     }
 
-    pub(crate) fn has_report(&self, task: TaskId) -> bool {
-        self.latest.contains_key(&task)
-    }
-
     /// The agent's last report, if it is newer than the `stored` state.
     pub fn newer_than(&self, task: TaskId, stored: TaskState) -> Option<&(Observation, Stamp)> {
         self.latest

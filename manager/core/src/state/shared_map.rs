@@ -1,5 +1,5 @@
 //! An ordered map whose clones share their memory (copy-on-write). Managers publish a clone of the
-//! state after each log entry, so a clone must not cost more with a million tasks.
+//! state after each log entry, so a clone must not cost more with many tasks.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Borrow;

@@ -1,6 +1,5 @@
 //! The table of tasks. They are grouped by service, because the planner reads and changes them so.
 
-use super::node_tasks::NodeTasks;
 use super::shared_map::{SharedMap, serialize_entries};
 use common::task::Task;
 use common::{NodeId, ServiceId, TaskId};
@@ -15,7 +14,7 @@ pub(crate) struct TaskTable {
     /// For each [`TaskId::suffix`], the number of such tasks in each service. Usually there is only
     /// one service, so this is much smaller than an index of all IDs.
     by_suffix: SharedMap<u64, BTreeMap<ServiceId, u32>>,
-    by_node: SharedMap<NodeId, NodeTasks>,
+    by_node: SharedMap<NodeId, SharedMap<TaskId, ServiceId>>,
     len: usize,
 }
 
@@ -64,7 +63,8 @@ impl TaskTable {
         self.by_node
             .get(&node)
             .into_iter()
-            .flat_map(NodeTasks::sorted)
+            .flat_map(SharedMap::iter)
+            .copied()
     }
 
     /// Returns the previous record. A task keeps its service, and its node once it has one.
@@ -86,7 +86,7 @@ impl TaskTable {
         if let Some(node) = node
             && !had_node
         {
-            self.by_node.get_or_default(node).add(id, service);
+            self.by_node.get_or_default(node).insert(id, service);
         }
         previous
     }
@@ -105,8 +105,8 @@ impl TaskTable {
         });
         if let Some(node) = task.placement.node() {
             self.by_node.remove_if(&node, |tasks| {
-                tasks.remove(id);
-                tasks.is_empty()
+                tasks.remove(&id);
+                tasks.len() == 0
             });
         }
         Some(task)

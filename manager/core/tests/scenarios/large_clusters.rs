@@ -1,10 +1,10 @@
-//! What only large clusters reach: limits of a plan, rounds of messages, the second node subnet.
+//! What only large clusters reach: limits of a plan, slow agents, the second node subnet.
 
 use crate::new_cluster::cluster;
 use common::cluster::FEATURE_LEVEL;
 use common::container::ContainerSpec;
 use common::network::map::NetworkMap;
-use common::node::{DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
+use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::task::{Observation, TaskState};
@@ -158,50 +158,6 @@ fn plans_continue_until_all_services_are_checked() {
 }
 
 #[test]
-fn a_new_leader_spreads_its_checks_over_time() {
-    let mut state = with_nodes(10);
-    apply(&mut state, vec![service(1, 20_000)]);
-    plan_all(&mut state, 100);
-    apply(&mut state, vec![service(2, 1)]);
-    let mut leader = elect(&state);
-    let proposes = |millis| {
-        leader
-            .plan_and_send(at(millis))
-            .0
-            .iter()
-            .any(|it| matches!(it, Output::Propose(_)))
-    };
-    assert_eq!(
-        [0, 0, 999, 1_000].map(proposes),
-        [false, false, false, true]
-    );
-}
-
-#[test]
-fn a_new_leader_continues_a_failover_at_once() {
-    let mut state = with_nodes(2);
-    apply(&mut state, vec![service(1, 20_000)]);
-    plan_all(&mut state, 100);
-    apply(&mut state, vec![node(3), service(2, 1)]);
-    plan_all(&mut state, 100);
-    let node = NodeId(3);
-    let down = NodeState::Down(DownReason::ShutDown);
-    let schedulable_at = Timestamp(0);
-    apply(
-        &mut state,
-        vec![Change::SetNodeState {
-            node,
-            state: down,
-            schedulable_at,
-            flaps: 0,
-        }],
-    );
-    let mut leader = elect(&state);
-    let mut outputs = (0..2).flat_map(|_| leader.plan_and_send(at(0)).0);
-    assert!(outputs.any(|it| matches!(it, Output::Propose(_))));
-}
-
-#[test]
 fn a_new_leader_sends_only_what_has_changed() {
     let mut state = with_nodes(2);
     apply(&mut state, vec![service(1, 4)]);
@@ -284,32 +240,6 @@ fn a_new_leader_ignores_only_reports_that_say_nothing_new() {
     assert_eq!(report(TaskState::Running, "unhealthy"), (true, false));
     assert_eq!(report(TaskState::Running, ""), (false, false));
     assert_eq!(report(TaskState::Failed, ""), (false, true));
-}
-
-#[test]
-fn changes_for_many_agents_are_collected_in_rounds() {
-    let mut state = with_nodes(300);
-    let mut leader = elect(&state);
-    (1..=300).for_each(|it| drop(connect(&mut leader, it, Digests::default())));
-    let mut join = |id, millis| {
-        let events = apply(&mut state, vec![node(id)]).events;
-        leader.handle(
-            Input::StateChanged {
-                state: Arc::new(state.clone()),
-                events,
-            },
-            at(millis),
-        );
-
-        // Each new session also gets its empty list of replications once.
-        let mut sent = commands(leader.plan_and_send(at(millis)).0);
-        sent.retain(|it| !matches!(it, AgentCommand::Replications(_)));
-        sent.len()
-    };
-    assert_eq!(
-        [join(301, 100), join(302, 120), join(303, 160)],
-        [300, 0, 300]
-    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A simulated agent: it speaks the real protocol over mutual TLS, and its tasks obey at once.
 
-use agent_core::manager_selector::ManagerSelector;
+use agent_core::manager_selector::{CONNECT_LIMIT, ManagerSelector};
 use anyhow::{Context as _, ensure};
 use common::cluster::token::JoinToken;
 use common::network::map::{MapDigests, MapUpdate, NetworkMap, Peer};
@@ -52,7 +52,7 @@ pub(super) struct Observed {
     digests: MapDigests,
     /// Real agents read their maps on processors of their own. Here that would delay the heartbeats
     /// of all other agents, so it happens between the phases.
-    unread_maps: Vec<v1::EncodedMap>,
+    unread_maps: Vec<v1::MapUpdate>,
 }
 
 #[derive(Debug)]
@@ -194,15 +194,13 @@ impl Agent {
 
     async fn session(&mut self, manager: &str) -> anyhow::Result<()> {
         let channel = connect(self.ip, manager, Expect::Manager, Some(&self.credentials));
-        let channel = timeout(self.selector.connect_limit(), channel).await??;
+        let channel = timeout(CONNECT_LIMIT, channel).await??;
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         let send = async |of| sender.send(v1::AgentMessage { of: Some(of) }).await.ok();
         send(agent_message::Of::Hello(self.hello())).await;
         let mut client = DispatcherClient::new(channel).max_decoding_message_size(usize::MAX);
         let open = client.session(ReceiverStream::new(queue));
-        let mut messages = timeout(self.selector.connect_limit(), open)
-            .await??
-            .into_inner();
+        let mut messages = timeout(CONNECT_LIMIT, open).await??.into_inner();
         let states = self
             .observed()
             .tasks
@@ -243,7 +241,6 @@ impl Agent {
                 Some(manager_message::Of::Welcome(welcome)) => {
                     let period = Duration::from_millis(welcome.heartbeat_period_millis);
                     self.selector.opened(manager);
-                    self.selector.set_heartbeat_period(period);
                     ticks = tokio::time::interval(period);
                     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
                     self.observed().leader = Some(manager.to_owned());

@@ -19,7 +19,6 @@ use manager_core::state::State;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _, RaftStateMachine as _};
 use openraft::{EntryPayload, RaftLogReader as _, RaftSnapshotBuilder as _};
-use proto::map_encoder::MapEncoder;
 use proto::v1;
 use rmpv::Value;
 use runtime::autolock::KeyFiles;
@@ -278,7 +277,7 @@ fn write_protobuf_messages(release: &Path, state: &State) -> Result<()> {
             }
             AgentCommand::NetworkMap(update) => {
                 map.update(update.clone());
-                append(release, "maps", &MapEncoder::default().encode(update))?;
+                append(release, "maps", &v1::MapUpdate::from(&update))?;
             }
             _ => {}
         }

@@ -171,9 +171,9 @@ fn confirmation_by_peers_never_extends_the_timeout() {
     watched.connected = true;
     watched.record_lateness(Duration::from_secs(2), Timestamp(0));
     watched.record_lateness(Duration::ZERO, Timestamp(300_000));
-    let alone = watched.timeout(HEARTBEAT_PERIOD);
+    let alone = watched.timeout();
     watched.is_confirmed_by_peers = true;
-    assert_eq!(watched.timeout(HEARTBEAT_PERIOD), alone);
+    assert_eq!(watched.timeout(), alone);
 }
 
 #[test]
@@ -234,27 +234,6 @@ fn a_node_whose_agent_disconnected_gets_more_time() {
     assert_eq!(
         liveness.next_check_at(|it| it == LEADER),
         Some(Timestamp(8_000))
-    );
-}
-
-#[test]
-fn the_busy_leader_of_a_large_cluster_still_finds_a_lost_node() {
-    let mut liveness = Liveness::new(LEADER, Timestamp(0));
-    (10..5_000).for_each(|it| liveness.watch(NodeId(it), None, Timestamp(0)));
-    liveness.watch(NODE, None, Timestamp(0));
-    liveness.on_heartbeat(NODE, "", Timestamp(0));
-    let mut is_found_by_late_check = || {
-        let due = liveness
-            .next_check_at(|it| it == NODE)
-            .expect("the node is up");
-        liveness
-            .overdue(due + Duration::from_millis(400))
-            .iter()
-            .any(|(it, _)| *it == NODE)
-    };
-    assert_eq!(
-        [is_found_by_late_check(), is_found_by_late_check()],
-        [false, true]
     );
 }
 

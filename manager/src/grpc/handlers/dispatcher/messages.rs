@@ -2,7 +2,6 @@
 //! here, before the leader keeps them.
 
 use crate::cluster::ClusterHandle;
-use crate::cluster::leader::LeaderHandle;
 use crate::features::commands;
 use crate::grpc::errors::{Reply, invalid};
 use common::cluster::MembershipVersion;
@@ -194,7 +193,6 @@ pub(super) fn write(
     command: AgentCommand,
     node: NodeId,
     cluster: &ClusterHandle,
-    leader: &LeaderHandle,
 ) -> v1::ManagerMessage {
     use manager_message::Of;
     let of = match command {
@@ -219,7 +217,7 @@ pub(super) fn write(
             })
         }
         AgentCommand::Configs(set) => Of::Configs((&set).into()),
-        AgentCommand::NetworkMap(update) => Of::Map(leader.encode_map(update)),
+        AgentCommand::NetworkMap(update) => Of::Map((&update).into()),
         AgentCommand::Assignments(set) => Of::Assignments((&set).into()),
         AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::StringList {
             words: names.into_iter().collect(),

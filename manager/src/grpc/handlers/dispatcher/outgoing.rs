@@ -127,7 +127,7 @@ impl Sender {
     }
 
     fn write(&self, command: AgentCommand) -> v1::ManagerMessage {
-        messages::write(command, self.node, &self.cluster, self.commands.leader())
+        messages::write(command, self.node, &self.cluster)
     }
 
     fn time_between_heartbeats(&self) -> Duration {
