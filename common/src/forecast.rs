@@ -84,8 +84,6 @@ pub enum DownCause {
     NoLeader,
     #[error("it must not run twice, and so stops without a leader")]
     LeaseEnds,
-    #[error("it is asleep, and there is no leader to wake it")]
-    Asleep,
     #[error("{} is only there", .0.describe())]
     OnlyThere(VolumeName),
     #[error("{} fails over only by command", .0.describe())]

@@ -540,15 +540,6 @@ impl Service {
             .filter_map(|port| Some((self.published_number(port)?, port)))
     }
 
-    /// Whether the leader stops its last task when it is idle, and starts one for the next request.
-    pub fn can_sleep(&self) -> bool {
-        !self.autoscaling.is_paused && self.spec.autoscale.as_ref().is_some_and(|it| it.min == 0)
-    }
-
-    pub fn is_asleep(&self) -> bool {
-        self.can_sleep() && self.spec.mode == Mode::Replicated { replicas: 0 }
-    }
-
     /// Describes the range of replicas, such as `1–6`, with the reason if the autoscaler does not
     /// follow the load.
     pub fn describe_autoscaling(&self) -> Option<String> {
@@ -556,9 +547,6 @@ impl Service {
 
         if self.autoscaling.is_paused {
             return Some(format!("{min}–{max}, paused"));
-        }
-        if self.is_asleep() {
-            return Some(format!("{min}–{max}, asleep"));
         }
         if let Some(wanted) = self.autoscaling.replicas_wanted
             && let Mode::Replicated { replicas } = self.spec.mode

@@ -1,5 +1,5 @@
 //! Measures the proxy beside nginx, Caddy and Traefik, and the floating address beside keepalived.
-//! Also how long a certificate takes, and the first answer of a sleeping service.
+//! Also how long a certificate takes.
 //!
 //! `deploy/dev/bench front_door` runs it. It needs these programs in the PATH: nginx, caddy,
 //! traefik, keepalived, h2load and pebble.
@@ -8,7 +8,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tests::bench::proxies::{self, Proxy, Site};
 use tests::bench::{Results, Unit, rounds};
-use tests::cluster::{WAIT_LIMIT, containers, skep};
+use tests::cluster::{WAIT_LIMIT, skep};
 use tests::domains::{Pebble, curl};
 use tests::hosts::{Host, Lab};
 
@@ -59,7 +59,6 @@ fn main() {
         };
         bench.proxies(&mut proxies);
         bench.certificate(&mut waits);
-        bench.waking(&mut waits);
         bench.addresses(&mut addresses);
     }
 
@@ -149,42 +148,6 @@ impl Bench<'_> {
         results.add(
             "skep",
             "deployment → answer with a valid certificate",
-            Unit::Seconds,
-            seconds,
-        );
-    }
-
-    /// The program needs a second until it listens.
-    fn waking(&self, results: &mut Results) {
-        let program = "box:1 late-http 80 1000";
-        let flags = "--name lazy --constraint node.hostname==rasp2 --domain lazy.local --stop-grace-period 0s \
-                     --scale-min 0 --scale-max 1 --scale-down-delay 5s";
-        skep(self.lab, &format!("service create -q {flags} {program}")).ok();
-        self.lab.wait_for("it sleeps", WAIT_LIMIT, || {
-            containers(self.node, "lazy").is_empty()
-        });
-        sleep(Duration::from_secs(2));
-
-        let timed = "--insecure -o /dev/null -w %{time_total}";
-        let seconds = curl(self.client, self.node, "https://lazy.local", timed).ok();
-        let seconds = seconds.parse().expect("it is a number");
-        results.add(
-            "skep",
-            "sleeping service → first answer",
-            Unit::Seconds,
-            seconds,
-        );
-
-        let started_at = Instant::now();
-        let run = format!(
-            "docker run -d -p 8080:80 {program}
-             for _ in $(seq 1000); do curl -sf 127.0.0.1:8080 && break; sleep 0.01; done"
-        );
-        self.node.shell(&run).ok();
-        let seconds = started_at.elapsed().as_secs_f64();
-        results.add(
-            "skep",
-            "`docker run` → first answer",
             Unit::Seconds,
             seconds,
         );

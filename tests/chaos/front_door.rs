@@ -1,4 +1,4 @@
-//! Two sites with domains, behind a floating address. One sleeps while it has no requests.
+//! A site with a domain, behind a floating address.
 
 use crate::checks::eventually;
 use anyhow::ensure;
@@ -21,14 +21,10 @@ impl FrontDoor {
         skep(lab, &format!("address add {address}")).ok();
         let flags = "--name site --replicas 2 --network back --domain site.local,allow=cluster";
         skep(lab, &format!("service create -q {flags} box:1 http 80")).ok();
-
-        let flags = "--name lazy --network back --domain lazy.local,allow=cluster \
-                     --scale-min 0 --scale-max 1 --scale-down-delay 5s";
-        skep(lab, &format!("service create -q {flags} box:1 http 80")).ok();
         FrontDoor { address }
     }
 
-    /// Exactly one node holds the address, and every host reaches that node and the sites there.
+    /// Exactly one node holds the address, and every host reaches that node and the site there.
     pub(crate) fn wait_converged(&self, lab: &Lab) {
         let address = &self.address;
         let holds = |it: &&Host| {
@@ -39,10 +35,10 @@ impl FrontDoor {
             devices.iter().any(|it| !it.starts_with("lo "))
         };
 
-        // Each node answers its own requests for the sites, so only another port leads to the holder.
+        // Each node answers its own requests for the site, so only another port leads to the holder.
         let request = format!(
             "{testbox} reach {address}:{port}
-             curl -sSfk -m 10 --fail-early --connect-to ::{address}: https://site.local https://lazy.local",
+             curl -sSfk -m 10 --connect-to ::{address}: https://site.local",
             testbox = binary("testbox").display(),
             port = ports::TRANSFER,
         );

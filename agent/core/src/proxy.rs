@@ -49,7 +49,6 @@ pub struct SiteRoute {
     pub route: Route,
     pub service: ServiceId,
     pub is_sticky: bool,
-    pub can_sleep: bool,
     pub targets: Vec<Target>,
 }
 
@@ -184,7 +183,6 @@ fn site_route(
         route: mapped.route.clone(),
         service: id,
         is_sticky: service.sticky,
-        can_sleep: mapped.can_sleep,
         targets,
     }
 }

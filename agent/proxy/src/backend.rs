@@ -164,10 +164,6 @@ impl Backend {
         )
     }
 
-    pub(crate) fn has_requests(&self) -> bool {
-        self.open_requests.load(Relaxed) > 0
-    }
-
     fn pool(&self) -> MutexGuard<'_, Pool> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }

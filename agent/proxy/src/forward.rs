@@ -31,8 +31,6 @@ use tokio::time::Instant;
 const SENDS_MAX: u32 = 3;
 /// A request waits for so long if no task takes it, as during a failover or an update.
 const HOLD_LIMIT: Duration = Duration::from_secs(10);
-/// A large application needs so long to start on a small machine.
-const HOLD_LIMIT_FOR_WAKING: Duration = Duration::from_secs(120);
 /// A task that starts to listen does not change the table.
 const HOLD_RETRY: Duration = Duration::from_millis(100);
 const STICKY_COOKIE: &str = "skep_task";
@@ -127,15 +125,11 @@ impl<'a> Forwarding<'a> {
         routing: &Routing,
         route: &SiteRoute,
     ) -> Result<Option<Response<Body>>, ErrorPage> {
-        if route.can_sleep {
-            self.client.shared.traffic.keep_awake(route.service);
-        }
-
         match self.try_next_task(routing, route).await? {
             Tried::Answered(response) => Ok(Some(response)),
             Tried::Failed => Ok(None),
             Tried::NoTaskLeft(page) => {
-                if Box::pin(self.hold(route)).await {
+                if Box::pin(self.hold()).await {
                     Ok(None)
                 } else {
                     Err(page)
@@ -145,22 +139,13 @@ impl<'a> Forwarding<'a> {
     }
 
     /// Waits a moment for a task. Returns `false` if the request has waited too long.
-    async fn hold(&mut self, route: &SiteRoute) -> bool {
-        let shared = &self.client.shared;
-        if route.can_sleep && self.held_since.is_none() {
-            shared.traffic.wake(route.service);
-        }
-
-        let limit = if route.can_sleep {
-            HOLD_LIMIT_FOR_WAKING
-        } else {
-            HOLD_LIMIT
-        };
-        if self.held_since.get_or_insert_with(Instant::now).elapsed() >= limit {
+    async fn hold(&mut self) -> bool {
+        if self.held_since.get_or_insert_with(Instant::now).elapsed() >= HOLD_LIMIT {
             return false;
         }
 
-        drop(tokio::time::timeout(HOLD_RETRY, shared.routing.subscribe().changed()).await);
+        let mut routing = self.client.shared.routing.subscribe();
+        drop(tokio::time::timeout(HOLD_RETRY, routing.changed()).await);
         true
     }
 

@@ -140,16 +140,7 @@ impl Server {
 
     /// The call can be cancelled without losing a report.
     pub async fn next_report(&self) -> Report {
-        let report = self.shared.traffic.next_report().await;
-
-        // A download or a WebSocket keeps its service awake for as long as it lasts.
-        let routing = self.shared.routing();
-        for route in routing.table.sites.values().flat_map(|it| &it.routes) {
-            if route.can_sleep && routing.backends(route).any(|it| it.has_requests()) {
-                self.shared.traffic.keep_awake(route.service);
-            }
-        }
-        report
+        self.shared.traffic.next_report().await
     }
 
     pub fn accept(

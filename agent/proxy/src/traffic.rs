@@ -3,13 +3,10 @@
 use crate::control::Report;
 use common::ServiceId;
 use common::domains::traffic::{LoggedRequest, REPORT_EVERY};
-use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 const REQUESTS_PER_REPORT_MAX: usize = 100;
-/// Limits the early reports that many requests for a service without a task cause.
-const WAKE_EVERY_MIN: Duration = Duration::from_millis(250);
 
 /// Counts and logs the requests until the next report to the agent. Receivers are notified only
 /// when the time of the next report changes.
@@ -21,13 +18,12 @@ struct Pending {
     report: Report,
     /// It is `None` while there is nothing to report, so that an idle proxy needs no timer.
     due_at: Option<Instant>,
-    reported_at: Option<Instant>,
 }
 
 impl Recorder {
     /// `service` is `None` if the request has not been admitted to any.
     pub(crate) fn record(&self, service: Option<ServiceId>, request: LoggedRequest) {
-        self.edit(REPORT_EVERY, |report| {
+        self.edit(|report| {
             if let Some(service) = service {
                 let counted = report.traffic.services.entry(service).or_default();
                 counted.count(request.status, request.latency_micros);
@@ -41,25 +37,7 @@ impl Recorder {
     }
 
     pub(crate) fn record_full(&self) {
-        self.edit(REPORT_EVERY, |report| report.was_full = true);
-    }
-
-    /// The next report has the service, even if none of its requests has an answer by then.
-    pub(crate) fn keep_awake(&self, service: ServiceId) {
-        self.mention(service, REPORT_EVERY);
-    }
-
-    /// Reports the service at once, because a request waits for its first task.
-    pub(crate) fn wake(&self, service: ServiceId) {
-        let since_report = self.0.borrow().reported_at.map(|it| it.elapsed());
-        let within = WAKE_EVERY_MIN.saturating_sub(since_report.unwrap_or(Duration::MAX));
-        self.mention(service, within);
-    }
-
-    fn mention(&self, service: ServiceId, within: Duration) {
-        self.edit(within, |report| {
-            report.traffic.services.entry(service).or_default();
-        });
+        self.edit(|report| report.was_full = true);
     }
 
     /// The call can be cancelled without losing a report.
@@ -76,24 +54,19 @@ impl Recorder {
             }
         }
 
-        let next = Pending {
-            reported_at: Some(Instant::now()),
-            ..Pending::default()
-        };
-        self.0.send_replace(next).report
+        self.0.send_replace(Pending::default()).report
     }
 
-    /// The report is sent within this time.
-    fn edit(&self, within: Duration, edit: impl FnOnce(&mut Report)) {
+    /// The first edit of a report decides when it is due.
+    fn edit(&self, edit: impl FnOnce(&mut Report)) {
         self.0.send_if_modified(|pending| {
             edit(&mut pending.report);
 
-            let due_at = Instant::now() + within;
-            let is_earlier = pending.due_at.is_none_or(|it| due_at < it);
-            if is_earlier {
-                pending.due_at = Some(due_at);
+            let is_first = pending.due_at.is_none();
+            if is_first {
+                pending.due_at = Some(Instant::now() + REPORT_EVERY);
             }
-            is_earlier
+            is_first
         });
     }
 }

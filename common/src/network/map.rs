@@ -172,8 +172,6 @@ pub struct MappedRoute {
     pub shared_addresses: BTreeMap<TaskId, IpAddr>,
     /// The tasks of an earlier version in which the route had another port.
     pub previous_ports: BTreeMap<TaskId, u16>,
-    /// Whether the service has tasks only while it has requests.
-    pub can_sleep: bool,
 }
 
 impl MappedRoute {

@@ -9,7 +9,6 @@ pub const SCALE_DOWN_DELAY_DEFAULT: Duration = Duration::from_secs(300);
 /// The limits and targets of autoscaling. A target is the average load that a task should have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Autoscale {
-    /// With 0, a service without requests sleeps, and the next request to its domain wakes it.
     pub min: u32,
     pub max: u32,
     /// A percentage of the CPU limit, or else of the reservation, or else of one core.

@@ -456,14 +456,6 @@ impl Leader {
 
     fn traffic_reported(&mut self, node: NodeId, report: &TrafficReport, now: Stamp) {
         self.reported.add_traffic(&self.state, node, report, now.at);
-
-        for service in report
-            .services
-            .keys()
-            .filter_map(|it| self.state.service(*it))
-        {
-            self.plan_due |= self.planner.on_traffic_reported(service);
-        }
     }
 
     fn disconnect(&mut self, session: SessionId, disconnect: Disconnect) {

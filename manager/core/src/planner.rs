@@ -121,26 +121,11 @@ impl Planner {
             self.replicator.mark_due();
         }
 
-        if matches!(event, Event::VolumesChanged | Event::Resync) {
-            for service in state.woken_for_backup() {
-                self.autoscaler.mark_due(service);
-            }
-        }
-
         match event {
             Event::ServiceChanged(service) => {
                 self.unused_due = true;
                 self.mark_changed(state, service);
                 self.autoscaler.mark_due(service);
-                for dependency in state
-                    .service(service)
-                    .iter()
-                    .flat_map(|it| &it.spec.depends_on)
-                {
-                    if let Some(it) = state.service_named(dependency.service.as_str()) {
-                        self.autoscaler.mark_due(it.id);
-                    }
-                }
                 // The new spec may give a volume an owner or a home.
                 self.homes_changed |= state.service(service).is_some_and(|it| has_volumes(it));
                 self.volumes_due
@@ -259,15 +244,6 @@ impl Planner {
     /// Call this when a node has reported the load of one of the service's tasks.
     pub fn on_load_reported(&mut self, service: ServiceId) {
         self.autoscaler.mark_due(service);
-    }
-
-    /// Call this when a proxy has reported requests for the service. Returns whether a plan is due.
-    pub fn on_traffic_reported(&mut self, service: &Service) -> bool {
-        // The loads of its tasks lead to a decision each second, unless it has none.
-        if service.is_asleep() {
-            self.autoscaler.mark_due(service.id);
-        }
-        service.is_asleep()
     }
 
     /// Call this when a node is no longer overloaded, so that tasks can spread to it.

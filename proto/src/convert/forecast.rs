@@ -37,7 +37,6 @@ oneofs! {
     }
     down_cause::Of = DownCause {
         [NoLeader(Empty {})] = [NoLeader];
-        [Asleep(Empty {})] = [Asleep];
         [LeaseEnds(Empty {})] = [LeaseEnds];
         [OnlyThere(volume)] = [OnlyThere(volume)] volume;
         [ManualFailover(volume)] = [ManualFailover(volume)] volume;

@@ -1,7 +1,7 @@
 //! What skep makes of the requests that the proxies see.
 
-use tests::cluster::{WAIT_LIMIT, boot, containers, form_started, rows, skep, text};
-use tests::domains::{domain_status, visit};
+use tests::cluster::{WAIT_LIMIT, boot, form_started, rows, skep, text};
+use tests::domains::visit;
 use tests::hosts::{Daemon, Lab};
 
 const SITES: &str = r#"
@@ -10,17 +10,15 @@ services:
     image: box:1
     command: [http, "80"]
     x-domain: web.local
-  lazy:
+  other:
     image: box:1
-    command: [late-http, "80", "1000"]
-    stop_grace_period: 1s
-    x-domain: lazy.local
-    x-scale: {min: 0, max: 1, down_delay: 5s}
+    command: [http, "80"]
+    x-domain: other.local
 "#;
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn requests_are_shown_and_wake_a_service() {
+fn requests_are_logged_and_counted() {
     let lab = boot("traffic", 2);
     for host in lab.hosts() {
         host.start_daemon_with(Daemon::Full, &["--metrics-addr", "127.0.0.1:7379"]);
@@ -36,7 +34,6 @@ fn requests_are_shown_and_wake_a_service() {
     });
 
     requests_are_shown(&lab);
-    a_request_wakes_a_service(&lab);
 }
 
 fn requests_are_shown(lab: &Lab) {
@@ -55,7 +52,7 @@ fn requests_are_shown(lab: &Lab) {
         let expected = ["/page", "rasp2", "sites_web.1"];
         logged.iter().filter(|it| columns(it) == expected).count() == 30
     });
-    assert_eq!(skep(lab, "domain logs lazy.local").ok(), "");
+    assert_eq!(skep(lab, "domain logs other.local").ok(), "");
 
     let metrics = lab.host(2).shell("curl -sf 127.0.0.1:7379/metrics").ok();
     for name in [
@@ -68,25 +65,4 @@ fn requests_are_shown(lab: &Lab) {
             .find_map(|it| it.strip_prefix(&series)?.parse::<u32>().ok());
         assert!(value >= Some(31), "{metrics}");
     }
-}
-
-fn a_request_wakes_a_service(lab: &Lab) {
-    let manager = lab.host(1);
-
-    lab.wait_for("it sleeps", WAIT_LIMIT, || {
-        skep(lab, "service ls").ok().contains("asleep")
-            && lab
-                .hosts()
-                .all(|it| containers(it, "sites_lazy").is_empty())
-    });
-    assert_eq!(domain_status(manager, "lazy.local"), "ready");
-
-    // The request outlasts the delay, and the proxy cannot repeat it.
-    visit(
-        lab,
-        lab.host(2),
-        "https://lazy.local",
-        "-X POST -H 'sleep: 13000'",
-    )
-    .ok();
 }

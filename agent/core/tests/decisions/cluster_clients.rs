@@ -90,7 +90,6 @@ fn admits(name: &str, allow: Option<&str>, peer: &str) -> bool {
         network: None,
         shared_addresses: BTreeMap::new(),
         previous_ports: BTreeMap::new(),
-        can_sleep: false,
     });
     let mut table = ProxyTable::new(&view).expect("there is a domain");
     table

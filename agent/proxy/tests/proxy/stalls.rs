@@ -117,7 +117,6 @@ async fn an_upload_gets_a_large_window_and_holds_up_no_other_when_it_stalls() {
     let mut world = World::start().await;
     world.add_name("b.example");
     // No task reads the first upload, so all of it fits into the windows.
-    world.edit_site(|it| it.routes[0].can_sleep = true);
     world.edit_site(|it| it.routes[0].targets.clear());
     let sender = connect(&mut world, OPEN).await;
 

@@ -69,7 +69,6 @@ impl World {
                 route,
                 service: SERVICE,
                 is_sticky: false,
-                can_sleep: false,
                 targets,
             }],
         };

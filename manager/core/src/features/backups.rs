@@ -17,10 +17,6 @@ use std::time::Duration;
 
 /// A part that has failed is repeated after this time, such as when its node has rebooted.
 const RETRY_AFTER: Duration = Duration::from_secs(3_600);
-/// If a sleeping service has not started after this time, its files are saved without its hook.
-const WAKE_LIMIT: Duration = Duration::from_secs(300);
-/// Without a health check, a task counts as running before its program answers.
-const WARM_UP: Duration = Duration::from_secs(10);
 
 /// What the leader does next for the backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,8 +36,6 @@ pub struct Assignment {
     pub job: BackupJob,
     /// The volumes that the snapshot is going to have.
     pub volumes: BTreeSet<VolumeName>,
-    /// Why the job lacks a hook that a service has.
-    pub missing_hook: Option<String>,
 }
 
 pub fn next_step(state: &State, leader: NodeId, now: WallTime) -> Step {
@@ -62,7 +56,6 @@ pub fn next_step(state: &State, leader: NodeId, now: WallTime) -> Step {
             work: BackupWork::SaveState,
         },
         volumes: BTreeSet::new(),
-        missing_hook: None,
     };
     let planned = match assignment.part.clone() {
         BackupPart::Volumes(volume) => plan_volumes(state, settings, &volume, &mut assignment),
@@ -72,47 +65,9 @@ pub fn next_step(state: &State, leader: NodeId, now: WallTime) -> Step {
     };
 
     match planned {
-        Ok(()) => work_when_awake(state, assignment, now),
+        Ok(()) => Step::Work(Box::new(assignment)),
         Err(result) => Step::Commit(assignment.end(*result)),
     }
-}
-
-/// The autoscaler wakes the services.
-fn work_when_awake(state: &State, mut assignment: Assignment, now: WallTime) -> Step {
-    let Some(group) = state.group_in_backup() else {
-        return Step::Work(Box::new(assignment));
-    };
-    let part_started_at = state.backups().ended_at;
-    let limit = WallTime(part_started_at.0.saturating_add(millis(WAKE_LIMIT)));
-    // A clock that is set back must not hold up the run.
-    let may_wait = now.0.abs_diff(part_started_at.0) < millis(WAKE_LIMIT);
-
-    for service in state.woken_for_backup() {
-        let task = running_task(state, &group, service);
-        let ready_at = task.map_or(limit, |it| warmed_up_at(state, it));
-        if may_wait && now < ready_at {
-            return Step::Wait(Some(ready_at));
-        }
-
-        if task.is_none() {
-            let name = lookup::service_name(state, service);
-            assignment.missing_hook = Some(format!(
-                "`x-before-backup` of {name}: it has not woken up (see `skep why {name}`)"
-            ));
-        }
-    }
-    Step::Work(Box::new(assignment))
-}
-
-fn warmed_up_at(state: &State, task: &Task) -> WallTime {
-    let clock = state.clock();
-    let age = clock.at.since(task.ran.unwrap_or_default());
-    WallTime(
-        clock
-            .wall
-            .0
-            .saturating_add(millis(WARM_UP.saturating_sub(age))),
-    )
 }
 
 fn running_task<'a>(
@@ -147,7 +102,6 @@ impl Assignment {
         }
 
         let empty = &saved.empty & &volumes;
-        let hook_failure = saved.hook_failure.or(self.missing_hook.clone());
 
         let had_data = |volume: &&VolumeName| {
             let previous = state.backups().snapshots_of(volume).next();
@@ -165,11 +119,11 @@ impl Assignment {
                 time,
                 volumes,
                 empty,
-                has_failed_hook: hook_failure.is_some(),
+                has_failed_hook: saved.hook_failure.is_some(),
                 node: self.node,
                 size_bytes: saved.size_bytes,
             }),
-            failure: emptied.or(hook_failure).or(left_out),
+            failure: emptied.or(saved.hook_failure).or(left_out),
             ..PartResult::default()
         }
     }

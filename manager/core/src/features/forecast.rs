@@ -17,7 +17,6 @@ use crate::status::ClusterView;
 use crate::status::network::separated_managers;
 use budget::{Budget, Exhausted};
 use common::forecast::{Affected, DownCause, Effect, Forecast, NodeForecast, QuorumOutcome};
-use common::service::{Mode, Service};
 use common::{NodeId, Stamp};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -150,7 +149,7 @@ fn warning(before: &State, failure: &NodeForecast, effect: &Effect) -> Option<St
 
     // The real deployment may choose another node for a new service, such as one without a manager.
     let node = match (is_new, cause) {
-        (true, DownCause::NoLeader | DownCause::Asleep | DownCause::Needs(_)) => return None,
+        (true, DownCause::NoLeader | DownCause::Needs(_)) => return None,
         (false, _) | (true, DownCause::LeaseEnds) => failure.node.as_str(),
         (true, _) => "its node",
     };
@@ -161,34 +160,16 @@ fn warning(before: &State, failure: &NodeForecast, effect: &Effect) -> Option<St
 
 /// Examines the nodes in this order, until the budget is exhausted.
 fn examine(cluster: &ClusterCopy, nodes: &[NodeId], budget: &mut Budget) -> Forecast {
-    let services = cluster.state.active_services().map(|it| &**it);
-    let sleeping: Vec<&Service> = services.filter(|it| it.is_asleep()).collect();
-    let wake_ups = sleeping.iter().map(|it| wake_up(it)).collect();
-
-    let mut examined = Vec::new();
-    if let Ok(awake) = after_changes(cluster, wake_ups, budget) {
-        let nodes = nodes.iter().filter_map(|it| awake.state.node(*it));
-        examined
-            .extend(nodes.map_while(|it| failure::forecast(&awake, it, &sleeping, budget).ok()));
-    }
+    let examined: Vec<_> = nodes
+        .iter()
+        .filter_map(|it| cluster.state.node(*it))
+        .map_while(|it| failure::forecast(cluster, it, budget).ok())
+        .collect();
 
     Forecast {
         omitted: 0,
         unexamined: (nodes.len() - examined.len()) as u64,
         nodes: examined,
-    }
-}
-
-/// A sleeping service has no task to lose, but must be able to start one for the next request.
-fn wake_up(service: &Service) -> Change {
-    let mut spec = service.spec.clone();
-    spec.mode = Mode::Replicated { replicas: 1 };
-    spec.autoscale = None;
-
-    Change::SetServiceSpec {
-        service: service.id,
-        base: service.version,
-        spec: Box::new(spec),
     }
 }
 

@@ -373,7 +373,6 @@ fn routes(state: &State, service: &Service, network: Option<NetworkId>) -> Vec<M
             network,
             shared_addresses: shared_addresses.clone(),
             previous_ports: previous_ports.collect(),
-            can_sleep: service.can_sleep(),
         }
     });
     mapped.collect()

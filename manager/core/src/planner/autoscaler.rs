@@ -2,22 +2,17 @@
 //!
 //! The demand is the total load divided by the target for one task: the number of replicas that
 //! would be just enough. Between the limits for scaling up and down, nothing changes.
-//!
-//! The step between one replica and none does not follow the load: a service sleeps only without
-//! any request, and the first one wakes it.
 
 use super::draft::Draft;
 use super::scheduler;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::Change;
-use common::formats::units::display_duration;
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
-use common::service::{Dependency, Mode, Service, TaskSpec};
+use common::service::{Mode, Service, TaskSpec};
 use common::task::TaskState;
 use common::{ServiceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Scales up above 110 % of the target, and down if the other replicas stay below 90 %.
@@ -115,20 +110,6 @@ fn decide(
 
     let update = service.update.as_ref();
     let is_updating = update.is_some_and(|it| it.state.is_under_way());
-    if from == 0 {
-        return reason_to_wake(draft, service, is_updating).map(|it| scale_to(1, it.to_owned()));
-    }
-    // After a paused update, only the running task still has the version that works.
-    let is_settled = !is_updating && !update.is_some_and(|it| it.state.is_paused());
-    let may_sleep = from == 1 && policy.min == 0 && is_settled;
-    if may_sleep
-        && is_idle(draft, service, policy)
-        && sleep_obstacle(draft, service).is_none()
-        && !draft.state.woken_for_backup().contains(&service.id)
-    {
-        let reason = format!("no request for {}", display_duration(policy.down_delay));
-        return Some(scale_to(0, reason));
-    }
 
     // While the picture of the load is incomplete, the current number counts as needed.
     let demand = demand(draft, service, policy);
@@ -156,67 +137,10 @@ fn decide(
 
     let step_every = STEP_DOWN_EVERY.min(policy.down_delay);
     let has_waited = now.since(service.autoscaling.scaled_at) >= step_every;
-    if recently_needed < from && from > policy.min.max(1) && has_waited {
+    if recently_needed < from && from > policy.min && has_waited {
         return Some(scale_to(from - 1, demand.figures));
     }
     None
-}
-
-fn reason_to_wake(draft: &Draft<'_>, service: &Service, is_updating: bool) -> Option<&'static str> {
-    let requested_at = draft.reported.last_request_at(service.id);
-
-    if requested_at >= Some(service.autoscaling.scaled_at) {
-        Some("a request has come")
-    } else if is_updating {
-        // A visitor must not be the first to find out that the new version fails.
-        Some("it is updated")
-    } else if dependent(draft, service).is_some() {
-        Some("another service depends on it")
-    } else if draft.state.woken_for_backup().contains(&service.id) {
-        Some("a backup runs its `x-before-backup`")
-    } else {
-        None
-    }
-}
-
-/// Says why the service must keep a task, although its minimum is 0.
-pub(crate) fn sleep_obstacle(draft: &Draft<'_>, service: &Service) -> Option<String> {
-    if service.spec.scales_out()
-        && let Some(path) = service.anonymous_volumes(&service.spec.task).first()
-    {
-        return Some(format!(
-            "its data in {path} would be lost: mount a named volume there"
-        ));
-    }
-
-    let name = &dependent(draft, service)?.spec.name;
-    Some(format!(
-        "{name} depends on it, and only requests to a domain wake it: remove `min: 0`"
-    ))
-}
-
-fn dependent<'a>(draft: &Draft<'a>, service: &Service) -> Option<&'a Arc<Service>> {
-    let needs_it = |it: &Dependency| it.service == service.spec.name;
-    draft
-        .state
-        .active_services()
-        .find(|it| it.spec.depends_on.iter().any(needs_it))
-}
-
-/// A task that fails to start keeps the service awake, so that its problem stays visible.
-fn is_idle(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> bool {
-    let running = draft
-        .tasks_of(service.id)
-        .filter(|it| it.is_live() && it.status.state == TaskState::Running);
-    let Some(started_at) = running.filter_map(|it| it.ran).max() else {
-        return false;
-    };
-
-    let requested_at = draft.reported.last_request_at(service.id);
-    let busy_at = started_at
-        .max(draft.reported.leader_since)
-        .max(requested_at.unwrap_or_default());
-    draft.now.at.since(busy_at) >= policy.down_delay.max(SAMPLE_AGE_MAX)
 }
 
 /// Adds replicas as far as the nodes have room. One step at most doubles them.

@@ -826,7 +826,7 @@ impl Comparison<'_> {
         let is_finished_job = service.spec.mode.is_job()
             && service.spec.schedule.is_none()
             && live().next().is_none();
-        if is_finished_job || (service.spec.mode.slot_count() == 0 && !service.is_asleep()) {
+        if is_finished_job || service.spec.mode.slot_count() == 0 {
             return Vec::new();
         }
 

@@ -63,10 +63,8 @@ enum SpecError {
     IdleTimeout(DomainName),
     #[error("only a replicated service can be scaled automatically")]
     AutoscaleMode,
-    #[error("a minimum of 0 replicas needs a domain, because only its requests wake the service")]
-    SleepWithoutDomain,
-    #[error("a minimum of 0 replicas does not go with a published port, which wakes no service")]
-    SleepWithPort,
+    #[error("autoscaling needs a minimum of at least 1 replica")]
+    AutoscaleMinimum,
     #[error("autoscaling needs a maximum from {min} to {REPLICAS_MAX} replicas")]
     AutoscaleMaximum { min: u32 },
     #[error("autoscaling needs a target above 0 for CPU or requests")]
@@ -225,21 +223,17 @@ fn check_autoscale(spec: &ServiceSpec) -> Checked {
     if !matches!(spec.mode, Mode::Replicated { .. }) {
         return Err(SpecError::AutoscaleMode);
     }
-    if autoscale.min == 0 && spec.domains.is_empty() {
-        return Err(SpecError::SleepWithoutDomain);
-    }
-    if autoscale.min == 0 && !spec.ports.is_empty() {
-        return Err(SpecError::SleepWithPort);
-    }
 
-    let min = autoscale.min.max(1);
+    let min = autoscale.min;
+    if min == 0 {
+        return Err(SpecError::AutoscaleMinimum);
+    }
     if autoscale.max < min || autoscale.max > REPLICAS_MAX {
         return Err(SpecError::AutoscaleMaximum { min });
     }
 
     let targets = [autoscale.cpu_percent, autoscale.requests];
-    let only_sleeps = (autoscale.min, autoscale.max) == (0, 1);
-    if (targets.iter().all(Option::is_none) && !only_sleeps) || targets.contains(&Some(0)) {
+    if targets.iter().all(Option::is_none) || targets.contains(&Some(0)) {
         return Err(SpecError::NoTarget);
     }
 

@@ -59,15 +59,6 @@ impl State {
 
 /// Resumes autoscaling if its settings differ from those of the `old` spec.
 pub(super) fn adapt_to_spec(service: &mut Service, old: &ServiceSpec) {
-    // Without autoscaling, nothing would wake the service again.
-    let no_replicas = Mode::Replicated { replicas: 0 };
-    let could_sleep =
-        !service.autoscaling.is_paused && old.autoscale.as_ref().is_some_and(|it| it.min == 0);
-    let stays_asleep = old.mode == no_replicas && service.spec.mode == no_replicas;
-    if could_sleep && stays_asleep && service.spec.autoscale.is_none() {
-        service.spec.mode = Mode::Replicated { replicas: 1 };
-    }
-
     if service.spec.autoscale != old.autoscale {
         resume(service);
     }

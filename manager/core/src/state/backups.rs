@@ -7,11 +7,10 @@ use crate::state::homes::Tie;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::restore_points::PointCopy;
 use crate::state::{State, homes, volume_groups};
+use common::WallTime;
 use common::backup::{BackupRepository, BackupSettings, Location, Snapshot, SnapshotId};
 use common::secret::Secret;
-use common::service::Service;
 use common::volume::{Volume, VolumeKind, VolumeName};
-use common::{ServiceId, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -452,28 +451,6 @@ impl State {
         let mut lost = self.backups().lost_snapshots(in_repository);
         lost.retain(|it| !expired.contains(it));
         lost
-    }
-
-    /// Returns the group that the current part saves.
-    pub(crate) fn group_in_backup(&self) -> Option<volume_groups::VolumeGroup> {
-        match self.backups().current_part()? {
-            BackupPart::Volumes(volume) => self.group_for_snapshot(volume),
-            BackupPart::State | BackupPart::Check | BackupPart::Cleanup => None,
-        }
-    }
-
-    /// Returns the services that can sleep, and must be awake for their hooks in the current part.
-    pub(crate) fn woken_for_backup(&self) -> Vec<ServiceId> {
-        let needs_waking = |it: &Service| {
-            it.can_sleep() && !it.stop.is_stopped && !it.spec.task.backup.before.is_empty()
-        };
-        let services = self
-            .group_in_backup()
-            .into_iter()
-            .flat_map(|it| it.services);
-        services
-            .filter(|id| self.service(*id).is_some_and(|it| needs_waking(it)))
-            .collect()
     }
 
     pub(crate) fn excluded_from_backups(&self) -> BTreeSet<VolumeName> {

@@ -197,12 +197,6 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
         });
     }
 
-    if service.is_asleep() {
-        return Some(Finding {
-            cause: "the service is asleep: the next request to its domain wakes it".to_owned(),
-            ..Finding::default()
-        });
-    }
     if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
         let cause = "the service is scaled to 0".to_owned();
         return Some(Finding {

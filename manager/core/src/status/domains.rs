@@ -2,7 +2,6 @@
 
 use super::operations::Operation;
 use super::{ClusterView, machines, network};
-use crate::planner::autoscaler::sleep_obstacle;
 use crate::state::State;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::{networks, obstacles};
@@ -126,16 +125,6 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     let services = view.state.active_services();
     problems.extend(services.filter_map(|it| problem_of_answers(view, it)));
 
-    for service in view.state.active_services().filter(|it| it.can_sleep()) {
-        if let Some(reason) = view.with_draft(|draft| sleep_obstacle(draft, service)) {
-            let name = &service.spec.name;
-            let subject = Subject::Service(name.clone());
-            let summary = format!("service {name} cannot sleep");
-            let command = format!("skep service inspect {name}");
-            problems
-                .push(Problem::new(ProblemKind::Domain, subject, summary, command).because(reason));
-        }
-    }
     problems
 }
 
@@ -440,11 +429,11 @@ fn first_problem_of(view: ClusterView<'_>, service: &Service) -> Option<ProblemI
         .map(Problem::id)
 }
 
-/// Whether a request to the service would find no task, and would not wake one.
+/// Whether a request to the service would find no task.
 fn lacks_task(view: ClusterView<'_>, service: &Service) -> bool {
     let mut tasks = view.state.tasks_of(service.id).filter(|it| it.is_live());
     let runs = tasks.any(|it| it.status.state == TaskState::Running && view.is_on_up_node(it));
-    !runs && !service.is_asleep() && !service.spec.is_outside()
+    !runs && !service.spec.is_outside()
 }
 
 fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {

@@ -229,19 +229,6 @@ fn data_in_an_earlier_repository_is_not_given_up() {
 }
 
 #[test]
-fn a_sleeping_service_wakes_for_its_hook() {
-    let after = |commands| after_backup(&format!("sleep db\nbackup start\n{commands}\nbackup"));
-    assert_eq!(after("plan"), "idle");
-
-    let woken = after("settle\nadvance 11s");
-    assert!(woken.starts_with("hook of db\nsaving data"), "{woken}");
-
-    let stuck = after("plan\nadvance 6m");
-    assert!(stuck.contains("it has not woken up"), "{stuck}");
-    assert!(stuck.contains("saving data"), "{stuck}");
-}
-
-#[test]
 fn after_a_theft_nothing_is_saved_and_the_stolen_volume_can_be_restored() {
     let stolen = "node c role=manager\nbackup start\ndown a\nstolen a";
     let confirmed = after_backup(stolen);

@@ -205,23 +205,6 @@ fn without_a_quorum_nothing_moves_and_leases_end() {
 }
 
 #[test]
-fn only_a_leader_wakes_a_sleeping_service() {
-    check(
-        "node b
-         service wiki replicas=1 constraint=node.hostname==b
-         settle
-         node a role=manager
-         sleep wiki
-         forecast a",
-        expect![[r#"
-            web.example (wiki) stays down: it is asleep, and there is no leader to wake it
-            skep node promote b
-            skep address add ADDRESS
-        "#]],
-    );
-}
-
-#[test]
 fn a_site_needs_the_service_that_checks_its_logins() {
     with_three_managers(
         "service sso replicas=1 volume=users

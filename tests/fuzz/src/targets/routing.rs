@@ -23,7 +23,6 @@ static TABLE: LazyLock<ProxyTable> = LazyLock::new(|| {
                 route,
                 service: common::ServiceId(1),
                 is_sticky: false,
-                can_sleep: false,
                 targets: Vec::new(),
             }],
         };

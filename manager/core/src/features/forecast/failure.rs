@@ -40,11 +40,9 @@ struct Interrupted<'a> {
     continues: bool,
 }
 
-/// The `sleeping` services have a task in this copy of the cluster, but not in the real one.
 pub(super) fn forecast(
     cluster: &ClusterCopy,
     node: &Node,
-    sleeping: &[&Service],
     budget: &mut Budget,
 ) -> Result<NodeForecast, Exhausted> {
     let state = &cluster.state;
@@ -73,12 +71,6 @@ pub(super) fn forecast(
         by_service.insert(it.service.id, effect);
     }
 
-    if quorum != QuorumOutcome::Kept {
-        for service in sleeping {
-            let effect = service_effect(service, Outcome::StaysDown(DownCause::Asleep));
-            by_service.insert(service.id, effect);
-        }
-    }
     add_dependents(state, &mut by_service, budget)?;
 
     let mut effects: Vec<Effect> = by_service.into_values().collect();

@@ -61,9 +61,7 @@ fn for_effect(draft: &Draft<'_>, effect: &Effect) -> Vec<Remedy> {
         }
         DownCause::NoOtherNode | DownCause::Pending(_) => for_placement(subject),
         // The remedies are those for the quorum, and for the other service.
-        DownCause::NoLeader | DownCause::LeaseEnds | DownCause::Asleep | DownCause::Needs(_) => {
-            Vec::new()
-        }
+        DownCause::NoLeader | DownCause::LeaseEnds | DownCause::Needs(_) => Vec::new(),
     }
 }
 

@@ -17,7 +17,6 @@ pub(super) struct ReportedTraffic {
     /// The sums of the recent periods, each with its beginning. The oldest comes first.
     periods: VecDeque<(Timestamp, Traffic)>,
     rates: BTreeMap<NodeId, Rate>,
-    reported_at: Timestamp,
     errors: ErrorsInARow,
 }
 
@@ -58,17 +57,11 @@ impl ReportedState {
             known.add_to_period(reported, now);
             known.set_rate(node, reported.answers.requests, now);
             known.count_errors(reported.answers, now);
-            known.reported_at = now;
         }
     }
 
     pub(crate) fn errors_in_a_row(&self, service: ServiceId) -> Option<ErrorsInARow> {
         Some(self.traffic.get(&service)?.errors)
-    }
-
-    /// A request that is still open counts too, if the service can sleep.
-    pub(crate) fn last_request_at(&self, service: ServiceId) -> Option<Timestamp> {
-        Some(self.traffic.get(&service)?.reported_at)
     }
 
     /// Returns the requests per second. A single peak does not count.

@@ -6,7 +6,6 @@
 //! backup                   does all that is due, and prints it; all jobs of nodes succeed
 //! repository lacks-file    what later checks find: `sound`, `lacks-file` or `corrupt-file`
 //! backup check             a user checks the repository; `backup check --read-data` reads all
-//! sleep db                 gives the service a hook, and lets it fall asleep
 //! restore data a           prints what the user has confirmed; `oldest` at the end takes that snapshot
 //! stolen a                 removes the node, and prints what the user has confirmed
 //! restore-cluster          like `skep restore --from`, on the node a
@@ -17,7 +16,6 @@ use super::World;
 use common::backup::{BackupRepository, BackupSettings, BackupWork, SavedSnapshot, SnapshotId};
 use common::command::VolumeRestore;
 use common::secret::Secret;
-use common::service::autoscaling::Autoscale;
 use common::volume::PathState;
 use manager_core::features::backups::{Assignment, Step, next_step};
 use manager_core::planner::draft::Draft;
@@ -27,8 +25,6 @@ use manager_core::requests::thefts;
 use manager_core::state::backups::{BackupChange, CheckResult, PartResult};
 use manager_core::state::change::Change;
 use manager_core::state::outcome::Event;
-use std::sync::Arc;
-use std::time::Duration;
 
 /// What is wrong with the repository of the backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +63,6 @@ impl World {
                 self.restore_volume(volume, node, Some(oldest));
             }
             ["stolen", node] => self.report_theft(node),
-            ["sleep", name] => self.sleep_with_hook(name),
             ["restore-cluster"] => self.restore_cluster(),
             ["remedies", name] => self.show_remedies(name),
             _ => return false,
@@ -96,27 +91,6 @@ impl World {
         self.show(&proposal.risks);
     }
 
-    fn sleep_with_hook(&mut self, name: &str) {
-        self.commit(self.edit(name, |it| {
-            it.domains = vec!["web.example".parse().expect("it is a route")];
-            it.autoscale = Some(Autoscale {
-                min: 0,
-                max: 1,
-                ..Autoscale::default()
-            });
-            Arc::make_mut(&mut it.task).backup.before = vec!["dump".to_owned()];
-        }));
-
-        // The first round ends the update.
-        for _ in 0..2 {
-            self.settle();
-            self.advance(Duration::from_secs(600));
-            self.planner.on_load_reported(self.service(name).id);
-        }
-        self.settle();
-        assert!(self.service(name).is_asleep());
-    }
-
     fn run_backups(&mut self) {
         let mut lines = Vec::new();
 
@@ -133,7 +107,6 @@ impl World {
                                 .map(|it| format!("hook of {}", it.service)),
                         );
                     }
-                    lines.extend(assignment.missing_hook.clone());
                     lines.push(assignment.part.activity());
                     let result = self.succeed(&assignment);
                     assignment.end(result)

@@ -46,7 +46,7 @@ x-scale: Set the number of replicas by the load.
 x-scale.cpu: The target for the CPU use of a task, such as 60%.
 x-scale.down_delay: How long the load must be low before a task is stopped.
 x-scale.max: The highest number of replicas.
-x-scale.min: The lowest number of replicas. With 0, the service sleeps without requests.
+x-scale.min: The lowest number of replicas.
 x-scale.requests: The target for the requests of a task, such as 50/s.
 x-schedule: Run the service as a job at these times: a cron expression, or settings.
 x-schedule.cron: A cron expression, or a time of day.

@@ -122,8 +122,6 @@ pub(super) fn replicas(view: &ServiceView) -> Markup {
 
     let word = if service.stop.is_stopped && status.running == 0 {
         Some("stopped")
-    } else if service.is_asleep() {
-        Some("asleep")
     } else if service.spec.schedule.is_some() && status.desired == 0 {
         Some("scheduled")
     } else {

@@ -14,8 +14,7 @@ pub(crate) struct AutoscaleFlags {
     /// Maximum number of replicas; 0 turns autoscaling off
     #[arg(long, value_name = "NUMBER")]
     scale_max: Option<u32>,
-    /// Minimum number of replicas; with 0, a service with a domain sleeps while it has no requests
-    /// [default: 1]
+    /// Minimum number of replicas [default: 1]
     #[arg(long, value_name = "NUMBER")]
     scale_min: Option<u32>,
     /// Target CPU usage per task, as a percentage of --limit-cpu. If there is no limit, skep uses
