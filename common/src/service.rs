@@ -82,11 +82,6 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// Whether the service stands for machines outside the cluster. It has domains, but no tasks.
-    pub fn is_outside(&self) -> bool {
-        self.domains.iter().any(|it| it.address.is_some())
-    }
-
     /// Returns a spec in which all other settings have the default of their type.
     pub fn new(name: Name, mode: Mode, task: TaskSpec) -> ServiceSpec {
         ServiceSpec {

@@ -52,10 +52,9 @@ pub struct SiteRoute {
     pub targets: Vec<Target>,
 }
 
-/// A task, or a machine outside the cluster, to which the proxy forwards requests.
+/// A task to which the proxy forwards requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
-    /// A machine outside the cluster has the number of its service's ID here.
     pub task: TaskId,
     pub address: SocketAddr,
     /// The address from which the proxy connects. With `None`, the kernel chooses it.
@@ -168,16 +167,7 @@ fn site_route(
         })
     };
 
-    let targets = match mapped.route.machine() {
-        Some(address) => vec![Target {
-            task: TaskId(id.0),
-            address,
-            source: None,
-            state: TargetState::Serving,
-            is_distant: false,
-        }],
-        None => service.tasks.iter().filter_map(target).collect(),
-    };
+    let targets = service.tasks.iter().filter_map(target).collect();
 
     SiteRoute {
         route: mapped.route.clone(),

@@ -100,9 +100,6 @@ fn watch_network(wiring: &Wiring<'_>, docker: &Docker) {
     let managers = network_watch::watch_managers(channels.membership.subscribe(), report.clone());
     scope.spawn_until_cancelled("manager watch", OnFailure::Log, managers);
 
-    let machines = network_watch::watch_machines(networks.watch_map(), report.clone());
-    scope.spawn_until_cancelled("machine watch", OnFailure::Log, machines);
-
     let health = networks.proxy_health.subscribe();
     let proxy = network_watch::pass_on(health, report.clone(), |health, report| {
         report.is_proxy_down = *health == ProxyHealth::Down;

@@ -15,7 +15,7 @@ use common::network::report::NetworkReport;
 use common::node::Role;
 use common::task::assignment::Assignment;
 use runtime::threads::{nearest_timer_tick, next_timer_tick};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,45 +111,6 @@ fn managers_to_probe(membership: &Membership) -> BTreeSet<SocketAddr> {
         .filter_map(|it| it.parse::<SocketAddr>().ok())
         .filter(|it| *it != membership.address)
         .collect()
-}
-
-/// Connects to the machines outside the cluster to which domains lead. Sleeps without any.
-pub(crate) async fn watch_machines(
-    mut map: watch::Receiver<NetworkMap>,
-    report: watch::Sender<NetworkReport>,
-) {
-    let mut monitor = PathMonitor::default();
-    let mut results = BTreeMap::new();
-
-    loop {
-        let needed = machines(&map.borrow_and_update());
-        results.retain(|address, _| needed.contains(address));
-
-        for address in monitor.next_round(&needed) {
-            if accepts_connection(address).await {
-                monitor.answered(address);
-                results.insert(address, true);
-            } else {
-                monitor.missed(address);
-            }
-        }
-        results.extend(monitor.blocked().into_iter().map(|it| (it, false)));
-        publish(&report, |it| it.machines.clone_from(&results));
-
-        let next_round_at = nearest_timer_tick(Instant::now() + monitor.pause());
-        tokio::select! {
-            () = sleep_until(next_round_at), if !needed.is_empty() => {}
-            changed = map.wait_for(|it| machines(it) != needed) => {
-                if changed.is_err() {
-                    return;
-                }
-            }
-        }
-    }
-}
-
-fn machines(map: &NetworkMap) -> BTreeSet<SocketAddr> {
-    map.routes().filter_map(|it| it.route.machine()).collect()
 }
 
 async fn accepts_connection(address: SocketAddr) -> bool {

@@ -8,7 +8,6 @@ use crate::network::Subnet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -19,9 +18,6 @@ pub const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct Route {
     pub name: DomainName,
-    /// A machine outside the cluster, which gets the requests instead of tasks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub address: Option<Ipv4Addr>,
     /// The port on which the tasks listen.
     pub port: u16,
     pub path: RoutePath,
@@ -117,7 +113,6 @@ impl Route {
     pub fn new(name: DomainName) -> Route {
         Route {
             name,
-            address: None,
             port: PORT_DEFAULT,
             path: RoutePath::default(),
             strip_path: false,
@@ -132,11 +127,6 @@ impl Route {
             redirects: BTreeMap::new(),
             idle_timeout: IDLE_TIMEOUT_DEFAULT,
         }
-    }
-
-    /// Returns where the requests go, if that is outside the cluster.
-    pub fn machine(&self) -> Option<SocketAddr> {
-        Some((self.address?, self.port).into())
     }
 
     /// Returns the route's own name, and those that redirect to it.

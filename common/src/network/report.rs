@@ -18,9 +18,6 @@ pub struct NetworkReport {
     pub paused_tasks: BTreeSet<TaskId>,
     /// The node's tasks that have tried to change something through a read-only Docker socket.
     pub refused_socket_writers: BTreeSet<TaskId>,
-    /// Whether each machine outside the cluster to which a domain leads accepts connections. One
-    /// without a result yet is missing.
-    pub machines: BTreeMap<SocketAddr, bool>,
     /// The floating addresses that the node holds, and that another device has too.
     pub address_conflicts: BTreeSet<Ipv4Addr>,
     /// Whether the node's proxy hangs or cannot start.

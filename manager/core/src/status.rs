@@ -15,7 +15,6 @@ mod failover;
 mod floating_addresses;
 pub mod git;
 mod kept_copies;
-mod machines;
 pub(crate) mod network;
 mod node;
 mod operations;

@@ -20,9 +20,6 @@ enums! {
     "period": v1::HistoryPeriod = HistoryPeriod { Hour Day }
 }
 
-/// The leader keeps the report of each node, so a node must not make it large.
-const MACHINES_MAX: usize = 1_024;
-
 impl From<&NetworkReport> for v1::NetworkReport {
     fn from(report: &NetworkReport) -> v1::NetworkReport {
         let ports = |is_open: bool| {
@@ -40,11 +37,6 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .unreachable_managers
                 .iter()
                 .map(ToString::to_string)
-                .collect(),
-            machines: report
-                .machines
-                .iter()
-                .map(|(address, answers)| (address.to_string(), *answers))
                 .collect(),
             is_proxy_down: report.is_proxy_down,
             address_conflicts: report
@@ -80,12 +72,6 @@ impl From<v1::NetworkReport> for NetworkReport {
         NetworkReport {
             unreachable_nodes: nodes.into_iter().map(NodeId).collect(),
             unreachable_managers: managers.iter().filter_map(|it| it.parse().ok()).collect(),
-            machines: wire
-                .machines
-                .into_iter()
-                .take(MACHINES_MAX)
-                .filter_map(|(address, answers)| Some((address.parse().ok()?, answers)))
-                .collect(),
             is_proxy_down: wire.is_proxy_down,
             address_conflicts: conflicts.into_iter().map(Ipv4Addr::from_bits).collect(),
             refused_socket_writers: refused.into_iter().map(TaskId).collect(),

@@ -205,7 +205,6 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
             certificate: Some("site.pem".parse().expect("a name")),
             redirect_from: vec!["www.example.com".parse().expect("a name")],
             protocol: common::domains::RouteProtocol::H2c,
-            address: Some([192, 168, 1, 20].into()),
             tls: common::domains::TlsMode::Off,
             allow: vec![common::domains::AllowedClients::Local],
             .."example.com:8080/api".parse().expect("a route")

@@ -43,8 +43,6 @@ const OTHER_BACKENDS: &str = r#"
     command: [httpd, -f, -p, "0.0.0.0:81"]
     network_mode: service:vpn
     x-domain: sidecar.local:81
-  nas:
-    x-domain: {name: nas.local, address: NAS, port: 5001, protocol: https}
 networks:
   private: {driver_opts: {encrypted: ""}}
 "#;
@@ -164,7 +162,6 @@ impl House<'_> {
         for name in ["hub", "vpn", "sidecar"] {
             self.assert_called_by_proxy(name);
         }
-        assert!(self.visit("https://nas.local").contains("s_server"));
     }
 
     fn wait_for_problem(&self, part: &str) {
@@ -209,32 +206,13 @@ fn all_backends_answer_before_and_after_the_address_leaves_a_hung_proxy() {
     let lab = boot("backends", 3);
     let house = House::new(&lab);
     let manager = lab.host(1);
-    let nas = house.visitor;
 
     // So far, the cluster has no network at all.
     house.deploy(HUB);
     house.assert_called_by_proxy("hub");
 
-    nas.shell("openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=nas")
-        .ok();
-    nas.start_script(
-        "nas",
-        "openssl s_server -www -port 5001 -key key -cert cert",
-    );
-    house.deploy(&[HUB, &OTHER_BACKENDS.replace("NAS", nas.address())].concat());
+    house.deploy(&[HUB, OTHER_BACKENDS].concat());
     house.assert_all_backends_answer();
-    lab.wait_for("the NAS is checked", WAIT_LIMIT, || {
-        domain_status(manager, "nas.local") == "ready"
-    });
-
-    // The check of a wrong port runs while the address moves.
-    let typo = format!(
-        "services: {{nas: {{x-domain: {{name: typo.local, address: {}, port: 5002}}}}}}",
-        nas.address()
-    );
-    manager.write_file("/root/typo.yml", typo.as_bytes());
-    manager.shell("skep stack deploy -q -c typo.yml typo").ok();
-    assert_ne!(domain_status(manager, "typo.local"), "ready");
 
     let find_proxy = format!("pgrep -u {} -f 'serve-domain[s]'", proxies::USER_ID);
     let proxy = manager.shell(&find_proxy).ok();
@@ -249,7 +227,6 @@ fn all_backends_answer_before_and_after_the_address_leaves_a_hung_proxy() {
     lab.wait_for("the proxy is back", WAIT_LIMIT, || {
         domain_status(manager, "hub.local") == "ready"
     });
-    house.wait_for_problem(":5002 accepts no connection");
 }
 
 /// The hand-over cannot save these: a node sends no packet away to an address that it holds.

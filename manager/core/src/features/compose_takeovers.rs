@@ -121,7 +121,7 @@ fn tasks_for_node(state: &State, stack: &Name, takeover: &ComposeTakeover) -> Ve
         .map(|it| &it.spec);
 
     existing
-        .filter(|spec| !spec.is_outside() && node.is_some_and(|it| spec.task.allows(it)))
+        .filter(|spec| node.is_some_and(|it| spec.task.allows(it)))
         .map(|spec| Arc::clone(&spec.task))
         .collect()
 }

@@ -12,24 +12,18 @@ use common::domains::protection::{Protection, route_for};
 use common::network::Protocol;
 use common::service::ServiceSpec;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
 /// Where a route leads. Routes of different services reach the same program if this and their
 /// ports are equal.
 #[derive(PartialEq)]
 enum Backend<'a> {
-    Machine(SocketAddr),
     HostNetwork,
     /// The network of this service, which its sidecars share.
     NetworkOf(&'a Name),
 }
 
 impl<'a> Backend<'a> {
-    fn of(spec: &'a ServiceSpec, route: &Route) -> Backend<'a> {
-        if let Some(address) = route.machine() {
-            return Backend::Machine(address);
-        }
-
+    fn of(spec: &'a ServiceSpec) -> Backend<'a> {
         match &spec.task.container.network {
             ContainerNetwork::Host => Backend::HostNetwork,
             ContainerNetwork::Service(owner) => Backend::NetworkOf(owner),
@@ -62,7 +56,7 @@ pub(super) fn between_services(state: &State, spec: &ServiceSpec) -> Vec<String>
 
     for (other, route) in state.routes().filter(|(it, _)| it.spec.name != spec.name) {
         for own in &spec.domains {
-            if Backend::of(spec, own) == Backend::of(&other.spec, route) {
+            if Backend::of(spec) == Backend::of(&other.spec) {
                 warnings.extend(around(&spec.domains, own, route));
                 warnings.extend(around(&other.spec.domains, route, own));
             }

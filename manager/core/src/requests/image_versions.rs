@@ -148,7 +148,7 @@ pub fn find(
         .map(|it| &it.spec.task.container.image)
         .filter(is_same);
     let keeps_current = resolve == ResolveImage::Changed && current.is_some();
-    let has_versions = image.repository_and_tag().is_some() && !spec.is_outside();
+    let has_versions = image.repository_and_tag().is_some();
     if keeps_current || resolve == ResolveImage::Never || !has_versions {
         return version(current.unwrap_or(image), Origin::Fixed);
     }

@@ -20,7 +20,7 @@ use common::service::update::{Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::volume::standby::BadStandbyPolicy;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 /// The minimum of Docker Engine.
 const MEMORY_LIMIT_MIN: u64 = 6 << 20;
@@ -44,13 +44,6 @@ enum SpecError {
     DomainOfJob,
     #[error("a service with a domain needs a network, not `none`")]
     DomainWithoutNetwork,
-    #[error(
-        "a service whose domains have an `address` has no tasks and no other domains: put them \
-         into a service of their own, without an `image`"
-    )]
-    OutsideWithTasks,
-    #[error("{0} is not the address of another machine: use one such as 192.168.1.20")]
-    OutsideAddress(Ipv4Addr),
     #[error("a service cannot use its own network with `service:NAME`")]
     SidecarOfItself,
     #[error("{0} cannot redirect to itself")]
@@ -160,7 +153,6 @@ fn check_settings(spec: &ServiceSpec) -> Checked {
     check_placement(&spec.task)?;
     check_ports(spec)?;
     check_domains(spec)?;
-    check_outside(spec)?;
     check_addresses(spec)?;
     if spec.task.container.network.owner() == Some(&spec.name) {
         return Err(SpecError::SidecarOfItself);
@@ -338,24 +330,6 @@ fn check_domains(spec: &ServiceSpec) -> Checked {
         }
         if !(1..=24 * 3_600).contains(&route.idle_timeout.as_secs()) {
             return Err(SpecError::IdleTimeout(route.name.clone()));
-        }
-    }
-    Ok(())
-}
-
-/// Requests and errors are counted by service, so those of a machine must not count for tasks.
-fn check_outside(spec: &ServiceSpec) -> Checked {
-    if !spec.is_outside() {
-        return Ok(());
-    }
-    if spec.mode != (Mode::Replicated { replicas: 0 }) || spec.autoscale.is_some() {
-        return Err(SpecError::OutsideWithTasks);
-    }
-
-    for route in &spec.domains {
-        let address = route.address.ok_or(SpecError::OutsideWithTasks)?;
-        if address.is_loopback() || address.is_unspecified() {
-            return Err(SpecError::OutsideAddress(address));
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Whether each domain works, and if not, why.
 
 use super::operations::Operation;
-use super::{ClusterView, machines, network};
+use super::{ClusterView, network};
 use crate::state::State;
 use crate::state::domains::{Certificate, FailureKind, OrderFailure};
 use crate::state::{networks, obstacles};
@@ -151,7 +151,7 @@ fn problem_of_answers(view: ClusterView<'_>, service: &Service) -> Option<Proble
     })
 }
 
-/// Returns a text if tasks run or the machines answer, and all the last requests have failed.
+/// Returns a text if tasks run, and all the last requests have failed.
 ///
 /// Only a request that succeeds, or a new task, ends that. A broken site soon has no visitors.
 fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
@@ -164,11 +164,7 @@ fn of_answers(view: ClusterView<'_>, service: &Service) -> Option<String> {
     let tasks = view.state.tasks_of(service.id);
     let running =
         tasks.filter(|it| it.status.state == TaskState::Running && view.is_on_up_node(it));
-    let started_at = if service.spec.is_outside() && machines::problem(view, service).is_none() {
-        service.updated.at
-    } else {
-        running.map(|it| it.status.since.at).max()?
-    };
+    let started_at = running.map(|it| it.status.since.at).max()?;
     if errors.last_at < started_at.max(service.updated.at) + 3 * REPORT_EVERY {
         return None;
     }
@@ -291,10 +287,7 @@ fn of_name(
             format!("redirect to {}", route.name),
         )
     } else {
-        let target = match route.machine() {
-            Some(machine) => machine.to_string(),
-            None => format!("{}:{}", service.spec.name, route.port),
-        };
+        let target = format!("{}:{}", service.spec.name, route.port);
         (format!("{scheme}://{name}{}", route.path), target)
     };
 
@@ -307,7 +300,6 @@ fn of_name(
     let problem = of_proxy_ports(view)
         .or_else(|| of_certificate(view, name).filter(|_| has_tls))
         .or_else(|| of_auth(view, route).filter(|_| !is_redirect))
-        .or_else(|| machines::of_route(view, route).filter(|_| !is_redirect))
         .or_else(|| of_tasks(view, service).filter(|_| !is_redirect))
         .or_else(|| of_network_owner(view.state, service).filter(|_| !is_redirect))
         .or_else(|| of_network(view, service, route).filter(|_| !is_redirect))
@@ -432,8 +424,7 @@ fn first_problem_of(view: ClusterView<'_>, service: &Service) -> Option<ProblemI
 /// Whether a request to the service would find no task.
 fn lacks_task(view: ClusterView<'_>, service: &Service) -> bool {
     let mut tasks = view.state.tasks_of(service.id).filter(|it| it.is_live());
-    let runs = tasks.any(|it| it.status.state == TaskState::Running && view.is_on_up_node(it));
-    !runs && !service.spec.is_outside()
+    !tasks.any(|it| it.status.state == TaskState::Running && view.is_on_up_node(it))
 }
 
 fn of_tasks(view: ClusterView<'_>, service: &Service) -> Option<String> {

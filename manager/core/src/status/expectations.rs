@@ -6,8 +6,8 @@
 
 use super::{
     ClusterView, Quorum, backups, ca_rotation, compose_takeovers, data, deployment, domains,
-    failover, floating_addresses, git, kept_copies, machines, network, problems, receivers,
-    replications, restore_points, thefts,
+    failover, floating_addresses, git, kept_copies, network, problems, receivers, replications,
+    restore_points, thefts,
 };
 use crate::state::deployments::Deployment;
 use crate::state::restore_points::RestorePoint;
@@ -43,8 +43,6 @@ pub(super) enum Expectation<'a> {
     Schedule(&'a Service),
     /// The tasks listen where the service's published ports and domains lead.
     Ports(&'a Service),
-    /// The machines outside the cluster to which the service's domains lead accept connections.
-    Machines(&'a Service),
     /// Each node reaches the tasks that it needs on other nodes.
     Paths,
     /// The volumes are at their home, or on the way to a new one.
@@ -198,9 +196,6 @@ fn of_service(service: &Service) -> Vec<Expectation<'_>> {
     if !ports.is_empty() || !domains.is_empty() {
         all.push(Expectation::Ports(service));
     }
-    if service.spec.is_outside() {
-        all.push(Expectation::Machines(service));
-    }
     if schedule.is_some() {
         all.push(Expectation::Schedule(service));
     }
@@ -239,7 +234,6 @@ impl Expectation<'_> {
             Self::Replicas(service) => problems::of_service(view, service),
             Self::Schedule(service) => Vec::from_iter(problems::of_schedule(view, service)),
             Self::Ports(service) => Vec::from_iter(network::problem_of_ports(view, service)),
-            Self::Machines(service) => Vec::from_iter(machines::problem(view, service)),
             Self::Paths => network::problems_of_paths(view),
             Self::Data(group) => data::problems(view, group),
             Self::Standbys(group) => Vec::from_iter(replications::problem(view, group)),
@@ -286,15 +280,6 @@ impl Expectation<'_> {
                 what: format!("the next run of job {}", service.spec.name),
                 awaited_for: delay(service.schedule.next_run),
                 command: "skep cron ls".to_owned(),
-            },
-            Self::Machines(service) => match machines::unchecked(view, service) {
-                Some(machine) => Evidence::Periodic {
-                    subject: Subject::Service(service.spec.name.clone()),
-                    what: format!("a check of {machine}"),
-                    awaited_for: age(service.updated.at),
-                    command: "skep domain ls".to_owned(),
-                },
-                None => Evidence::Heartbeats,
             },
             Self::Domains => match domains::next_renewal(state) {
                 Some((due_at, name)) => Evidence::Periodic {

@@ -29,7 +29,6 @@ mod large_clusters;
 mod leases;
 mod liveness;
 mod log_reader;
-mod machines;
 mod networks;
 mod new_cluster;
 mod over_time;

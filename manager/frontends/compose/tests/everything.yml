@@ -247,7 +247,6 @@ services:
       - wiki.local
       - "docs.example.com:3000/wiki"
       - name: example.com
-        address: 192.168.1.20
         port: 8080
         path: /api
         strip_path: true

@@ -28,12 +28,6 @@ pub(crate) async fn read(cluster: &ClusterHandle) -> v1::ReadRequestLogsResponse
 
     let mut response = v1::ReadRequestLogsResponse::default();
 
-    // The proxies log a machine outside the cluster under the ID of its service.
-    for service in state.active_services().filter(|it| it.spec.is_outside()) {
-        let name = service.spec.name.to_string();
-        response.task_names.insert(service.id.0, name);
-    }
-
     for (node, answer) in nodes.into_iter().zip(answers) {
         let (mut requests, failure) = match answer {
             Ok(requests) => (requests, String::new()),

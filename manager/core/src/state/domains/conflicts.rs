@@ -125,13 +125,7 @@ impl State {
 
     fn loop_conflict(&self, (service, route): ServiceRoute<'_>) -> Option<DomainConflict> {
         let owner = self.network_owner_of(service).map_or(service, |it| &**it);
-        let leads_to_node = match route.address {
-            Some(address) => {
-                self.nodes().any(|it| it.address.ip() == address)
-                    || self.floating_addresses().any(|it| it.address == address)
-            }
-            None => owner.spec.task.container.network == ContainerNetwork::Host,
-        };
+        let leads_to_node = owner.spec.task.container.network == ContainerNetwork::Host;
         let has_proxy_port = self.domains().proxy.ports().contains(&route.port);
 
         (leads_to_node && has_proxy_port).then(|| DomainConflict::Loop {

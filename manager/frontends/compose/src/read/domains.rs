@@ -23,7 +23,6 @@ fn route(fields: &Fields<'_>) -> Option<Route> {
     }
 
     Some(Route {
-        address: fields.value("address", "an IPv4 address", |it| it.parse().ok()),
         port: port.unwrap_or(default.port),
         path: fields.parsed("path").unwrap_or_default(),
         strip_path: fields.is_set("strip_path"),

@@ -9,7 +9,7 @@ use common::container::{ContainerSpec, Device, HealthCheck, Logging, Probe, Prob
 
 use common::image::ImageRef;
 use common::network::EndpointMode;
-use common::service::{DependencyCondition, Mode};
+use common::service::DependencyCondition;
 use std::path::PathBuf;
 
 pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
@@ -26,10 +26,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         .node("image")
         .is_none_or(|it| it.as_text() == Some(""));
 
-    // A service that stands for a machine outside the cluster has no containers.
-    let domains = domains::routes(fields);
-    let is_outside = lacks_image && domains.iter().any(|it| it.address.is_some());
-    if lacks_image && !is_outside {
+    if lacks_image {
         fields.error(format!("service {} has no `image`", quote(name)));
     }
 
@@ -44,12 +41,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
     let container = container(image.unwrap_or_else(placeholder), fields);
 
     let deploy = fields.section("deploy");
-    let given_mode = deploy::mode(fields, &deploy);
-    let mode = if is_outside {
-        Mode::Replicated { replicas: 0 }
-    } else {
-        given_mode
-    };
+    let mode = deploy::mode(fields, &deploy);
 
     let service = Service {
         task: deploy::task(fields, &deploy, mode, container),
@@ -61,7 +53,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         update: deploy::update(&deploy.section("update_config")),
         rollback: deploy::update(&deploy.section("rollback_config")),
         at_most_one: fields.flag("x-at-most-one"),
-        domains,
+        domains: domains::routes(fields),
         sticky: fields.is_set("x-sticky"),
         no_rebalance: fields.is_set("x-no-rebalance"),
         autoscale: fields
@@ -87,7 +79,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         build: fields.object("build").and_then(|it| build(fields, &it)),
     };
 
-    (has_image || is_outside).then_some(service)
+    has_image.then_some(service)
 }
 
 fn build(service: &Fields<'_>, fields: &Fields<'_>) -> Option<Build> {

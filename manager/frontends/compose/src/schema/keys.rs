@@ -65,7 +65,7 @@ static STANDBY: Object = object("`x-standby`").with(&[(
 
 static DOMAIN: Object = object("a domain").with(&[
     (
-        "name address port path redirect_from protocol allow idle_timeout",
+        "name port path redirect_from protocol allow idle_timeout",
         Value,
     ),
     ("redirects response_headers", Value),

@@ -22,7 +22,6 @@ x-before-update: A command that must succeed before tasks are replaced, such as 
 x-context: Refuse a deployment to any other context.
 x-docker-api: What a mount of /var/run/docker.sock gives.
 x-domain: Serve the service under a name, with HTTPS: NAME[:PORT][/PATH], settings, or a list.
-x-domain.address: The IPv4 address of a machine outside the cluster that gets the requests.
 x-domain.allow: Only these clients get an answer.
 x-domain.auth: The login in front of the site.
 x-domain.auth.basic: The secret with the users and their passwords.
