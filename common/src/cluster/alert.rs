@@ -21,7 +21,6 @@ string_enum! {
         Ntfy = "ntfy",
         Webhook = "webhook",
         Gotify = "gotify",
-        Email = "email",
         /// It gets no alerts. The leader requests its URL regularly, so that a service outside the
         /// cluster notices when that ends.
         Heartbeat = "heartbeat",

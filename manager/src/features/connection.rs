@@ -75,7 +75,7 @@ pub(super) async fn connect(url: &Url, port: u16) -> Result<Connection, Connecti
 }
 
 /// Trusts the system's authorities, and those in `roots_pem`.
-pub(super) async fn start_tls(
+async fn start_tls(
     url: &Url,
     connection: Connection,
     roots_pem: &str,

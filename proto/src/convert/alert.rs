@@ -9,7 +9,7 @@ use common::status::problem::{
 use std::fmt;
 
 enums! {
-    "receiver.kind": v1::ReceiverKind = ReceiverKind { Ntfy Webhook Gotify Email Heartbeat }
+    "receiver.kind": v1::ReceiverKind = ReceiverKind { Ntfy Webhook Gotify Heartbeat }
     "problem.severity": v1::Severity = Severity { Progress Warning Critical }
     "problem.kind": v1::ProblemKind = ProblemKind {
         Quorum OldState FailoverDelayed FailoverPossible DataMissing DataLost WritesLost OldData

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use tests::inprocess::Cluster;
 
-/// Speaks HTTP or SMTP.
+/// An HTTP server that records the requests.
 #[derive(Clone, Default)]
 struct Receiver {
     refuses: Arc<AtomicBool>,
@@ -26,17 +26,12 @@ impl Receiver {
             "HOST",
             &listener.local_addr().expect("an address").to_string(),
         );
-        let answer = if kind == ReceiverKind::Email {
-            Receiver::smtp
-        } else {
-            Receiver::http
-        };
         let own = receiver.clone();
         std::thread::spawn(move || {
             listener
                 .incoming()
                 .flatten()
-                .for_each(|it| drop(answer(&own, &it)))
+                .for_each(|it| drop(own.answer(&it)))
         });
         let command = Command::AddReceiver {
             name: name.parse().expect("a valid name"),
@@ -51,7 +46,7 @@ impl Receiver {
         receiver
     }
 
-    fn http(&self, mut stream: &TcpStream) -> std::io::Result<()> {
+    fn answer(&self, mut stream: &TcpStream) -> std::io::Result<()> {
         let mut reader = BufReader::new(stream);
         let mut text = String::new();
         while reader.read_line(&mut text)? > 2 {}
@@ -64,21 +59,6 @@ impl Receiver {
         }
         self.messages.lock().expect("no panic").push(text);
         stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
-    }
-
-    fn smtp(&self, mut stream: &TcpStream) -> std::io::Result<()> {
-        let mut reader = BufReader::new(stream);
-        let mut text = String::new();
-        stream.write_all(b"220-first\r\n220 ready\r\n")?;
-        while reader.read_line(&mut text)? > 0 && !text.ends_with("\r\n.\r\n") {
-            if text.ends_with("DATA\r\n") {
-                stream.write_all(b"354 go on\r\n")?;
-            } else if !text.contains("DATA\r\n") {
-                stream.write_all(b"250 ok\r\n")?;
-            }
-        }
-        self.messages.lock().expect("no panic").push(text);
-        stream.write_all(b"250 queued\r\n")
     }
 
     fn messages(&self) -> Vec<String> {
@@ -136,9 +116,9 @@ async fn an_alert_and_its_end_arrive_once_although_leaders_change() {
 
 #[tokio::test]
 async fn each_kind_of_receiver_gets_its_format() {
-    use ReceiverKind::{Email, Gotify, Ntfy};
+    use ReceiverKind::{Gotify, Ntfy};
     let cluster = Cluster::formed(1, 0).await;
-    let cases: [(_, _, &[&str]); 3] = [
+    let cases: [(_, _, &[&str]); 2] = [
         (
             Ntfy,
             "http://a:b%40@HOST/pis",
@@ -148,11 +128,6 @@ async fn each_kind_of_receiver_gets_its_format() {
             Gotify,
             "http://HOST/message?token=t",
             &["POST /message?token=t ", r#""priority":4"#],
-        ),
-        (
-            Email,
-            "smtp://HOST?to=a+b@c.test",
-            &["RCPT TO:<a+b@c.test>", "Subject: [info] test"],
         ),
     ];
     let mut control = cluster.client(0).control().await.unwrap();
@@ -171,8 +146,6 @@ async fn each_kind_of_receiver_gets_its_format() {
         let message = &receiver.messages()[0];
         assert!(parts.iter().all(|it| message.contains(it)), "{message}");
     }
-    Receiver::add(&cluster, "plain", Email, "smtp://a:b@HOST?to=a@c.test").await;
-    assert!(test("plain").await.contains("does not send the password"));
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Sends one notification or heartbeat, in the protocol of its receiver.
 
 use super::error::DeliveryError;
-use super::{http, smtp};
+use super::http;
 use crate::cluster::ClusterHandle;
 use common::cluster::alert::{Notification, Receiver, ReceiverKind};
 use common::{ClusterId, Name};
@@ -55,7 +55,6 @@ pub(super) async fn send(
 
     let sending = async {
         let format = match receiver.kind {
-            ReceiverKind::Email => return smtp::send(&url, &id, notification).await,
             ReceiverKind::Heartbeat => return http::get(&url).await,
             ReceiverKind::Ntfy => http::Format::Ntfy,
             ReceiverKind::Gotify => http::Format::Gotify,

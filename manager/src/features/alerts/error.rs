@@ -3,7 +3,6 @@
 
 use crate::cluster::ClusterError;
 use crate::features::connection::ConnectionError;
-use std::io;
 use std::time::Duration;
 
 #[derive(Debug, thiserror::Error)]
@@ -21,23 +20,7 @@ pub(crate) enum DeliveryError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     #[error(transparent)]
-    Io(#[from] io::Error),
-
-    #[error(transparent)]
     HttpRequest(#[from] http::Error),
     #[error("the receiver has answered {0}")]
     HttpStatus(http::StatusCode),
-
-    #[error("the URL has no valid recipient")]
-    NoRecipient,
-    #[error(transparent)]
-    DateRange(#[from] time::error::ComponentRange),
-    #[error(transparent)]
-    DateFormat(#[from] time::error::Format),
-    #[error("the mail server offers no TLS, so skep does not send the password")]
-    PasswordWithoutTls,
-    #[error("the mail server has closed the connection")]
-    MailServerClosed,
-    #[error("the mail server has answered {reply:.200}")]
-    MailRefused { reply: String },
 }

@@ -5,6 +5,5 @@ mod delivery;
 mod error;
 mod http;
 pub(crate) mod receivers;
-mod smtp;
 
 pub(super) use delivery::deliver;

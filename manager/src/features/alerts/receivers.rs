@@ -1,7 +1,6 @@
 //! Lists and tests the receivers of alerts, and checks their URLs.
 
 use super::delivery;
-use super::smtp::Envelope;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::Name;
 use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
@@ -100,12 +99,10 @@ fn is_complete(kind: ReceiverKind, url: &Url) -> bool {
     }
 
     let is_http = matches!(url.scheme(), "http" | "https");
-    let is_smtp = matches!(url.scheme(), "smtp" | "smtps");
     match kind {
         ReceiverKind::Ntfy => is_http && url.path().len() > 1,
         ReceiverKind::Webhook | ReceiverKind::Heartbeat => is_http,
         ReceiverKind::Gotify => is_http && url.path().ends_with("/message"),
-        ReceiverKind::Email => is_smtp && Envelope::of(url).is_some(),
     }
 }
 
@@ -115,6 +112,5 @@ fn example_url(kind: ReceiverKind) -> &'static str {
         ReceiverKind::Webhook => "https://example.com/hook",
         ReceiverKind::Heartbeat => "https://hc-ping.com/UUID",
         ReceiverKind::Gotify => "https://HOST/message?token=TOKEN",
-        ReceiverKind::Email => "smtp://USER:PASSWORD@HOST?to=me@example.com",
     }
 }

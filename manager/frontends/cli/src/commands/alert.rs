@@ -20,13 +20,12 @@ pub(super) enum AlertCommand {
 Examples:
   skep alert add ntfy https://ntfy.sh/my-topic
   skep alert add gotify 'https://gotify.example.com/message?token=TOKEN'
-  skep alert add email 'smtp://USER:PASSWORD@mail.example.com:587?to=me@example.com'
   skep alert add heartbeat https://hc-ping.com/UUID    # requested twice a minute, by the leader")]
     Add {
         /// Name for the receiver [default: its type]
         #[arg(long)]
         name: Option<Name>,
-        /// Type of the receiver: ntfy, webhook, gotify, email or heartbeat
+        /// Type of the receiver: ntfy, webhook, gotify or heartbeat
         #[arg(value_name = "TYPE", value_parser = choice(ReceiverKind::VALUES))]
         kind: ReceiverKind,
         /// Address of the receiver; `-` reads it from standard input

@@ -192,7 +192,7 @@ Examples:
     /// Manage floating addresses, which a healthy node always holds
     #[command(subcommand)]
     Address(address::AddressCommand),
-    /// Manage the receivers of alerts: ntfy, Gotify, webhooks and email
+    /// Manage the receivers of alerts: ntfy, Gotify and webhooks
     #[command(subcommand)]
     Alert(alert::AlertCommand),
     /// Manage scheduled jobs
