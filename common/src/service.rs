@@ -67,9 +67,6 @@ pub struct ServiceSpec {
     pub domains: Vec<Route>,
     #[serde(default)]
     pub endpoint: EndpointMode,
-    /// Whether a client's connections go to the same task, for as long as that task runs.
-    #[serde(default)]
-    pub sticky: bool,
     /// The leader moves no tasks to nodes that have returned or joined, unless a user requests it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_rebalance: bool,
@@ -96,7 +93,6 @@ impl ServiceSpec {
             ports: Vec::new(),
             domains: Vec::new(),
             endpoint: EndpointMode::default(),
-            sticky: false,
             no_rebalance: false,
             autoscale: None,
             schedule: None,

@@ -15,14 +15,13 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 /// The kernel modules that skep uses. It needs all, except [`WIREGUARD`].
-pub const MODULES: [&str; 13] = [
+pub const MODULES: [&str; 12] = [
     "bridge",
     "veth",
     "vxlan",
     "nf_tables",
     "nft_ct",
     "nft_fib_ipv4",
-    "nft_hash",
     "nft_masq",
     "nft_nat",
     "nft_numgen",

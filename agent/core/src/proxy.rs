@@ -48,7 +48,6 @@ pub struct Site {
 pub struct SiteRoute {
     pub route: Route,
     pub service: ServiceId,
-    pub is_sticky: bool,
     pub targets: Vec<Target>,
 }
 
@@ -147,7 +146,6 @@ fn auth_route(view: &LocalView, forward: &ForwardAuth) -> Option<SiteRoute> {
 
     let mut found = site_route(view, *id, service, mapped);
     found.route.strip_path = false;
-    found.is_sticky = false;
     Some(found)
 }
 
@@ -172,7 +170,6 @@ fn site_route(
     SiteRoute {
         route: mapped.route.clone(),
         service: id,
-        is_sticky: service.sticky,
         targets,
     }
 }

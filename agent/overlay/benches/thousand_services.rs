@@ -175,7 +175,6 @@ fn service(number: u32) -> MappedService {
         endpoints: [(NETWORK, endpoint)].into(),
         ports: vec![port],
         routes: Vec::new(),
-        sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
         tasks: (0..TASKS).map(task).collect(),

@@ -13,7 +13,7 @@ pub enum KernelError {
     NoTunnel(#[source] netlink::Error),
     #[error(
         "the kernel lacks nftables modules: run `modprobe -a nf_tables nft_nat nft_masq \
-         nft_redir nft_reject_ipv4 nft_fib_ipv4 nft_numgen nft_hash nft_ct`"
+         nft_redir nft_reject_ipv4 nft_fib_ipv4 nft_numgen nft_ct`"
     )]
     NoFirewall(#[source] netlink::Error),
     #[error(

@@ -678,20 +678,6 @@ fn assert_same(before: &BTreeSet<String>, after: &BTreeSet<String>) {
     assert!(differing.is_empty(), "these lines differ: {differing:#?}");
 }
 
-#[test]
-#[ignore = "needs root for network namespaces: run deploy/test"]
-fn sticky_sessions() {
-    let mut lab = Lab::new("sticky", BridgeNetfilter::On);
-    let services = &mut lab.machine(1).view.map.services;
-    let service = services.get_mut(&ServiceId(1)).expect("it exists");
-    std::sync::Arc::make_mut(service).sticky = true;
-    lab.machine(1).program();
-    for (from, to) in [("data2", "10.98.0.1:8080"), ("client", "10.98.0.1:8080")] {
-        let first = lab.ask(from, Tcp, to);
-        (0..20).for_each(|_| assert_eq!(lab.ask(from, Tcp, to), first, "{from}"));
-    }
-}
-
 /// The traffic of encrypted networks is unreadable on the wire.
 #[test]
 #[ignore = "needs root for network namespaces: run deploy/test"]

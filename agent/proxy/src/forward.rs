@@ -33,7 +33,6 @@ const SENDS_MAX: u32 = 3;
 const HOLD_LIMIT: Duration = Duration::from_secs(10);
 /// A task that starts to listen does not change the table.
 const HOLD_RETRY: Duration = Duration::from_millis(100);
-const STICKY_COOKIE: &str = "skep_task";
 
 /// A request on its way to a task.
 pub(crate) struct Forwarding<'a> {
@@ -44,7 +43,6 @@ pub(crate) struct Forwarding<'a> {
     body: Option<Upload>,
     /// Whether a task may get the request although another one may have got it.
     is_repeatable: bool,
-    is_https: bool,
     upgrade: Option<(HeaderValue, OnUpgrade)>,
     /// The tasks that have failed since the last wait.
     failed: Vec<TaskId>,
@@ -85,7 +83,6 @@ impl<'a> Forwarding<'a> {
             headers: head.headers,
             is_repeatable: is_safe && body.is_none(),
             body,
-            is_https: facts.is_https,
             upgrade,
             failed: Vec::new(),
             sends: 0,
@@ -111,7 +108,6 @@ impl<'a> Forwarding<'a> {
             headers,
             body: None,
             is_repeatable: true,
-            is_https: self.is_https,
             upgrade: None,
             failed: Vec::new(),
             sends: 0,
@@ -166,7 +162,7 @@ impl<'a> Forwarding<'a> {
 
         let mut exchange = Exchange::begin(backend, &self.client.shared);
         match self.send(&mut exchange, route).await? {
-            Some(response) => self.pass_on(response, exchange, route).map(Tried::Answered),
+            Some(response) => self.pass_on(response, exchange).map(Tried::Answered),
             None => {
                 self.failed.push(backend.key.task);
                 Ok(Tried::Failed)
@@ -175,16 +171,11 @@ impl<'a> Forwarding<'a> {
     }
 
     fn choose<'r>(&self, routing: &'r Routing, route: &'r SiteRoute) -> Option<&'r Arc<Backend>> {
-        let sticky_task = route
-            .is_sticky
-            .then(|| self.sticky_task(&route.route))
-            .flatten();
-
         routing
             .backends(route)
             .filter(|it| it.state() <= TargetState::Unresponsive)
             .filter(|it| !self.failed.contains(&it.key.task))
-            .min_by_key(|it| (it.state(), Some(it.key.task) != sticky_task, it.rank()))
+            .min_by_key(|it| (it.state(), it.rank()))
     }
 
     /// Returns `None` if another task may get the request.
@@ -307,17 +298,11 @@ impl<'a> Forwarding<'a> {
         &mut self,
         mut response: Response<Incoming>,
         exchange: Exchange,
-        route: &SiteRoute,
     ) -> Result<Response<Body>, ErrorPage> {
         let task = exchange.backend.key.task;
         let protocol = response.headers().get(header::UPGRADE).cloned();
         headers::remove_hop_by_hop(response.headers_mut());
         *response.version_mut() = Version::HTTP_11;
-
-        if route.is_sticky && self.sticky_task(&route.route) != Some(task) {
-            let cookie = self.sticky_cookie(&route.route, task);
-            response.headers_mut().append(header::SET_COOKIE, cookie);
-        }
 
         // Bytes pass unread only after both sides have agreed on that.
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -345,34 +330,6 @@ impl<'a> Forwarding<'a> {
             content_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
         Ok(response.map(|it| Body::of_task(it, exchange, is_endless)))
     }
-
-    fn sticky_task(&self, route: &Route) -> Option<TaskId> {
-        let cookies = self.headers.get(header::COOKIE)?.as_bytes();
-        let name = sticky_cookie_name(route);
-
-        String::from_utf8_lossy(cookies)
-            .split(';')
-            .filter_map(|it| it.trim().split_once('='))
-            .find(|(key, _)| *key == name)
-            .and_then(|(_, value)| value.parse().ok())
-    }
-
-    fn sticky_cookie(&self, route: &Route, task: TaskId) -> HeaderValue {
-        let name = sticky_cookie_name(route);
-        let secure = if self.is_https { "; Secure" } else { "" };
-
-        let cookie = format!("{name}={task}; Path=/; HttpOnly; SameSite=Lax{secure}");
-        cookie.try_into().expect("the cookie is text")
-    }
-}
-
-/// The paths of one name may lead to several services, each with a task of its own.
-fn sticky_cookie_name(route: &Route) -> String {
-    let path = route
-        .path
-        .as_str()
-        .replace(|it: char| !it.is_ascii_alphanumeric(), "_");
-    format!("{STICKY_COOKIE}{path}")
 }
 
 fn is_timeout(error: &hyper::Error) -> bool {

@@ -118,7 +118,6 @@ mod tests {
             endpoints: BTreeMap::new(),
             ports: published.iter().map(port).collect(),
             routes: Vec::new(),
-            sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),
             tasks: Vec::new(),

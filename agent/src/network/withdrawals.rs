@@ -148,7 +148,6 @@ mod tests {
             endpoints: BTreeMap::new(),
             ports: Vec::new(),
             routes: Vec::new(),
-            sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),
             tasks: vec![task(BALANCED, true), task(OTHER, false)],

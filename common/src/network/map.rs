@@ -106,8 +106,6 @@ pub struct MappedService {
     pub endpoints: BTreeMap<NetworkId, MappedEndpoint>,
     pub ports: Vec<PublishedPort>,
     pub routes: Vec<MappedRoute>,
-    /// Whether a client's connections go to the same task, for as long as that task runs.
-    pub sticky: bool,
     /// All tasks that have a node and have not stopped, sorted by slot.
     pub tasks: Vec<MappedTask>,
     /// The upstream DNS servers for the service's tasks. If the list is empty, each task uses those

@@ -69,7 +69,6 @@ fn service() -> MappedService {
         .into(),
         ports: vec![port],
         routes: Vec::new(),
-        sticky: true,
         listening_ports: Some(common::network::ListeningPorts::new([4001].into())),
         tasks: vec![
             task(1, Slot::Replica(1), true),

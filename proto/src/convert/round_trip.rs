@@ -209,7 +209,6 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
             allow: vec![common::domains::AllowedClients::Local],
             .."example.com:8080/api".parse().expect("a route")
         }],
-        sticky: true,
         no_rebalance: true,
         autoscale: Some(Autoscale {
             max: 6,

@@ -68,7 +68,6 @@ fn version(replicas: u32) -> MapVersion {
         endpoints: [(NETWORK, MappedEndpoint::default())].into(),
         ports: Vec::new(),
         routes: Vec::new(),
-        sticky: false,
         tasks: (1..=replicas).map(task).collect(),
         name_servers: Vec::new(),
         listening_ports: None,

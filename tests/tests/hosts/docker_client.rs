@@ -19,7 +19,7 @@ services:
     command: http 80
     shm_size: 10m
     security_opt: [no-new-privileges]
-    x-sticky: true
+    x-no-rebalance: true
     ports: [{target: 80, published: 8080, x-allow-from: [10.0.0.0/8]}]
     secrets: [password]
     volumes: ['./page.html:/page.html:ro', '/srv/b:/b', 'data:/a']

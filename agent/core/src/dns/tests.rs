@@ -74,7 +74,6 @@ fn service(spec: &TestService) -> (ServiceId, Arc<MappedService>) {
         endpoints: spec.networks.iter().map(|it| (*it, endpoint(it))).collect(),
         ports: Vec::new(),
         routes: Vec::new(),
-        sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
         tasks: spec.tasks.iter().map(task).collect(),

@@ -310,7 +310,7 @@ fn faults_of_the_kernel() {
           - upgrade the operating system
         warning kernel: the kernel has no WireGuard, so encrypted networks are slow
           - use a kernel with CONFIG_WIREGUARD
-        problem kernel: Linux 6.6.31+rpt-rpi-v8 lacks modules that networks need: nft_hash, wireguard
+        problem kernel: Linux 6.6.31+rpt-rpi-v8 lacks modules that networks need: nft_masq, wireguard
           # sudo apt-get update && sudo apt-get install -y --no-remove --reinstall linux-image-6.6.31+rpt-rpi-v8
           - a kernel that is not from your distribution must be built with these modules
         problem kernel: Linux 5.15.0-1049-raspi lacks modules that networks need: vxlan
@@ -332,7 +332,7 @@ fn faults_of_the_kernel() {
     "#]].assert_eq(&verdicts(&[
         |it| it.kernel.release = "4.19.66-v7+".to_owned(),
         |it| it.kernel.modules = installed_without(&["wireguard"]),
-        |it| it.kernel.modules = installed_without(&["nft_hash", "wireguard"]),
+        |it| it.kernel.modules = installed_without(&["nft_masq", "wireguard"]),
         |it| {
             it.kernel.release = "5.15.0-1049-raspi".to_owned();
             it.kernel.modules = installed_without(&["vxlan"]);

@@ -80,7 +80,6 @@ mod tests {
             endpoints: [(NetworkId(1), endpoint)].into(),
             ports: Vec::new(),
             routes: Vec::new(),
-            sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),
             tasks: vec![task],

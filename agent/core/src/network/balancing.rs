@@ -56,28 +56,6 @@ impl BalancingTable {
         slots
     }
 
-    /// Builds the table for sticky sessions. With rendezvous hashing, every node computes the same
-    /// table, independently of earlier targets.
-    pub fn sticky(targets: &[Target]) -> BalancingTable {
-        let mut targets = targets.to_vec();
-        targets.sort_unstable();
-        targets.truncate(SLOTS);
-
-        let mut free = BalancingTable::default().shares(&targets);
-        let mut slots = BalancingTable::default();
-        for (slot, target) in slots.0.iter_mut().enumerate() {
-            let best = (0..targets.len())
-                .filter(|index| free[*index] > 0)
-                .max_by_key(|index| rendezvous_weight(slot, targets[*index]));
-
-            if let Some(index) = best {
-                free[index] -= 1;
-                *target = Some(targets[index]);
-            }
-        }
-        slots
-    }
-
     /// Returns the number of slots for each target. If they cannot be equal, targets that already
     /// have more slots keep them.
     fn shares(&self, targets: &[Target]) -> Vec<usize> {
@@ -122,19 +100,6 @@ impl BalancingTable {
     }
 }
 
-/// Returns a hash of the slot and the target, so that few slots move when a target is added or
-/// removed. It must be the same on all nodes.
-fn rendezvous_weight(slot: usize, target: Target) -> u64 {
-    let address = u64::from(target.address.to_bits());
-    let key = (address << 8) | slot as u64;
-
-    // These are the constants of SplitMix64.
-    let mut mixed = key ^ 0x9e37_79b9_7f4a_7c15;
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -156,31 +121,6 @@ mod tests {
         }
         let count = |it: Option<&usize>| it.copied().unwrap_or_default();
         (count(shares.values().min()), count(shares.values().max()))
-    }
-
-    #[test]
-    fn sticky_tables_are_deterministic_and_stable() {
-        // (old targets, new targets, fewest and most slots of a target, slots that may change)
-        for (before, after, expected, most) in [
-            (vec![1, 2, 3], vec![3, 1, 2], (20, 20), 0),
-            (vec![1, 2, 3], vec![1, 2, 3, 4], (15, 15), 30),
-            (vec![1, 2, 3, 4], vec![1, 2, 4], (20, 20), 30),
-            ((1..=61).collect(), (1..=61).rev().collect(), (1, 1), 0),
-            (vec![], vec![], (0, 0), 0),
-        ] {
-            let old = BalancingTable::sticky(&targets(before.clone()));
-            let new = BalancingTable::sticky(&targets(after.clone()));
-            let differing = old
-                .iter()
-                .zip(new.iter())
-                .filter(|(old, new)| old != new)
-                .count();
-            assert_eq!(shares(&new), expected, "{after:?}");
-            assert!(
-                differing <= most,
-                "{before:?} {after:?}: {differing} change"
-            );
-        }
     }
 
     #[test]

@@ -133,22 +133,13 @@ impl ActualNetworkState {
         let mut changed = BTreeMap::new();
 
         for (frontend, targets) in &desired.frontends {
-            let sticky = Element::Sticky(*frontend);
-            let is_sticky = desired.setup.elements.contains(&sticky);
-            let was_sticky = self.applied.setup.elements.contains(&sticky);
-
             // Most frontends are unchanged, and this comparison is cheaper than a new table.
-            let has_same_targets = self.applied.frontends.get(frontend) == Some(targets);
-            if has_same_targets && is_sticky == was_sticky {
+            if self.applied.frontends.get(frontend) == Some(targets) {
                 continue;
             }
 
             let old = self.frontends.get(frontend).unwrap_or(&empty);
-            let new = if is_sticky {
-                BalancingTable::sticky(targets)
-            } else {
-                old.rebalanced(targets)
-            };
+            let new = old.rebalanced(targets);
             if new != *old {
                 changed.insert(*frontend, new);
             }

@@ -117,8 +117,6 @@ pub enum Element {
     OpenToContainers(Protocol, u16),
     /// A node's MAC address in the tunnel, and its number.
     IngressNode(MacAddress, u16),
-    /// Sticky sessions: a client always reaches the same task.
-    Sticky(Frontend),
     /// No task serves at the moment: packets are dropped, so that clients retry.
     Dropped(Frontend),
     /// No task has served for a while: connections are rejected.

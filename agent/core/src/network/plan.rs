@@ -449,7 +449,7 @@ impl Plan<'_> {
                 && self.host.has_bridge(*network)
             {
                 let targets = self.targets(service, *network, None);
-                self.add_frontend(Frontend::Address(address), id, service, targets);
+                self.add_frontend(Frontend::Address(address), id, targets);
             }
         }
     }
@@ -464,7 +464,7 @@ impl Plan<'_> {
         for port in published_here.clone() {
             let frontend = Frontend::Port(port.protocol, port.published);
             let targets = self.targets(service, port.network, Some(port));
-            self.add_frontend(frontend, id, service, targets);
+            self.add_frontend(frontend, id, targets);
 
             let host_port = (port.protocol, port.published);
             if view.loopback_ports.contains(&host_port) {
@@ -515,18 +515,9 @@ impl Plan<'_> {
 
     /// Adds load balancing over the targets. Without any, connections are dropped at first, and
     /// rejected once the service is unavailable.
-    fn add_frontend(
-        &mut self,
-        frontend: Frontend,
-        id: ServiceId,
-        service: &MappedService,
-        targets: Vec<Target>,
-    ) {
+    fn add_frontend(&mut self, frontend: Frontend, id: ServiceId, targets: Vec<Target>) {
         if !targets.is_empty() {
             self.desired.frontends.insert(frontend, targets);
-            if service.sticky {
-                self.add_element(Element::Sticky(frontend));
-            }
             return;
         }
 
@@ -557,9 +548,8 @@ impl Plan<'_> {
             .filter(|task| task.addresses.contains_key(&network))
             .collect();
 
-        // A sticky service must have the same table on all nodes.
         let is_near = |task: &&MappedTask| !self.view.distant.contains(&task.node);
-        if !service.sticky && tasks.iter().any(is_near) {
+        if tasks.iter().any(is_near) {
             tasks.retain(is_near);
         }
 
@@ -571,7 +561,7 @@ impl Plan<'_> {
         let mut targets: Vec<Target> = tasks.into_iter().filter_map(target).collect();
 
         // Each node leaves out different targets, so that all of them get connections.
-        if targets.len() > SLOTS && !service.sticky {
+        if targets.len() > SLOTS {
             let node_number = self.own.map_or(0, |it| usize::from(it.number));
             let first = (node_number * SLOTS) % targets.len();
             targets.rotate_left(first);

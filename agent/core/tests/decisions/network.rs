@@ -65,7 +65,6 @@ pub(crate) fn view() -> LocalView {
         endpoints: [(NETWORK, endpoint)].into(),
         ports: Vec::new(),
         routes: Vec::new(),
-        sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
         tasks: vec![task(1), task(2)],
@@ -318,9 +317,6 @@ fn connections_go_to_serving_tasks() {
                 it.unavailable.clear();
                 service(it).tasks.push(task(2));
             }),
-            ("sticky sessions are enabled", |it| {
-                service(it).sticky = true
-            }),
             ("another program listens on localhost", |it| {
                 it.loopback_ports.insert((Protocol::Tcp, 8080));
             }),
@@ -347,9 +343,6 @@ fn connections_go_to_serving_tasks() {
                 10.1.15.1 routes to {"10.1.2.2": 60}
                 Tcp 8080 routes to {"10.1.2.2:80": 60}
                 delete conntrack Untranslated(Tcp, 8080)
-            sticky sessions are enabled
-                + Sticky(Address(10.1.15.1))
-                + Sticky(Port(Tcp, 8080))
             another program listens on localhost
                 + LoopbackPort(Tcp, 8080)
         "#]],

@@ -55,7 +55,6 @@ pub(crate) fn view(tasks_per_service: u32) -> LocalView {
             endpoints: [(NETWORK, endpoint)].into(),
             ports: Vec::new(),
             routes: Vec::new(),
-            sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),
             tasks: (1..=tasks_per_service).map(task).collect(),

@@ -34,12 +34,6 @@ pub(super) const NFTA_PAYLOAD_OFFSET: u16 = 3;
 pub(super) const NFTA_PAYLOAD_LEN: u16 = 4;
 pub(super) const NFTA_PAYLOAD_SREG: u16 = 5;
 
-pub(super) const NFTA_HASH_SREG: u16 = 1;
-pub(super) const NFTA_HASH_DREG: u16 = 2;
-pub(super) const NFTA_HASH_LEN: u16 = 3;
-pub(super) const NFTA_HASH_MODULUS: u16 = 4;
-pub(super) const NFTA_HASH_SEED: u16 = 5;
-
 pub(super) const NFTA_META_DREG: u16 = 1;
 pub(super) const NFTA_META_KEY: u16 = 2;
 pub(super) const NFTA_META_SREG: u16 = 3;

@@ -43,14 +43,6 @@ pub(super) enum Field {
     Route { result: i32, flags: i32 },
 }
 
-/// How a connection selects its slot.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum SlotSelection {
-    Random,
-    /// The same slot for the same source address.
-    BySource,
-}
-
 impl Field {
     pub(super) const SOURCE: Field = Field::Payload {
         header: NFT_PAYLOAD_NETWORK_HEADER,
@@ -245,22 +237,14 @@ impl RuleBuilder {
     }
 
     /// Looks up the target of the connection's slot in `map`.
-    pub(super) fn select_target(
-        self,
-        fields: &[Field],
-        selection: SlotSelection,
-        map: &str,
-    ) -> RuleBuilder {
+    pub(super) fn select_target(self, fields: &[Field], map: &str) -> RuleBuilder {
         // The slot is the last field of the key.
         let field_registers: i32 = fields.iter().map(|it| it.registers()).sum();
         let slot_register = FIRST + field_registers;
 
-        let with_fields = self.load(fields);
-        let with_key = match selection {
-            SlotSelection::Random => with_fields.load_random_slot(slot_register),
-            SlotSelection::BySource => with_fields.load_slot_of_source(slot_register),
-        };
-        with_key.look_up(map)
+        self.load(fields)
+            .load_random_slot(slot_register)
+            .look_up(map)
     }
 
     fn load_random_slot(self, register: i32) -> RuleBuilder {
@@ -270,22 +254,6 @@ impl RuleBuilder {
             (NFTA_NG_TYPE, NFT_NG_RANDOM),
         ];
         self.with("numgen", &random)
-    }
-
-    fn load_slot_of_source(self, register: i32) -> RuleBuilder {
-        // With a fixed seed, all nodes select the same slot for a client.
-        const SEED: i32 = 0;
-
-        let source_register = register + 1;
-        let hash = [
-            (NFTA_HASH_SREG, source_register),
-            (NFTA_HASH_DREG, register),
-            (NFTA_HASH_LEN, 4),
-            (NFTA_HASH_MODULUS, SLOTS),
-            (NFTA_HASH_SEED, SEED),
-        ];
-        self.load_field(Field::SOURCE, source_register)
-            .with("hash", &hash)
     }
 
     /// Replaces the destination by the address that was looked up.

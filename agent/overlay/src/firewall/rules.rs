@@ -6,15 +6,15 @@
 //! order. A rule reads from left to right, as in `nft`: first its conditions, then its action.
 
 use super::fields::device;
-use super::rule_builder::{Field, RuleBuilder, SlotSelection};
+use super::rule_builder::{Field, RuleBuilder};
 use super::set_names::{
     ALLOWED_SOURCES, BRIDGE_PEERS, BRIDGE_SUBNETS, CLUSTER_SUBNETS, DOCKER_DNS_SERVERS,
     ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, FLOATING_IPS, GATEWAY_MACS, HAIRPIN_PAIRS,
     INGRESS_NODE_MARKS, INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS,
     NO_ENDPOINT_DROP_IPS, NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS,
     OPEN_TO_CONTAINERS, PROXY_PORTS, PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS,
-    ROUTE_TARGETS, SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES,
-    VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+    ROUTE_TARGETS, SECONDARY_NODE_IPS, UPLINKS, VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS,
+    VIRTUAL_IPS,
 };
 use agent_core::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
 use agent_core::network::{BRIDGE_PREFIX, DNS_PORT};
@@ -460,7 +460,7 @@ fn nat_prerouting() -> Vec<RuleBuilder> {
         redirect_external_dns(UDP),
         redirect_external_dns(TCP),
     ];
-    rules.extend(to_virtual_ips(from(BRIDGES)));
+    rules.push(to_virtual_ips(from(BRIDGES)));
 
     // Internal networks leave the chain here, so they do not reach published ports.
     rules.push(from_internal_network.accept());
@@ -542,8 +542,7 @@ fn from_other_sources() -> [RuleBuilder; 2] {
 
 /// Routes the connections of the node's own programs to tasks, or to its proxy.
 fn nat_output() -> Vec<RuleBuilder> {
-    let mut rules = Vec::from(to_virtual_ips(rule()));
-    rules.push(loopback_ports());
+    let mut rules = vec![to_virtual_ips(rule()), loopback_ports()];
     rules.extend(to_published_ports());
     rules.push(to_own_proxy());
     rules
@@ -557,38 +556,23 @@ fn loopback_ports() -> RuleBuilder {
         .accept()
 }
 
-/// Balances the connections of the matching `clients`. The rule for sticky sessions must be the
-/// first, because the other one matches all virtual IPs.
-fn to_virtual_ips(clients: RuleBuilder) -> [RuleBuilder; 2] {
-    let balance = |rule: RuleBuilder, selection| {
-        rule.select_target(&[DESTINATION], selection, VIRTUAL_IP_ENDPOINTS)
-            .dnat_to_address()
-    };
-
-    let to_sticky = clients.clone().in_set(&[DESTINATION], STICKY_IPS);
-    let to_any = clients.in_set(&[DESTINATION], VIRTUAL_IPS);
-    [
-        balance(to_sticky, SlotSelection::BySource),
-        balance(to_any, SlotSelection::Random),
-    ]
+/// Balances the connections of the matching `clients`.
+fn to_virtual_ips(clients: RuleBuilder) -> RuleBuilder {
+    clients
+        .in_set(&[DESTINATION], VIRTUAL_IPS)
+        .select_target(&[DESTINATION], VIRTUAL_IP_ENDPOINTS)
+        .dnat_to_address()
 }
 
 /// Balances the connections to published ports. Other ports are not in the map, so the rules have
 /// no effect on them.
 fn to_published_ports() -> Vec<RuleBuilder> {
-    let balance = |rule: RuleBuilder, selection| {
-        rule.select_target(&PORT, selection, PUBLISHED_PORT_ENDPOINTS)
+    let balance = |rule: RuleBuilder| {
+        rule.select_target(&PORT, PUBLISHED_PORT_ENDPOINTS)
             .mark_connection(LOCAL_INGRESS_MARK)
             .dnat_to_address_and_port()
     };
-
-    let to_sticky = to_served_address(rule().in_set(&PORT, STICKY_PORTS));
-    let to_any = to_served_address(rule());
-
-    let mut rules = Vec::new();
-    rules.extend(to_sticky.map(|it| balance(it, SlotSelection::BySource)));
-    rules.extend(to_any.map(|it| balance(it, SlotSelection::Random)));
-    rules
+    to_served_address(rule()).map(balance).into()
 }
 
 /// Filters forwarded packets. Encrypted networks are checked before the connection state, because a

@@ -43,10 +43,6 @@ pub(super) const LIMITED_PORTS: &str = "limited_ports";
 pub(super) const ALLOWED_SOURCES: &str = "allowed_sources";
 /// The limited ports that the containers of this node may use.
 pub(super) const OPEN_TO_CONTAINERS: &str = "open_to_containers";
-/// The virtual IPs with sticky sessions.
-pub(super) const STICKY_IPS: &str = "sticky_ips";
-/// The published ports with sticky sessions.
-pub(super) const STICKY_PORTS: &str = "sticky_ports";
 /// The virtual IPs that have no serving task at the moment.
 pub(super) const NO_ENDPOINT_DROP_IPS: &str = "no_endpoint_drop_ips";
 /// The published ports that have no serving task at the moment.

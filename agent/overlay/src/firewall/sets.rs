@@ -8,8 +8,8 @@ use super::set_names::{
     INGRESS_NODE_MARKS, INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS,
     NO_ENDPOINT_DROP_IPS, NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS,
     OPEN_TO_CONTAINERS, PROXY_PORTS, PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS,
-    ROUTE_TARGETS, SECONDARY_NODE_IPS, STICKY_IPS, STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES,
-    VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+    ROUTE_TARGETS, SECONDARY_NODE_IPS, UPLINKS, VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS,
+    VIRTUAL_IPS,
 };
 use agent_core::network::balancing::Target;
 use agent_core::network::kernel_state::{Element, Frontend};
@@ -126,8 +126,6 @@ fn ports(name: &'static str, element: fn(Protocol, u16) -> Element) -> KernelSet
 
 /// Returns all sets and maps. Their names are part of the table's version.
 pub(super) fn all() -> Vec<KernelSet> {
-    let sticky_ip = |address| Element::Sticky(Frontend::Address(address));
-    let sticky_port = |protocol, port| Element::Sticky(Frontend::Port(protocol, port));
     let dropped_ip = |address| Element::Dropped(Frontend::Address(address));
     let dropped_port = |protocol, port| Element::Dropped(Frontend::Port(protocol, port));
 
@@ -153,8 +151,6 @@ pub(super) fn all() -> Vec<KernelSet> {
         ports(LIMITED_PORTS, Element::LimitedPort),
         allowed_sources(),
         ports(OPEN_TO_CONTAINERS, Element::OpenToContainers),
-        addresses(STICKY_IPS, sticky_ip),
-        ports(STICKY_PORTS, sticky_port),
         addresses(NO_ENDPOINT_DROP_IPS, dropped_ip),
         ports(NO_ENDPOINT_DROP_PORTS, dropped_port),
         ports(NO_ENDPOINT_REJECT_PORTS, Element::Rejected),
@@ -376,10 +372,6 @@ pub(super) fn encode(element: &Element) -> EncodedElement {
             in_set(INGRESS_NODE_MARKS)
                 .field(mac.0.to_vec())
                 .value(fields::number(mark))
-        }
-        Element::Sticky(Frontend::Address(address)) => in_set(STICKY_IPS).address(address),
-        Element::Sticky(Frontend::Port(protocol, port)) => {
-            in_set(STICKY_PORTS).port(protocol, port)
         }
         Element::Dropped(Frontend::Address(address)) => {
             in_set(NO_ENDPOINT_DROP_IPS).address(address)

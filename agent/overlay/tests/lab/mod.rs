@@ -616,7 +616,6 @@ fn map(machines: &[Machine]) -> NetworkMap {
                 .flat_map(|it| [Protocol::Tcp, Protocol::Udp].map(|by| port(it, by)))
                 .collect(),
             routes: Vec::new(),
-            sticky: false,
             listening_ports: None,
             name_servers: Vec::new(),
             tasks: tasks(name, network),

@@ -123,30 +123,6 @@ async fn tasks_take_turns_unless_one_is_busy() {
 }
 
 #[tokio::test]
-async fn a_cookie_keeps_a_client_with_its_task() {
-    let mut world = World::start().await;
-    world.edit_site(|it| it.routes[0].is_sticky = true);
-
-    let first = world.request("GET /", "").await;
-    let (_, cookie) = first.split_once("set-cookie: ").unwrap();
-    let header = format!("Cookie: a=b; {}\n", cookie.split_once(';').unwrap().0);
-    for _ in 0..3 {
-        let answer = world.request("GET /", &header).await;
-        assert!(
-            answer.contains("task 0") && !answer.contains("set-cookie"),
-            "{answer}"
-        );
-    }
-
-    world.tasks[0].kill().await;
-    let answer = world.request("GET /", &header).await;
-    assert!(
-        answer.contains("task 1") && answer.contains("set-cookie"),
-        "{answer}"
-    );
-}
-
-#[tokio::test]
 async fn a_wildcard_stands_for_one_label() {
     let mut world = World::start().await;
     world.add_name("*.apps.example");

@@ -68,7 +68,6 @@ impl World {
             routes: vec![SiteRoute {
                 route,
                 service: SERVICE,
-                is_sticky: false,
                 targets,
             }],
         };

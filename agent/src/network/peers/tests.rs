@@ -50,7 +50,6 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
         endpoints: BTreeMap::new(),
         ports: Vec::new(),
         routes: Vec::new(),
-        sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
         tasks: vec![MappedTask {

@@ -42,12 +42,11 @@ impl MappedService {
             endpoints,
             ports,
             routes,
-            sticky,
             name_servers,
             tasks: _,
             listening_ports: _,
         } = self;
-        (name, endpoints, ports, routes, sticky, name_servers)
+        (name, endpoints, ports, routes, name_servers)
     }
 }
 

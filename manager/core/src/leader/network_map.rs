@@ -285,7 +285,6 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
         endpoints,
         ports,
         routes,
-        sticky: service.spec.sticky,
         tasks,
         name_servers: service.spec.task.container.dns.servers.clone(),
         listening_ports: None,

@@ -163,7 +163,6 @@ fn is_stateless(draft: &Draft<'_>, service: &Service) -> bool {
         && !is_tied_to_node
         && !task.at_most_one
         && !has_own_address
-        && !spec.sticky
         && !draft.tasks_of(service.id).any(starts_slowly)
 }
 

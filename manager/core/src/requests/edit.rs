@@ -72,7 +72,7 @@ mod tests {
     use common::service::{Mode, TaskSpec};
     use std::sync::Arc;
 
-    /// The client has neither `sticky` nor `tty` nor the access of mounts.
+    /// The client has neither `no_rebalance` nor `tty` nor the access of mounts.
     #[test]
     fn fields_that_the_client_does_not_have_are_kept() {
         let spec = |image: &str, mounts: &[(&str, Access)]| {
@@ -90,7 +90,7 @@ mod tests {
         let stored = |mut spec: ServiceSpec| {
             Arc::make_mut(&mut spec.task).container.tty = true;
             ServiceSpec {
-                sticky: true,
+                no_rebalance: true,
                 ..spec
             }
         };

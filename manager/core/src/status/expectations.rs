@@ -189,7 +189,6 @@ fn of_service(service: &Service) -> Vec<Expectation<'_>> {
         labels: _,
         stack: _,
         endpoint: _,
-        sticky: _,
     } = &service.spec;
 
     let mut all = vec![Expectation::Replicas(service)];

@@ -36,7 +36,6 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("rollback", "deploy.rollback_config"),
     ("schedule.zone.name", "x-schedule.timezone"),
     ("schedule", "x-schedule"),
-    ("sticky", "x-sticky"),
     ("task.at_most_one", "x-at-most-one"),
     ("task.backup.before", "x-before-backup"),
     ("task.backup.excluded", "x-backup"),

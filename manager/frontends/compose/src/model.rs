@@ -135,8 +135,6 @@ pub struct Service {
     /// The value of `x-at-most-one`. `None` means the default, which depends on the mounts.
     pub at_most_one: Option<bool>,
     pub domains: Vec<Route>,
-    /// With `x-sticky`, connections from one client go to the same task.
-    pub sticky: bool,
     /// With `x-no-rebalance`, tasks do not move to nodes that return or join.
     pub no_rebalance: bool,
     pub autoscale: Option<Autoscale>,

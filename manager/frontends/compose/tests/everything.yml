@@ -242,7 +242,6 @@ services:
     x-docker-api: engine
     volumes_from:
       - part
-    x-sticky: true
     x-domain:
       - wiki.local
       - "docs.example.com:3000/wiki"

@@ -22,7 +22,6 @@ static TABLE: LazyLock<ProxyTable> = LazyLock::new(|| {
             routes: vec![SiteRoute {
                 route,
                 service: common::ServiceId(1),
-                is_sticky: false,
                 targets: Vec::new(),
             }],
         };

@@ -97,7 +97,6 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
         endpoints: [(NetworkId(1), MappedEndpoint::default())].into(),
         ports: Vec::new(),
         routes: Vec::new(),
-        sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
         tasks: serving.iter().map(task).collect(),

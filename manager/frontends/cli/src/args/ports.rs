@@ -57,15 +57,11 @@ struct EndpointFlags {
     /// [default: vip]
     #[arg(long, value_name = "MODE", value_parser = choice(EndpointMode::VALUES))]
     endpoint_mode: Option<EndpointMode>,
-    /// Session affinity: route all connections of a client to the same task
-    #[arg(long, value_name = "BOOL")]
-    sticky: Option<bool>,
 }
 
 impl EndpointFlags {
     fn apply(&self, spec: &mut ServiceSpec) {
         spec.endpoint = self.endpoint_mode.unwrap_or(spec.endpoint);
-        spec.sticky = self.sticky.unwrap_or(spec.sticky);
     }
 }
 

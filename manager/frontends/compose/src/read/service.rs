@@ -54,7 +54,6 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         rollback: deploy::update(&deploy.section("rollback_config")),
         at_most_one: fields.flag("x-at-most-one"),
         domains: domains::routes(fields),
-        sticky: fields.is_set("x-sticky"),
         no_rebalance: fields.is_set("x-no-rebalance"),
         autoscale: fields
             .object("x-scale")

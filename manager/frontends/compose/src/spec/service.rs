@@ -56,7 +56,6 @@ impl ServiceConverter<'_> {
             ports: self.ports(),
             domains: self.domains(),
             endpoint: given.endpoint,
-            sticky: given.sticky,
             no_rebalance: given.no_rebalance,
             autoscale: given.autoscale.clone(),
             schedule: given.schedule.clone(),

@@ -60,7 +60,6 @@ x-standby.failover: Whether the copy takes over by itself.
 x-standby.failover_after: How long the home must be down before an automatic failover.
 x-standby.max_loss: No automatic failover happens if the copy is older than this.
 x-standby.max_pause: How long the task may be paused for a consistent copy.
-x-sticky: Send all connections of a client to the same task.
 x-this-node: Treat the path like a relative one, whose data is on one node.
 x-volume-policy: Where the tasks with this data run.
 ";

@@ -67,7 +67,7 @@ fn sample() -> ServiceSpec {
     }
 
     let mut spec = ServiceSpec::new(name("web"), Mode::Replicated { replicas: 1 }, task);
-    spec.sticky = true;
+    spec.no_rebalance = true;
     spec.update.progress_deadline = Duration::from_secs(7);
     spec.ports.push(Port {
         target: 80,
