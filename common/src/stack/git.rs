@@ -96,16 +96,6 @@ impl GitOrigin {
 }
 
 impl GitSource {
-    /// Whether the text is meant as a repository, and not as the URL of a Compose file.
-    pub fn is_meant_by(text: &str) -> bool {
-        let url = text.split('#').next().unwrap_or_default();
-
-        match url.split_once("://") {
-            Some((scheme, _)) => scheme == "ssh" || url.ends_with(".git"),
-            None => url.contains(':'),
-        }
-    }
-
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -179,7 +169,11 @@ fn check_url(url: &str) -> Result<(), BadGitSource> {
 
     let is_plain =
         authority.starts_with(|it: char| it.is_ascii_alphanumeric()) && !url.contains("::");
-    if !is_plain || !GitSource::is_meant_by(url) {
+    let is_repository = match url.split_once("://") {
+        Some((scheme, _)) => scheme == "ssh" || url.ends_with(".git"),
+        None => url.contains(':'),
+    };
+    if !is_plain || !is_repository {
         return Err(BadGitSource::Url);
     }
 

@@ -65,7 +65,6 @@ pub(crate) fn load(compose: &[u8]) -> Result<Loaded, Problems> {
         profiles: Vec::new(),
         services: Vec::new(),
         stack: Some("demo".to_owned()),
-        default_stack: None,
         strictness: Strictness::Lenient,
     };
     compose::load(&request, &Files { compose })

@@ -1,6 +1,6 @@
 //! The versions of a stack, and the extensions that act during a deployment.
 
-use tests::cluster::{WAIT_LIMIT, boot, form, running, text};
+use tests::cluster::{boot, form, running, text};
 
 const SHOP: &str = r#"
 name: shop
@@ -92,81 +92,22 @@ fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_stack_from_a_url_is_deployed_only_in_its_context() {
-    let lab = boot("stack-url", 1);
+fn a_stack_is_deployed_only_in_its_context() {
+    let lab = boot("stack-context", 1);
     form(&lab, 1);
     let host = lab.host(1);
     host.write_file(
         "/srv/blog/compose.yml",
         b"{x-context: home, services: {web: {image: 'box:1'}}}",
     );
-    let server = [
-        "busybox",
-        "httpd",
-        "-f",
-        "-p",
-        "127.0.0.1:8000",
-        "-h",
-        "/srv",
-    ];
-    host.start_program("httpd", &server.map(str::to_owned));
-    let deploy = |file: &str| {
-        host.shell(&format!(
-            "no_proxy='*' skep stack deploy http://127.0.0.1:8000/blog/{file}"
-        ))
-    };
-    lab.wait_for("the server", WAIT_LIMIT, || {
-        deploy("absent.yml").stderr.contains("404")
-    });
-    let thief =
-        "{services: {web: {image: 'box:1', secrets: [a]}}, secrets: {a: {file: /etc/hostname}}}";
-    host.write_file("/srv/blog/thief.yml", thief.as_bytes());
-    assert!(
-        deploy("thief.yml")
-            .refused()
-            .contains("cannot use files of this machine")
-    );
-    assert!(
-        deploy("compose.yml")
-            .refused()
-            .contains("skep context create home")
-    );
+    let deploy = || host.shell("skep stack deploy -c /srv/blog/compose.yml");
+
+    assert!(deploy().refused().contains("skep context create home"));
     host.shell("skep context create home ssh://other").ok();
-    assert!(
-        deploy("compose.yml")
-            .refused()
-            .contains("skep --context home")
-    );
+    assert!(deploy().refused().contains("skep --context home"));
+
     host.shell("skep context rm home; skep context create home /run/skep/skep.sock")
         .ok();
-    deploy("compose.yml").ok();
+    deploy().ok();
     assert_eq!(running(host, "blog_web").len(), 1);
-
-    host.write_file("/root/.env", b"TOKEN=hunter2");
-    let other = "{name: blog, services: {web: {image: 'box:1', environment: ['A=${TOKEN:-}']}}}";
-    host.write_file("/srv/other/compose.yml", other.as_bytes());
-    let with_other = |command: &str| {
-        host.shell(&format!(
-            "URL=http://127.0.0.1:8000/other/compose.yml; no_proxy='*' {command}"
-        ))
-    };
-    assert!(
-        !with_other("skep stack config --show-values $URL")
-            .ok()
-            .contains("hunter2")
-    );
-    assert!(
-        with_other("skep stack config --show-values --env-file .env $URL")
-            .ok()
-            .contains("hunter2")
-    );
-
-    let refusal = with_other("skep stack deploy $URL").refused();
-    assert!(refusal.contains("existing stack blog"), "{refusal}");
-    assert_eq!(
-        host.shell("skep stack history --format {{.Version}} blog")
-            .ok(),
-        "1"
-    );
-    with_other("skep stack deploy -d -c $URL blog").ok();
 }

@@ -12,9 +12,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use tonic::{Code, Status};
 
-pub(crate) const NO_LOCAL_FILES: &str = "a Compose file from a URL cannot use files of this \
-    machine: download it, read it, and deploy the copy";
-
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     // The connection.
@@ -119,12 +116,6 @@ pub enum Error {
     NoComposeFile,
     #[error("{0}")]
     Compose(compose::Problems),
-    #[error("{url} could be changed on its way: use https://")]
-    InsecureUrl { url: String },
-    #[error("cannot download {url}: {reason}")]
-    Download { url: String, reason: String },
-    #[error("{NO_LOCAL_FILES}")]
-    DownloadUsesLocalFiles,
 
     // Repositories.
     #[error("git: {0}")]
@@ -174,11 +165,9 @@ impl Error {
             Error::TooLarge { .. }
             | Error::NoComposeFile
             | Error::Compose(_)
-            | Error::InsecureUrl { .. }
             | Error::NoStackInRepository(_)
             | Error::OutsideOfRepository(_)
-            | Error::MayBeRenamed
-            | Error::DownloadUsesLocalFiles => ErrorKind::Invalid,
+            | Error::MayBeRenamed => ErrorKind::Invalid,
             Error::NoSuchStack(_) => ErrorKind::NotFound,
             Error::FailoverOutdated { .. } => ErrorKind::Conflict,
             Error::CannotRunSsh(_)
@@ -198,8 +187,7 @@ impl Error {
             | Error::BuildFailed { .. }
             | Error::BuildInterrupted
             | Error::Git(_)
-            | Error::TemporaryFolder(_)
-            | Error::Download { .. } => ErrorKind::Other,
+            | Error::TemporaryFolder(_) => ErrorKind::Other,
         }
     }
 

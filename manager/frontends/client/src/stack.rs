@@ -20,7 +20,7 @@ mod prepared;
 
 pub use builds::StackBuildOptions;
 pub use checkout::Checkout;
-pub use compose_files::{ComposeFiles, is_url};
+pub use compose_files::ComposeFiles;
 pub use deployment::Deployment;
 pub use git::folder_for_keys;
 pub use pasted::PastedFile;

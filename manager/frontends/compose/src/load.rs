@@ -305,7 +305,6 @@ fn name(
     let (name, at) = given.unzip();
     let at = at.flatten();
 
-    let name = name.or_else(|| request.default_stack.clone());
     let Some(name) = name.or_else(|| name_of_directory(&context.directory)) else {
         let hint = "pass it on the command line, or set a top-level `name:` in the compose file";
         return Err(Fault::named_at(None, "the stack has no name").hint(hint));

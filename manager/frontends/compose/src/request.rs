@@ -17,7 +17,7 @@ pub trait FileReader {
         self.read(path, bytes_max)
     }
 
-    /// Whether the project may use the user's other files. A downloaded one may not.
+    /// Whether the project may use the user's other files. A stored one may not.
     fn is_project_trusted(&self) -> bool {
         true
     }
@@ -50,8 +50,6 @@ pub struct Request {
     pub services: Vec<String>,
     /// The name of the stack. It overrides the top-level `name` of the files.
     pub stack: Option<String>,
-    /// The name of a stack that nothing else names. `None` means that of the project directory.
-    pub default_stack: Option<String>,
     pub strictness: Strictness,
 }
 

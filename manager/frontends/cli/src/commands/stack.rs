@@ -24,7 +24,7 @@ use client::{Client, Watched};
 use common::Name;
 use common::stack::ComposeFile;
 use common::stack::git::GitSource;
-use compose_files::{ProjectFlags, StackArgument, StackName};
+use compose_files::{ProjectFlags, StackName};
 pub(super) use compose_files::{default_stack, project_name};
 pub(super) use compose_projects::suggest_takeovers;
 
@@ -39,7 +39,6 @@ pub(super) enum StackCommand {
 Examples:
   skep stack deploy                              # compose.yml in this directory
   skep stack deploy -c compose.yml shop
-  skep stack deploy https://example.com/shop/compose.yml
   skep stack deploy git@example.com:ann/home.git#main:shop
   skep stack deploy -c compose.yml -c production.yml --prune shop
   skep stack deploy -c compose.yml shop web      # only `web` and what it depends on"
@@ -180,10 +179,8 @@ pub(super) struct Config {
     /// Also fill in the variables that may be passwords, such as those in `environment`
     #[arg(long, conflicts_with = "skip_interpolation")]
     show_values: bool,
-    /// Name of the stack, or the URL of a Compose file. A name without any option means the
-    /// deployed stack
-    #[arg(value_name = "STACK|URL")]
-    stack: Option<StackArgument>,
+    /// Name of the stack. A name without any option means the deployed stack
+    stack: Option<Name>,
     /// Only print these services and their dependencies
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
@@ -281,9 +278,7 @@ fn wait_target(change: &str, stack: &Name, watched: Watched) -> WaitTarget {
 impl Config {
     /// Any option that concerns local files selects those.
     fn deployed_stack(&self) -> Option<&Name> {
-        let Some(StackArgument::Name(name)) = &self.stack else {
-            return None;
-        };
+        let name = self.stack.as_ref()?;
 
         let has_options = self.project != ProjectFlags::default()
             || self.format != FileFormat::Yaml
@@ -312,9 +307,6 @@ async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
         return deployed_config(client, stack, given.show_values).await;
     }
 
-    if let Some(StackArgument::Git(_)) = given.stack {
-        return Err(CliError::usage("for a repository, use `skep stack plan`"));
-    }
     let files = given.project.files(given.stack.as_ref(), &given.services);
 
     if given.skip_interpolation {

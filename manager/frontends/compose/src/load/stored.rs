@@ -57,7 +57,6 @@ pub fn load_stored(stack: &str, file: &ComposeFile) -> Result<Loaded, Problems> 
         profiles: Vec::new(),
         services: Vec::new(),
         stack: Some(stack.to_owned()),
-        default_stack: None,
         strictness: Strictness::Lenient,
     };
     let loaded = load_with(&request, &files, SecretVariables::AsDeployed)?;

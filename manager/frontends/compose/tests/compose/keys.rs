@@ -117,7 +117,6 @@ pub(crate) fn load_everything(text: &str) -> Result<compose::Loaded, compose::Pr
     let mut request = request(&["compose.yml"]);
     request.profiles = vec!["some".to_owned()];
     request.stack = None;
-    request.default_stack = Some("other".to_owned());
     compose::load(&request, &MemoryFiles::of(&files))
 }
 

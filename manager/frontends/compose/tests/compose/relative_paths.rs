@@ -265,7 +265,7 @@ fn what_another_stack_writes_is_not_copied() {
 }
 
 #[test]
-fn a_downloaded_file_gets_no_files_of_the_user() {
+fn a_stored_file_gets_no_files_of_the_user() {
     for mounts in ["./file:/a:ro", "./file:/a"] {
         let mut loaded = project(ON_LAPTOP, &[mounts]);
         loaded.is_trusted = false;

@@ -48,7 +48,6 @@ pub(crate) fn request(files: &[&str]) -> Request {
         profiles: Vec::new(),
         services: Vec::new(),
         stack: Some("demo".to_owned()),
-        default_stack: None,
         strictness: Strictness::Lenient,
     }
 }

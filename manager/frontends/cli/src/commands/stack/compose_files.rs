@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use clap::Args;
 use client::Client;
-use client::stack::{ComposeFiles, is_url};
+use client::stack::ComposeFiles;
 use common::Name;
 use common::stack::git::GitSource;
 use std::path::PathBuf;
@@ -11,8 +11,8 @@ use std::str::FromStr;
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct ProjectFlags {
-    /// Compose file, its URL, or - for standard input; if there are several, later ones override
-    /// earlier ones [default: compose.yml and compose.override.yml]
+    /// Compose file, or - for standard input; if there are several, later ones override earlier
+    /// ones [default: compose.yml and compose.override.yml]
     #[arg(long, short = 'c', value_name = "FILE")]
     compose_file: Vec<PathBuf>,
     /// File with variables for the Compose files [default: .env in the project directory]
@@ -66,7 +66,6 @@ pub(crate) fn default_stack(client: &Client) -> Result<Name, CliError> {
 #[derive(Debug, Clone)]
 pub(super) enum StackArgument {
     Name(Name),
-    Url(String),
     Git(GitSource),
 }
 
@@ -74,10 +73,8 @@ impl FromStr for StackArgument {
     type Err = Box<dyn std::error::Error + Send + Sync>;
 
     fn from_str(text: &str) -> Result<StackArgument, Self::Err> {
-        if GitSource::is_meant_by(text) {
+        if text.contains(':') {
             Ok(StackArgument::Git(text.parse()?))
-        } else if is_url(text) {
-            Ok(StackArgument::Url(text.to_owned()))
         } else {
             Ok(StackArgument::Name(text.parse()?))
         }
@@ -85,41 +82,22 @@ impl FromStr for StackArgument {
 }
 
 impl ProjectFlags {
-    pub(super) fn files(&self, stack: Option<&StackArgument>, services: &[String]) -> ComposeFiles {
+    pub(super) fn files(&self, stack: Option<&Name>, services: &[String]) -> ComposeFiles {
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();
-        let mut files = ComposeFiles {
+        ComposeFiles {
             files: self.compose_file.clone(),
             project_directory: self.project_directory.clone(),
             environment,
             env_files: self.env_files.clone(),
             profiles: self.profiles.clone(),
             services: services.to_vec(),
-            stack: None,
+            stack: stack.cloned(),
             is_strict: self.strict,
             checkout: None,
             age_key_file: None,
             standard_input: Some(|| Box::new(std::io::stdin().lock())),
-        };
-
-        match stack {
-            Some(StackArgument::Name(name)) => files.stack = Some(name.clone()),
-            Some(StackArgument::Url(url)) => files.files.insert(0, url.into()),
-            Some(StackArgument::Git(_)) | None => {}
-        }
-        files
-    }
-
-    /// Whether a download chooses the name of the stack, and not the user.
-    pub(super) fn is_named_by_download(&self, stack: Option<&StackArgument>) -> bool {
-        match stack {
-            Some(StackArgument::Name(_)) => false,
-            Some(StackArgument::Url(_) | StackArgument::Git(_)) => true,
-            None => self
-                .compose_file
-                .iter()
-                .any(|it| it.to_str().is_some_and(is_url)),
         }
     }
 }

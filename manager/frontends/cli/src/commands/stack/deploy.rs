@@ -41,8 +41,8 @@ pub(crate) struct StackFlags {
     /// then the registry), only (other nodes only) or never (registry only)
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
-    /// Name of the stack, or the URL of a Compose file or of a git repository [default: `name` in
-    /// the Compose file, or the name of its directory]
+    /// Name of the stack, or the URL of a git repository [default: `name` in the Compose file,
+    /// or the name of its directory]
     #[arg(value_name = "STACK|URL")]
     stack: Option<StackArgument>,
     /// Only deploy these services and their dependencies
@@ -110,7 +110,8 @@ impl StackFlags {
     async fn load(&self, client: &Client) -> Result<Project, CliError> {
         let mut project = match &self.stack {
             Some(StackArgument::Git(source)) => self.load_from_git(client, source).await?,
-            Some(_) | None => self.load_files(client)?,
+            Some(StackArgument::Name(name)) => self.load_files(client, Some(name))?,
+            None => self.load_files(client, None)?,
         };
         if let Some(resolve_image) = self.resolve_image {
             project.options.resolve_image = resolve_image;
@@ -126,9 +127,9 @@ impl StackFlags {
         Ok(project)
     }
 
-    fn load_files(&self, client: &Client) -> Result<Project, CliError> {
+    fn load_files(&self, client: &Client, stack: Option<&Name>) -> Result<Project, CliError> {
         check_prune(self.prune, &self.services)?;
-        let files = self.project.files(self.stack.as_ref(), &self.services);
+        let files = self.project.files(stack, &self.services);
 
         Ok(Project {
             loaded: client.load_compose_files(&files)?,
@@ -196,7 +197,7 @@ pub(super) async fn deploy(client: &Client, given: Deploy) -> Result<(), CliErro
     } = &given;
 
     let project = flags.load(client).await?;
-    if flags.project.is_named_by_download(flags.stack.as_ref()) {
+    if project.options.git.is_some() {
         confirm_existing_stack(client, &project, *confirm).await?;
     }
 
@@ -225,7 +226,7 @@ pub(super) async fn roll_back(
     follow(client, stack, &accepted, waiting).await
 }
 
-/// With the name of an existing stack, a file replaces its services and gets its volumes.
+/// With the name of an existing stack, a commit replaces its services and gets its volumes.
 async fn confirm_existing_stack(
     client: &Client,
     project: &Project,
@@ -242,13 +243,7 @@ async fn confirm_existing_stack(
     print_plan(&plan, Format::Table)?;
 
     let mut risks = plan.risks;
-    risks.push(match project.options.git {
-        Some(_) => format!("the existing stack {name} gets this commit"),
-        None => format!(
-            "the downloaded file changes the existing stack {name}; `-c URL NAME` chooses another \
-             name"
-        ),
-    });
+    risks.push(format!("the existing stack {name} gets this commit"));
     confirm.confirm(&risks)
 }
 
