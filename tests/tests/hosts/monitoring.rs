@@ -1,7 +1,7 @@
 //! `skep events`, `logs` and `top`.
 
 use std::collections::BTreeMap;
-use tests::cluster::{WAIT_LIMIT, boot, form, form_with, leader, rows, running, status, text};
+use tests::cluster::{WAIT_LIMIT, boot, form, form_with, leader, rows, status, text};
 use tests::hosts::{Daemon, binary};
 use tests::terminal::Terminal;
 
@@ -173,11 +173,6 @@ fn stats_and_top_show_the_usage_on_all_nodes() {
     terminal.wait_for("by CPU", is_before("busy.1", "large.1"));
     terminal.tmux(&["send-keys", "m"]);
     terminal.wait_for("by memory", is_before("large.1", "busy.1"));
-    terminal.tmux(&["send-keys", "Down", "w"]);
-    terminal.expect("busy runs 1 of 1 tasks, as desired.\nPress a key to return to skep top.");
-    terminal.tmux(&["send-keys", "x"]);
-    terminal.wait_for("the list", is_before("large.1", "busy.1"));
-    assert_eq!(running(host, "busy").len(), 1);
     lab.power_off(2);
     terminal.wait_for("the lost node", |it| {
         it.contains("1 of 2 nodes") && it.contains("rasp2: the node")

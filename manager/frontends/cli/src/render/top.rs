@@ -8,11 +8,9 @@ use common::{Name, TaskId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const KEYS: &str = "q quit  Tab view  c m n d a sort  / filter  l logs  s shell  w why";
+const KEYS: &str = "q quit  Tab view  c m n d a sort  / filter  j k scroll";
 /// A narrow terminal loses these columns, in this order.
 const OPTIONAL: &[&str] = &["PIDS", "MEM %", "BLOCK I/O", "NET I/O"];
-const REVERSE_VIDEO: &str = "\x1b[7m";
-const NORMAL_VIDEO: &str = "\x1b[0m";
 const CTRL_C: char = '\x03';
 const ESCAPE: char = '\x1b';
 const BACKSPACE: char = '\x08';
@@ -29,10 +27,6 @@ pub(crate) enum Key {
 pub(crate) enum Action {
     Redraw,
     Quit,
-    /// The arguments of a skep command.
-    Run(Vec<String>),
-    /// Like `Run`, for a command that reads no input, and runs until the user ends it.
-    Follow(Vec<String>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +51,8 @@ pub(crate) struct Screen {
     order: Order,
     filter: String,
     is_typing: bool,
-    /// The target of a row: the selection follows it when the order changes.
-    selected: String,
+    /// How many rows are scrolled out of view.
+    scrolled: usize,
 }
 
 impl Screen {
@@ -72,7 +66,7 @@ impl Screen {
             order: Order::Cpu,
             filter: String::new(),
             is_typing: false,
-            selected: String::new(),
+            scrolled: 0,
         }
     }
 
@@ -97,8 +91,8 @@ impl Screen {
         self.nodes = nodes;
     }
 
-    /// Returns the filtered and sorted rows, and the position of the selected one.
-    fn rows(&self) -> (Vec<Row>, usize) {
+    /// Returns the filtered and sorted rows.
+    fn rows(&self) -> Vec<Row> {
         let mut rows = usage::rows(&self.nodes, self.level);
         let is_on_node = |it: &Row| self.level == Level::Task && it.node.contains(&self.filter);
         rows.retain(|it| it.name.contains(&self.filter) || is_on_node(it));
@@ -112,12 +106,7 @@ impl Screen {
             Order::Name => 0.0,
         };
         rows.sort_by(|a, b| amount(&b.usage).total_cmp(&amount(&a.usage)));
-
-        let selected = rows
-            .iter()
-            .position(|it| it.target == self.selected)
-            .unwrap_or(0);
-        (rows, selected)
+        rows
     }
 
     pub(crate) fn press(&mut self, key: Key) -> Action {
@@ -125,14 +114,8 @@ impl Screen {
             Key::Char(CTRL_C) => return Action::Quit,
             Key::Char(typed) if self.is_typing => self.edit_filter(typed),
             Key::Char('q') => return Action::Quit,
-            Key::Char('l') => {
-                return self
-                    .run_for_selected(Action::Follow, &["logs", "--follow", "--tail", "50"]);
-            }
-            Key::Char('s') => return self.run_for_selected(Action::Run, &["exec"]),
-            Key::Char('w') => return self.run_for_selected(Action::Run, &["why"]),
-            Key::Up | Key::Char('k') => self.move_selection(-1),
-            Key::Down | Key::Char('j') => self.move_selection(1),
+            Key::Up | Key::Char('k') => self.scrolled = self.scrolled.saturating_sub(1),
+            Key::Down | Key::Char('j') => self.scrolled += 1,
             Key::Char('\t') => {
                 self.level = match self.level {
                     Level::Task => Level::Service,
@@ -152,31 +135,6 @@ impl Screen {
         Action::Redraw
     }
 
-    /// Appends the selected task or service to the command. The commands do not accept nodes.
-    fn run_for_selected(&self, action: fn(Vec<String>) -> Action, command: &[&str]) -> Action {
-        if self.level == Level::Node {
-            return Action::Redraw;
-        }
-        let (rows, selected) = self.rows();
-        let Some(row) = rows.get(selected) else {
-            return Action::Redraw;
-        };
-
-        let mut words: Vec<String> = command.iter().map(|it| (*it).to_owned()).collect();
-        words.push(row.target.clone());
-        action(words)
-    }
-
-    /// The selection stops at the first and at the last row.
-    fn move_selection(&mut self, step: isize) {
-        let (rows, selected) = self.rows();
-        let position = selected.saturating_add_signed(step);
-        self.selected = match rows.get(position).or(rows.last()) {
-            Some(row) => row.target.clone(),
-            None => String::new(),
-        };
-    }
-
     fn edit_filter(&mut self, typed: char) {
         match typed {
             '\r' | '\n' => self.is_typing = false,
@@ -194,7 +152,7 @@ impl Screen {
 
     /// Returns exactly `height` lines. The nodes get a third of them at most, and the traffic a
     /// quarter.
-    pub(crate) fn lines(&self, height: usize, width: usize) -> Vec<String> {
+    pub(crate) fn lines(&mut self, height: usize, width: usize) -> Vec<String> {
         let mut lines = vec![self.summary(), String::new()];
         lines.extend(self.node_lines(width).into_iter().take(height / 3));
         lines.push(String::new());
@@ -205,25 +163,21 @@ impl Screen {
             lines.push(String::new());
         }
 
-        // The header and the footer take a line each. The rows scroll to show the selected one.
-        let (rows, selected) = self.rows();
+        // The header and the footer take a line each.
+        let rows = self.rows();
         let room = height.saturating_sub(lines.len() + 2).max(1);
-        let first = (selected + 1).saturating_sub(room);
+        self.scrolled = self.scrolled.min(rows.len().saturating_sub(room));
+
         let table = fitted_table(&rows, self.level, width);
-        lines.extend(table.lines().take(1).map(str::to_owned));
-        let marked = (!rows.is_empty()).then_some(lines.len() + selected - first);
-        lines.extend(table.lines().skip(1 + first).take(room).map(str::to_owned));
+        let mut table = table.lines().map(str::to_owned);
+        lines.extend(table.next());
+        lines.extend(table.skip(self.scrolled).take(room));
 
         lines.resize(height.saturating_sub(1), String::new());
         lines.push(self.footer());
 
-        for (position, line) in lines.iter_mut().enumerate() {
-            let text = one_line(line);
-            *line = if Some(position) == marked {
-                format!("{REVERSE_VIDEO}{text:width$.width$}{NORMAL_VIDEO}")
-            } else {
-                format!("{text:.width$}")
-            };
+        for line in &mut lines {
+            *line = format!("{:.width$}", one_line(line));
         }
         lines
     }
@@ -301,26 +255,24 @@ mod tests {
     }
 
     #[test]
-    fn keys_select_a_row() {
-        for (keys, selected) in [
+    fn keys_decide_which_row_comes_first() {
+        for (keys, first) in [
             ("", "db.31"),
             ("jjk", "web.30"),
-            ("m", "web.1"),
-            ("jm", "web.30"),
+            ("m", "web.1 "),
             ("/wex\x7f\r", "web.30"),
             ("/we\x1b", "db.31"),
             ("\t", "web "),
-            (&"j".repeat(40), "web.1"),
+            (&"j".repeat(40), "web.17"),
         ] {
             let mut screen = screen();
-            keys.chars()
-                .for_each(|it| drop(screen.press(Key::Char(it))));
+            for key in keys.chars() {
+                screen.press(Key::Char(key));
+            }
+
+            // The summary, the table of nodes and the header come before.
             let lines = screen.lines(24, 80);
-            let marked = lines.iter().find_map(|it| it.strip_prefix(REVERSE_VIDEO));
-            assert!(
-                marked.is_some_and(|it| it.starts_with(selected)),
-                "{keys:?}: {lines:#?}"
-            );
+            assert!(lines[6].starts_with(first), "{keys:?}: {lines:#?}");
         }
     }
 
@@ -336,7 +288,7 @@ mod tests {
             screen.update(nodes.clone(), Duration::from_secs(2));
         }
         screen.press(Key::Char('n'));
-        let (rows, _) = screen.rows();
+        let rows = screen.rows();
         assert_eq!((&*rows[0].name, rows[0].usage.sent_bytes), ("web.1", 300));
     }
 
@@ -345,8 +297,7 @@ mod tests {
         for (height, width) in [(1, 1), (5, 20), (24, 80), (50, 200)] {
             let lines = screen().lines(height, width);
             assert_eq!(lines.len(), height);
-            let visible = |it: &String| it.replace(REVERSE_VIDEO, "").replace(NORMAL_VIDEO, "");
-            assert!(lines.iter().all(|it| visible(it).chars().count() <= width));
+            assert!(lines.iter().all(|it| it.chars().count() <= width));
         }
     }
 }

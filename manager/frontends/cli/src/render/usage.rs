@@ -16,8 +16,6 @@ pub(crate) enum Level {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Row {
     pub(crate) name: String,
-    /// What commands such as `skep exec` accept: the ID of a task, or a name.
-    pub(crate) target: String,
     pub(crate) node: String,
     pub(crate) usage: Usage,
     tasks: usize,
@@ -73,7 +71,6 @@ fn task_rows(nodes: &[NodeUsage]) -> Vec<Row> {
             };
             let empty = Row {
                 name,
-                target: task.task.to_string(),
                 node: node.name.clone(),
                 ..Row::default()
             };
@@ -93,7 +90,6 @@ fn service_rows(nodes: &[NodeUsage]) -> Vec<Row> {
             let service = &task.service_name;
             let row = rows.entry(service).or_insert_with(|| Row {
                 name: service.clone(),
-                target: service.clone(),
                 node: node.name.clone(),
                 ..Row::default()
             });

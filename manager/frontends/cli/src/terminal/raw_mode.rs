@@ -16,16 +16,6 @@ impl RawMode {
         tcsetattr(io::stdin(), SetArg::TCSANOW, &raw).ok()?;
         Some(RawMode(before))
     }
-
-    /// Leaves the output as it is, so that another program can print lines.
-    pub(crate) fn enter_for_input() -> Option<RawMode> {
-        let mode = RawMode::enter()?;
-
-        let mut current = tcgetattr(io::stdin()).ok()?;
-        current.output_flags = mode.0.output_flags;
-        tcsetattr(io::stdin(), SetArg::TCSANOW, &current).ok()?;
-        Some(mode)
-    }
 }
 
 impl Drop for RawMode {

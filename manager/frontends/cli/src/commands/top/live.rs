@@ -1,4 +1,4 @@
-//! The live `skep top`: draws the screen, reads keys, and runs other commands for the selected row.
+//! The live `skep top`: draws the screen and reads keys.
 
 use crate::error::CliError;
 use crate::render::top::{Action, Key, Screen};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-/// Polling leaves no reader behind that would take the input of a shell.
+/// Polling leaves no reader behind that would take the next input of the shell.
 const KEY_POLL_PERIOD: Duration = Duration::from_millis(30);
 /// The shortest time between two measurements.
 const REFRESH_PERIOD: Duration = Duration::from_secs(2);
@@ -43,32 +43,18 @@ pub(super) async fn run(client: &Client) -> Result<(), CliError> {
     let nodes = client.usage(Measure::MemoryAndDisks).await?;
     let mut screen = Screen::new();
     screen.update(nodes, REFRESH_PERIOD);
-    let mut updated_at = Instant::now();
 
     let failed = |error| CliError::Failed(format!("cannot handle signals: {error}"));
     let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
-    // Ctrl-C must end only the command that runs.
-    let _interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
 
-    loop {
-        let action = tokio::select! {
-            action = show(client, &mut screen, &mut updated_at) => action?,
-            _ = terminate.recv() => Action::Quit,
-        };
-        match action {
-            Action::Run(arguments) => run_command(client, &arguments).await?,
-            Action::Follow(arguments) => follow_command(client, &arguments).await?,
-            Action::Quit | Action::Redraw => return Ok(()),
-        }
+    tokio::select! {
+        result = show(client, screen) => result,
+        _ = terminate.recv() => Ok(()),
     }
 }
 
-/// Keeps the screen up to date, until a key ends the command or selects another one to run.
-async fn show(
-    client: &Client,
-    screen: &mut Screen,
-    updated_at: &mut Instant,
-) -> Result<Action, CliError> {
+/// Keeps the screen up to date, until a key ends the command.
+async fn show(client: &Client, mut screen: Screen) -> Result<(), CliError> {
     let _full_screen = FullScreen::enter()?;
 
     let measure_after = |delay| async move {
@@ -77,6 +63,7 @@ async fn show(
     };
     let mut measurement = Box::pin(measure_after(Duration::ZERO));
     let mut started = Instant::now();
+    let mut updated_at = started;
 
     // `None` means that the content has changed.
     let mut drawn_size = None;
@@ -96,7 +83,7 @@ async fn show(
                         screen.traffic = traffic;
                         screen.notice = None;
                         screen.update(nodes, updated_at.elapsed());
-                        *updated_at = Instant::now();
+                        updated_at = Instant::now();
                     }
                     Err(error) => screen.notice = Some(format!("not up to date: {error}")),
                 }
@@ -109,7 +96,7 @@ async fn show(
             () = tokio::time::sleep(KEY_POLL_PERIOD) => for key in pressed_keys() {
                 match screen.press(key) {
                     Action::Redraw => drawn_size = None,
-                    action => return Ok(action),
+                    Action::Quit => return Ok(()),
                 }
             }
         }
@@ -144,51 +131,4 @@ fn parse_keys(mut bytes: &[u8]) -> Vec<Key> {
         keys.push(key);
         bytes = rest;
     }
-}
-
-async fn run_command(client: &Client, arguments: &[String]) -> Result<(), CliError> {
-    out::line(&format!("$ skep {}", arguments.join(" ")))?;
-    start(client, arguments)?.wait().await.map_err(cannot_run)?;
-
-    out::line("Press a key to return to skep top.")?;
-    let _raw_mode = RawMode::enter();
-    while pressed_keys().is_empty() {
-        tokio::time::sleep(KEY_POLL_PERIOD).await;
-    }
-    Ok(())
-}
-
-async fn follow_command(client: &Client, arguments: &[String]) -> Result<(), CliError> {
-    // Over SSH, the command may first ask for a password, and must get those keys itself.
-    if matches!(client.address(), client::Address::Ssh(_)) {
-        return run_command(client, arguments).await;
-    }
-    out::line(&format!(
-        "$ skep {}    # q returns to skep top",
-        arguments.join(" ")
-    ))?;
-
-    let _raw_mode = RawMode::enter_for_input();
-    let _command = start(client, arguments)?;
-
-    let ends = |key: &Key| matches!(key, Key::Char('q' | '\x03' | '\x1b'));
-    while !pressed_keys().iter().any(ends) {
-        tokio::time::sleep(KEY_POLL_PERIOD).await;
-    }
-    Ok(())
-}
-
-/// The command ends when the result is dropped.
-fn start(client: &Client, arguments: &[String]) -> Result<tokio::process::Child, CliError> {
-    let skep = std::env::current_exe().map_err(cannot_run)?;
-    tokio::process::Command::new(skep)
-        .args(["--host", &client.address().to_string()])
-        .args(arguments)
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(cannot_run)
-}
-
-fn cannot_run(error: io::Error) -> CliError {
-    CliError::Failed(format!("cannot run skep: {error}"))
 }
