@@ -1,12 +1,8 @@
 //! Transfers data between nodes, with gRPC and mutual TLS on a port of its own.
 //!
 //! This module provides the connections and does not depend on what they carry. A feature gives
-//! its gRPC service to [`Peers::serve`], checks each call with [`Peers::member`], and waits
-//! for the [`Bandwidth`] before it sends. It reaches other nodes with [`Peers::connect`].
-
-mod bandwidth;
-
-pub(crate) use bandwidth::Bandwidth;
+//! its gRPC service to [`Peers::serve`], and checks each call with [`Peers::member`]. It reaches
+//! other nodes with [`Peers::connect`].
 
 use crate::network::Networks;
 use common::NodeId;

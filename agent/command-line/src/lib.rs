@@ -75,9 +75,6 @@ pub struct DaemonOptions {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Args)]
 pub struct ImageOptions {
-    /// Limit for sending images to other nodes, in bytes/s, such as 20M [default: no limit]
-    #[arg(long, value_name = "BYTES", env = "SKEP_IMAGE_BANDWIDTH", value_parser = parse_bytes)]
-    pub image_bandwidth: Option<u64>,
     /// Remove unused images when free disk space falls below this size; 0 disables this
     #[arg(
         long,

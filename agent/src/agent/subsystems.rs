@@ -10,7 +10,7 @@ use crate::engine::docker::Docker;
 use crate::images::Images;
 use crate::network::firewall_watch;
 use crate::replication::{self, Replications};
-use crate::transfer::{Bandwidth, Peers};
+use crate::transfer::Peers;
 use crate::usage::sampler::Sampler;
 use agent_core::floating::ProxyHealth;
 use runtime::supervisor::OnFailure;
@@ -38,7 +38,7 @@ impl Subsystems {
         let images = start_images(wiring, docker, &peers);
 
         // These three answer other nodes, on one port.
-        let routes = images.routes(scope, Bandwidth::new(config.images.image_bandwidth));
+        let routes = images.routes(scope);
         let routes = replications.add_routes(routes);
         let routes = offline.add_routes(routes);
         peers.serve(scope, config.address.ip(), routes);

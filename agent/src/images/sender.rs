@@ -3,10 +3,11 @@
 use super::relay::{Joined, Piece, Transfer, TransferKey, Transfers};
 use super::{Images, PIECES_MAX, parse_layers, space};
 use crate::engine::docker::Docker;
-use crate::transfer::{Bandwidth, Peers, REQUEST_BYTES_MAX};
+use crate::transfer::{Peers, REQUEST_BYTES_MAX};
 use archive::{ArchiveError, Export};
 use bytes::{Buf as _, Bytes};
 use common::image::ImageRef;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, stream};
 use proto::v1;
 use proto::v1::export_part;
@@ -23,14 +24,12 @@ use tonic::{Request, Response, Status, service::Routes};
 const EXPORTS_MAX: usize = 2;
 /// Nodes that start tasks at the same moment share one export.
 const JOIN_TIME: Duration = Duration::from_millis(200);
-const PARTS_MAX: usize = 2;
 /// The export of an image without its layers is smaller.
 const EMPTY_EXPORT_MAX: usize = 64 << 10;
 
 struct Source {
     docker: Docker,
     transfers: Transfers,
-    bandwidth: Bandwidth,
     peers: Peers,
     exports: Arc<Semaphore>,
     scope: Scope,
@@ -38,11 +37,10 @@ struct Source {
 
 impl Images {
     /// Returns the service for the transfer server. Its exports run in `scope`.
-    pub(crate) fn routes(&self, scope: &Scope, bandwidth: Bandwidth) -> Routes {
+    pub(crate) fn routes(&self, scope: &Scope) -> Routes {
         let source = Source {
             docker: self.docker.clone(),
             transfers: self.transfers.clone(),
-            bandwidth,
             peers: self.peers.clone(),
             exports: Arc::new(Semaphore::new(EXPORTS_MAX)),
             scope: scope.clone(),
@@ -53,7 +51,7 @@ impl Images {
     }
 }
 
-type Parts = ReceiverStream<Result<v1::ExportPart, Status>>;
+type Parts = BoxStream<'static, Result<v1::ExportPart, Status>>;
 
 #[tonic::async_trait]
 impl ImageSource for Source {
@@ -99,43 +97,16 @@ impl ImageSource for Source {
                 let part = v1::ExportPart {
                     of: Some(export_part::Of::Referral(peer)),
                 };
-                let (parts, stream) = mpsc::channel(1);
-                drop(parts.try_send(Ok(part)));
-                return Ok(Response::new(ReceiverStream::new(stream)));
+                return Ok(Response::new(stream::iter([Ok(part)]).boxed()));
             }
             Joined::TooLate => self.begin(key, offset, receiver).await?,
         };
 
-        let (parts, stream) = mpsc::channel(PARTS_MAX);
-        let forwarding = forward(pieces, parts, self.bandwidth.clone());
-        self.scope
-            .spawn_until_cancelled("image stream", OnFailure::Log, forwarding);
-        Ok(Response::new(ReceiverStream::new(stream)))
-    }
-}
-
-/// Passes the pieces of a transfer to one receiver, as fast as the bandwidth allows.
-async fn forward(
-    mut pieces: mpsc::Receiver<Piece>,
-    parts: mpsc::Sender<Result<v1::ExportPart, Status>>,
-    bandwidth: Bandwidth,
-) {
-    let part = |content: Bytes| v1::ExportPart {
-        of: Some(export_part::Of::Content(content.into())),
-    };
-    let sending = async {
-        while let Some(piece) = pieces.recv().await {
-            bandwidth.wait(piece.as_ref().map_or(0, Bytes::len)).await;
-            if parts.send(piece.map(part)).await.is_err() {
-                return;
-            }
-        }
-    };
-
-    // While the engine prepares the export, only `closed` shows that a receiver has left.
-    tokio::select! {
-        () = sending => {}
-        () = parts.closed() => {}
+        let part = |content: Bytes| v1::ExportPart {
+            of: Some(export_part::Of::Content(content.into())),
+        };
+        let parts = ReceiverStream::new(pieces).map(move |it| it.map(part));
+        Ok(Response::new(parts.boxed()))
     }
 }
 
