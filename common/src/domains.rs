@@ -4,7 +4,6 @@ pub mod auth;
 mod dns_provider;
 pub mod name;
 pub mod protection;
-pub mod responses;
 pub mod route;
 pub mod traffic;
 

@@ -3,7 +3,6 @@
 use crate::pages::ErrorPage;
 use agent_core::proxy::RequestFacts;
 use common::domains::Route;
-use common::domains::responses::{HOP_BY_HOP, is_plain_header_name};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Method, Version};
@@ -17,6 +16,17 @@ pub(crate) const FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarde
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
+/// The headers that describe one connection, and not the message.
+const HOP_BY_HOP: [&str; 8] = [
+    "connection",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
+    "te",
+    "transfer-encoding",
+    "upgrade",
+];
 const CONNECTION_OPTIONS_MAX: usize = 16;
 const HSTS_FOR_A_YEAR: HeaderValue = HeaderValue::from_static("max-age=31536000");
 
@@ -131,17 +141,6 @@ pub(crate) fn prepare_for_client(headers: &mut HeaderMap, route: &Route, facts: 
     if route.hsts && facts.is_https {
         headers.insert(header::STRICT_TRANSPORT_SECURITY, HSTS_FOR_A_YEAR);
     }
-
-    for (name, value) in &route.response_headers {
-        let name = HeaderName::try_from(name.as_str()).expect("its type allows only valid names");
-        let value = HeaderValue::try_from(value.as_str()).expect("its type allows only ASCII");
-
-        if value.is_empty() {
-            headers.remove(name);
-        } else {
-            headers.insert(name, value);
-        }
-    }
 }
 
 pub(crate) fn remove_if(headers: &mut HeaderMap, condition: fn(&HeaderName) -> bool) {
@@ -149,6 +148,12 @@ pub(crate) fn remove_if(headers: &mut HeaderMap, condition: fn(&HeaderName) -> b
     for name in names {
         headers.remove(name);
     }
+}
+
+/// Whether all servers read the name alike. For CGI and PHP, `A_B` and `A.B` are `A-B`.
+fn is_plain_header_name(name: &str) -> bool {
+    name.bytes()
+        .all(|it| it.is_ascii_alphanumeric() || it == b'-')
 }
 
 fn has_entry(headers: &HeaderMap, name: &HeaderName, entry: &str) -> bool {

@@ -123,10 +123,10 @@ pub(crate) fn text(status: StatusCode, text: String) -> Response<Body> {
     response
 }
 
-pub(crate) fn redirect(status: StatusCode, location: String) -> Result<Response<Body>, ErrorPage> {
+pub(crate) fn redirect(location: String) -> Result<Response<Body>, ErrorPage> {
     let location = HeaderValue::try_from(location).map_err(|_| ErrorPage::Malformed)?;
 
-    let mut response = text(status, String::new());
+    let mut response = text(StatusCode::PERMANENT_REDIRECT, String::new());
     response.headers_mut().insert(header::LOCATION, location);
     Ok(response)
 }

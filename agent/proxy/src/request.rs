@@ -90,7 +90,7 @@ async fn route(
             Decision::Refuse(refusal) => return Err(ErrorPage::Refused(refusal)),
             Decision::Redirect(origin) => {
                 let target = uri.path_and_query().map_or("/", |it| it.as_str());
-                return pages::redirect(StatusCode::PERMANENT_REDIRECT, origin + target);
+                return pages::redirect(origin + target);
             }
             Decision::AnswerChallenge {
                 key_authorization,
@@ -99,15 +99,6 @@ async fn route(
                 return Ok(challenge_response(key_authorization, has_tls_challenge));
             }
         };
-
-        // Unlike a permanent redirect, this one ends in browsers when the user removes it.
-        if let Some(target) = route.route.redirect_of(facts.path) {
-            let location = target.location(uri.query());
-            break (
-                pages::redirect(StatusCode::TEMPORARY_REDIRECT, location)?,
-                route,
-            );
-        }
 
         if record.service.is_none() {
             open.record_route(facts, route);

@@ -1,7 +1,6 @@
 //! Compares the logins and the allowed clients of routes, and carries them over to other routes.
 
 use super::{AllowedClients, DomainName, Route, RoutePath};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// What keeps visitors out of a route.
@@ -47,7 +46,6 @@ impl Route {
             path,
             strip_path: false,
             redirect_from: Vec::new(),
-            redirects: BTreeMap::new(),
             ..self.clone()
         }
     }

@@ -2,11 +2,9 @@
 
 use super::auth::Auth;
 use super::name::{BadDomainName, DomainName};
-use super::responses::{RedirectTarget, ResponseHeaderName, ResponseHeaderValue};
 use crate::name::Name;
 use crate::network::Subnet;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -35,12 +33,6 @@ pub struct Route {
     /// Whether answers over HTTPS have `Strict-Transport-Security`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hsts: bool,
-    /// Headers of the answers, which replace those of the tasks.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub response_headers: BTreeMap<ResponseHeaderName, ResponseHeaderValue>,
-    /// Single paths that the proxy answers with a redirect.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub redirects: BTreeMap<RoutePath, RedirectTarget>,
     /// A request ends if no byte passes in either direction for so long.
     pub idle_timeout: Duration,
 }
@@ -99,14 +91,6 @@ pub enum BadRoute {
     Clients(String),
     #[error("`{0}` is not SERVICE:PORT/PATH, such as authelia:9091/api/authz/forward-auth")]
     ForwardAuth(String),
-    #[error("`{0}` is not the name of a header: use letters, digits and hyphens")]
-    HeaderName(String),
-    #[error("the header `{0}` belongs to the connection, so only the proxy sets it")]
-    HeaderOfConnection(String),
-    #[error("the value of a header must be one line of ASCII")]
-    HeaderValue,
-    #[error("`{0}` is not the target of a redirect: use a path such as /login, or a URL")]
-    RedirectTarget(String),
 }
 
 impl Route {
@@ -123,8 +107,6 @@ impl Route {
             allow: Vec::new(),
             auth: None,
             hsts: false,
-            response_headers: BTreeMap::new(),
-            redirects: BTreeMap::new(),
             idle_timeout: IDLE_TIMEOUT_DEFAULT,
         }
     }
@@ -161,19 +143,6 @@ impl Route {
     /// Returns the name and the path, as a visitor types them.
     pub fn name_and_path(&self) -> String {
         format!("{}{}", self.name, self.path)
-    }
-
-    /// Returns the target for a request's path, which may end with a slash.
-    pub fn redirect_of(&self, path: &str) -> Option<&RedirectTarget> {
-        let trimmed = path.trim_suffix('/');
-        let (_, target) = self
-            .redirects
-            .iter()
-            .find(|(it, _)| it.as_str() == trimmed)?;
-
-        // A redirect that only adds a slash or a query must not apply to its own target.
-        let target_path = target.as_str().split(['?', '#']).next();
-        (target_path != Some(path)).then_some(target)
     }
 }
 

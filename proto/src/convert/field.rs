@@ -36,7 +36,6 @@ use super::Malformed;
 use crate::v1;
 use common::backup::{Location, SnapshotId};
 use common::config::{Blob, Digest};
-use common::domains::responses::{RedirectTarget, ResponseHeaderName, ResponseHeaderValue};
 use common::domains::{AllowedClients, DnsProvider, DomainName, ForwardAuth, RoutePath};
 use common::image::ImageRef;
 use common::image::registry::Registry;
@@ -124,8 +123,7 @@ macro_rules! texts {
 }
 
 texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, Registry, SnapshotId, Subnet }
-texts! { AllowedClients, DnsProvider, DomainName, ForwardAuth, Ipv4Addr, RoutePath }
-texts! { GitSource, RedirectTarget, ResponseHeaderName, ResponseHeaderValue }
+texts! { AllowedClients, DnsProvider, DomainName, ForwardAuth, Ipv4Addr, RoutePath, GitSource }
 
 impl Field<u64> for Duration {
     fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {

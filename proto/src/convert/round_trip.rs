@@ -189,16 +189,6 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         domains: vec![common::domains::Route {
             strip_path: true,
             hsts: true,
-            response_headers: [(
-                "x-a".parse().expect("a name"),
-                "b".parse().expect("a value"),
-            )]
-            .into(),
-            redirects: [(
-                "/api/a".parse().expect("a path"),
-                "/b".parse().expect("a target"),
-            )]
-            .into(),
             auth: Some(common::domains::Auth::Forward(
                 "login:9091/check?a=b".parse().expect("an address"),
             )),

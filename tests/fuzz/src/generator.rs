@@ -53,9 +53,6 @@ const TEXTS: &[(&str, &[&str])] = &[
     ("ForwardAuth", &["new:80/check"]),
     ("DnsProvider", &["cloudflare", "https://hook.example"]),
     ("RoutePath", &["", "/api"]),
-    ("RedirectTarget", &["/login", "https://example.com"]),
-    ("ResponseHeaderName", &["server"]),
-    ("ResponseHeaderValue", &["", "web"]),
     ("Ipv4Addr", &["10.0.0.50", "192.168.1.50"]),
     ("AllowedClients", &["local", "all", "10.0.0.0/8"]),
     (

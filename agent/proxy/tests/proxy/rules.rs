@@ -113,50 +113,18 @@ async fn misleading_headers_and_trailers_are_dropped() {
 }
 
 #[tokio::test]
-async fn a_route_sets_and_removes_headers_of_answers() {
+async fn hsts_is_only_sent_over_https() {
     let mut world = World::start().await;
     let loopback = "127.0.0.0/8".parse().unwrap();
     world.edit_config(|it| it.settings.trusted_proxies.push(loopback));
-    let headers = [("X-Other", "replaced"), ("Remote-User", "")];
     world.set_routes(&[Route {
         hsts: true,
-        response_headers: headers
-            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
-            .into(),
         ..open("")
     }]);
 
-    let answer = world.request("GET /login", "Cookie: session=ann\n").await;
-    assert_has(&answer, "x-other: replaced\n");
-    for absent in ["private", "remote-user", "strict-transport-security"] {
-        assert!(!answer.contains(absent), "{answer}");
-    }
+    let answer = world.request("GET /", "").await;
+    assert!(!answer.contains("strict-transport-security"), "{answer}");
 
     let answer = world.request("GET /", "X-Forwarded-Proto: https\n").await;
     assert_has(&answer, "strict-transport-security: max-age=31536000\n");
-}
-
-#[tokio::test]
-async fn a_route_redirects_single_paths() {
-    let mut world = World::start().await;
-    let redirects = [
-        ("/.well-known/caldav", "/dav/"),
-        ("/", "/ui/"),
-        ("/ui", "/ui/"),
-    ];
-    world.set_routes(&[Route {
-        redirects: redirects
-            .map(|(path, target)| (path.parse().unwrap(), target.parse().unwrap()))
-            .into(),
-        ..open("")
-    }]);
-
-    let answer = world.request("PROPFIND /.well-known/caldav?a", "").await;
-    assert_has(&answer, "location: /dav/?a\n");
-
-    let cases = [
-        (307, "/ /ui /.well-known/caldav/"),
-        (200, "/ui/ /.well-known/caldav/a"),
-    ];
-    assert_statuses(&world, &cases).await;
 }

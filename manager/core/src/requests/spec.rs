@@ -48,8 +48,6 @@ enum SpecError {
     SidecarOfItself,
     #[error("{0} cannot redirect to itself")]
     RedirectLoop(DomainName),
-    #[error("{0} can redirect only its own paths: write each of them in full")]
-    RedirectOutsideRoute(String),
     #[error("no name can redirect to {0}, because that is a wildcard")]
     RedirectToWildcard(DomainName),
     #[error("the idle timeout of {0} must be between 1s and 24h")]
@@ -320,13 +318,6 @@ fn check_domains(spec: &ServiceSpec) -> Checked {
         }
         if route.name.is_wildcard() && !route.redirect_from.is_empty() {
             return Err(SpecError::RedirectToWildcard(route.name.clone()));
-        }
-        if !route
-            .redirects
-            .keys()
-            .all(|it| route.path.contains(it.as_str()))
-        {
-            return Err(SpecError::RedirectOutsideRoute(route.name_and_path()));
         }
         if !(1..=24 * 3_600).contains(&route.idle_timeout.as_secs()) {
             return Err(SpecError::IdleTimeout(route.name.clone()));

@@ -255,10 +255,6 @@ services:
         allow: [all]
         idle_timeout: 1h
         hsts: true
-        response_headers:
-          X-Frame-Options: DENY
-        redirects:
-          /api/old: /api/new
       - name: private.example.com
         tls:
           secret: secret

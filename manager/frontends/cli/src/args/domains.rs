@@ -3,7 +3,6 @@
 use super::Invalid;
 use super::options::Options;
 use common::domains::protection::route_for;
-use common::domains::route::BadRoute;
 use common::domains::{Auth, Route};
 use std::str::FromStr;
 
@@ -64,8 +63,6 @@ impl DomainFlag {
         if !given.allow.is_empty() {
             route.allow = given.allow;
         }
-        route.response_headers.extend(given.response_headers);
-        route.redirects.extend(given.redirects);
     }
 }
 
@@ -96,19 +93,13 @@ impl FromStr for DomainFlag {
             }
         };
 
-        let response_headers = options.take_all("response-header", parse_pair)?;
-        let redirects = options.take_all("redirect", parse_pair)?;
         let given = Route {
             auth,
             allow: options.take_all("allow", str::parse)?,
             hsts: options.take_flag("hsts")?,
-            response_headers: response_headers.into_iter().collect(),
-            redirects: redirects.into_iter().collect(),
             ..short_form.parse()?
         };
-        options.finish(
-            "allow, basic-auth, forward-auth, no-auth, hsts, response-header or redirect",
-        )?;
+        options.finish("allow, basic-auth, forward-auth, no-auth or hsts")?;
 
         Ok(DomainFlag {
             names_auth: is_open || given.auth.is_some(),
@@ -117,15 +108,6 @@ impl FromStr for DomainFlag {
             given,
         })
     }
-}
-
-fn parse_pair<K, V>(text: &str) -> Result<(K, V), Invalid>
-where
-    K: FromStr<Err = BadRoute>,
-    V: FromStr<Err = BadRoute>,
-{
-    let (key, value) = text.split_once('=').ok_or(Invalid::Expected("KEY=VALUE"))?;
-    Ok((key.parse()?, value.parse()?))
 }
 
 #[cfg(test)]
@@ -147,10 +129,7 @@ mod tests {
             ),
             ("a.example/x,no-auth", "a.example:81/x,hsts"),
             ("a.example:82/x", "a.example:82/x,basic-auth=users"),
-            (
-                "b.example,redirect=/=/x",
-                "b.example,basic-auth=users,redirect=/=/x",
-            ),
+            ("b.example", "b.example,basic-auth=users"),
         ] {
             let mut routes = vec![flag("a.example:81,basic-auth=users,hsts").given];
             update(&mut routes, &[], &[flag(added)]);
@@ -164,12 +143,6 @@ mod tests {
             ("allow=", "names no clients"),
             ("alow=local", "unknown option"),
             ("no-auth,basic-auth=users", "only one of"),
-            (
-                "response-header=Content-Length=1",
-                "belongs to the connection",
-            ),
-            ("response-header=A=b\nC: d", "one line"),
-            ("redirect=/a=b", "not the target"),
         ] {
             let error = format!("a.example,{options}")
                 .parse::<DomainFlag>()

@@ -25,7 +25,7 @@ pub(crate) struct PublishFlags {
     ports: Vec<Published>,
     /// Domain to serve with HTTPS, and the container's port, such as blog.example.com:2368. Options
     /// follow after commas: allow=CLIENTS, basic-auth=SECRET, forward-auth=SERVICE:PORT/PATH,
-    /// no-auth, hsts, response-header=NAME=VALUE, redirect=PATH=TARGET
+    /// no-auth, hsts
     #[arg(long = "domain", value_name = "NAME[:PORT][/PATH]")]
     domains: Vec<DomainFlag>,
     #[command(flatten)]

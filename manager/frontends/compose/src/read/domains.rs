@@ -35,8 +35,6 @@ fn route(fields: &Fields<'_>) -> Option<Route> {
         allow: fields.parsed_list("allow", str::parse),
         auth: fields.object("auth").and_then(|it| auth(&it)),
         hsts: fields.is_set("hsts"),
-        response_headers: fields.parsed_pairs("response_headers"),
-        redirects: fields.parsed_pairs("redirects"),
         idle_timeout: fields.duration_or("idle_timeout", default.idle_timeout),
         name: default.name,
     })

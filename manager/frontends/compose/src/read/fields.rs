@@ -316,21 +316,6 @@ impl<'a> Fields<'a> {
             .collect()
     }
 
-    /// Parses the names and the values of a mapping. Invalid entries are reported and left out.
-    pub(super) fn parsed_pairs<K, V>(&self, key: &'static str) -> BTreeMap<K, V>
-    where
-        K: FromStr<Err: Display> + Ord,
-        V: FromStr<Err = K::Err>,
-    {
-        let fault = |error: K::Err| Fault::new(self.at(key), error.to_string());
-        let parse = |(name, value): (String, String)| {
-            let name = self.report.ok(name.parse::<K>().map_err(fault))?;
-            let value = self.report.ok(value.parse::<V>().map_err(fault))?;
-            Some((name, value))
-        };
-        self.pairs(key).into_iter().filter_map(parse).collect()
-    }
-
     /// Returns the mapping under a key, if there is one.
     pub(super) fn object(&self, key: &'static str) -> Option<Fields<'a>> {
         self.below(self.node(key)?, self.object_of(key))

@@ -68,7 +68,6 @@ static DOMAIN: Object = object("a domain").with(&[
         "name port path redirect_from protocol allow idle_timeout",
         Value,
     ),
-    ("redirects response_headers", Value),
     ("strip_path hsts", Flag),
     ("tls", Mapping(&DOMAIN_TLS)),
     ("auth", Mapping(&DOMAIN_AUTH)),

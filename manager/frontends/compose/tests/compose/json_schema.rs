@@ -33,8 +33,6 @@ x-domain.path: Only requests below this path go to the service.
 x-domain.port: The port on which the container listens. The default is 80.
 x-domain.protocol: What the container speaks.
 x-domain.redirect_from: Other names that redirect to this one.
-x-domain.redirects: Single paths, each with the path or URL to which it redirects.
-x-domain.response_headers: Headers of the answers. An empty value removes one.
 x-domain.strip_path: Remove the path before the request goes to the service.
 x-domain.tls: Where the certificate comes from.
 x-domain.tls.secret: The secret with your own certificate and its key.
