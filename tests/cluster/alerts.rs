@@ -1,5 +1,6 @@
 //! Alerts reach real receivers once, while leaders are killed and a receiver refuses.
 
+use crate::inprocess::Cluster;
 use common::cluster::alert::ReceiverKind;
 use common::command::Command;
 use common::secret::Secret;
@@ -9,7 +10,6 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use tests::inprocess::Cluster;
 
 /// An HTTP server that records the requests.
 #[derive(Clone, Default)]

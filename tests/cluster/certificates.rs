@@ -3,6 +3,7 @@
 use common::command::{Command, Risks};
 use std::time::Duration;
 
+use crate::inprocess::{Answer, Cluster, Node};
 use common::WallTime;
 use common::cluster::CertificateAuthority;
 use manager::features::ca::Subject;
@@ -14,7 +15,6 @@ use rcgen::{
 use runtime::identity::{Identity, node_name, request_certificate, role_name};
 use runtime::net::ConnectError;
 use runtime::tls::{Credentials, Expect};
-use tests::inprocess::{Answer, Cluster, Node};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::inprocess::{Client, Cluster};
 use common::config::{ConfigKind, ConfigRef, NewConfig};
 use common::container::MountSource;
 use common::{ConfigId, Name};
 use runtime::sealing::SecretsKey;
-use tests::inprocess::{Client, Cluster};
 
 /// Creates a config or secret like the command line.
 async fn create(client: &Client, kind: ConfigKind, name: &str, clear: &[u8]) -> ConfigId {
@@ -177,7 +177,7 @@ async fn secrets_of_running_tasks_survive_a_restart_of_the_daemon() {
         .wait_for("the service runs", async |it| mounted(it, "web").is_some())
         .await;
     let path = mounted(&cluster, "web").expect("the service runs")["/run/secrets/password"].clone();
-    let runs_task = |it: &tests::inprocess::Node| path.starts_with(it.run_dir());
+    let runs_task = |it: &crate::inprocess::Node| path.starts_with(it.run_dir());
     let position = cluster
         .nodes()
         .iter()

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::inprocess::{Client, Cluster, Node, WAIT_LIMIT};
 use agent::engine::fake::Call;
 use agent::node::ShutdownReason;
 use proto::v1;
 use proto::v1::node_status::State;
-use tests::inprocess::{Client, Cluster, Node, WAIT_LIMIT};
 
 /// How a daemon fails.
 #[derive(Debug, Clone, Copy)]

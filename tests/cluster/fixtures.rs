@@ -31,7 +31,7 @@ pub fn all_releases() -> Vec<PathBuf> {
 }
 
 fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden")
 }
 
 pub fn read(release: &Path, name: &str) -> Vec<u8> {

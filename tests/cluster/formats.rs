@@ -1,5 +1,6 @@
-//! This version reads what each release has stored and sent ([`tests::fixtures`]).
+//! This version reads what each release has stored and sent ([`crate::fixtures`]).
 
+use crate::fixtures::{GREETING, ZEROS, all_releases, open_store, read, saved_state, tar};
 use agent::agent::StoredTasks;
 use agent::node::member::MemberFile;
 use common::NodeId;
@@ -24,7 +25,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::path::Path;
-use tests::fixtures::{GREETING, ZEROS, all_releases, open_store, read, saved_state, tar};
 
 /// While a cluster is upgraded, managers of two versions apply the same entries.
 #[tokio::test(flavor = "multi_thread")]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::inprocess::{Cluster, init_request, join_request};
 use proto::v1;
-use tests::inprocess::{Cluster, init_request, join_request};
 
 #[tokio::test]
 async fn clusters_can_have_one_three_or_five_managers() {

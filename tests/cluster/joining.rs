@@ -1,8 +1,8 @@
 //! Joining a cluster, and the errors of refused joins.
 
+use crate::inprocess::{Cluster, join_request};
 use common::cluster::token::JoinToken;
 use proto::v1;
-use tests::inprocess::{Cluster, join_request};
 
 /// A join that fails, and parts of its error message: the cause and the remedy.
 struct Refusal {

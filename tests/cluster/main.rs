@@ -1,5 +1,8 @@
 //! Tests of clusters in one process, with real connections and disks. Only the container engines
-//! are fake.
+//! are fake. The exceptions are in [`hosts`].
+
+pub mod fixtures;
+pub mod inprocess;
 
 mod alerts;
 mod certificates;
@@ -7,13 +10,13 @@ mod configs;
 mod failures;
 mod formats;
 mod forming;
+mod hosts;
 mod joining;
 mod lives;
 mod map_sizes;
 mod membership;
 mod panics;
 mod quorum;
-mod scale;
 mod status;
 mod streams;
 mod thefts;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::inprocess::Cluster;
 use common::NodeId;
 use manager_core::leader::membership::MembershipChange;
 use proto::v1;
-use tests::inprocess::Cluster;
 use tonic::Code;
 
 /// The positions of the Raft voters, according to the leader. It is `None` while they change.
@@ -14,7 +14,7 @@ fn voters(cluster: &Cluster) -> Option<BTreeSet<usize>> {
     let voters = leader.manager(|it| it.raft_node().voters().voters)?;
     leader.manager(|it| it.raft_node().committed_membership_version())??;
     let position = |node: &NodeId| {
-        let is_it = |it: &&tests::inprocess::Node| it.id() == Some(*node);
+        let is_it = |it: &&crate::inprocess::Node| it.id() == Some(*node);
         cluster
             .nodes()
             .iter()
@@ -176,7 +176,7 @@ async fn a_manager_that_was_offline_follows_a_leader_that_was_promoted_since() {
         wait_voters_of(&mut cluster, expected).await;
     }
     cluster.start(0).await;
-    let has_voters = |it: &tests::inprocess::Node| it.manager(|it| it.raft_node().voters().voters);
+    let has_voters = |it: &crate::inprocess::Node| it.manager(|it| it.raft_node().voters().voters);
     let has_caught_up =
         async |it: &Cluster| has_voters(&it.nodes()[0]) == has_voters(&it.nodes()[3]);
     cluster

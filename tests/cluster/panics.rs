@@ -1,5 +1,6 @@
 //! A bug in one part of a manager must not leave the cluster without a working leader.
 
+use crate::inprocess::{Cluster, Node, init_request};
 use manager::cluster::ClusterHandle;
 use manager::cluster::leader::LeaderHandle;
 use manager::raft::log_store::LogStore;
@@ -9,7 +10,6 @@ use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use proto::v1;
 use runtime::autolock::KeyFiles;
-use tests::inprocess::{Cluster, Node, init_request};
 
 async fn leader_loop(cluster: &mut Cluster) -> LeaderHandle {
     let find =

@@ -1,7 +1,7 @@
 //! Without a quorum, managers answer reads with a warning, and refuse writes.
 
+use crate::inprocess::{Client, Cluster, Node, WAIT_LIMIT};
 use agent::node::ShutdownReason;
-use tests::inprocess::{Client, Cluster, Node, WAIT_LIMIT};
 
 #[tokio::test]
 async fn one_of_three_managers_answers_reads_but_refuses_writes() {

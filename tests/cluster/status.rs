@@ -1,8 +1,8 @@
 //! The stream with the status of services.
 
+use crate::inprocess::{Client, Cluster, WAIT_LIMIT};
 use proto::v1;
 use proto::v1::progress::Of;
-use tests::inprocess::{Client, Cluster, WAIT_LIMIT};
 use tonic::{Code, Streaming};
 
 #[tokio::test]

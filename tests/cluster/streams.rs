@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::inprocess::{Cluster, WAIT_LIMIT};
 use agent::node::ShutdownReason;
 use common::TaskId;
 use proto::v1;
 use proto::v1::log_chunk::Stream;
-use tests::inprocess::{Cluster, WAIT_LIMIT};
 use tonic::{Status, Streaming};
 
 async fn next(lines: &mut Streaming<v1::LogChunk>) -> Result<v1::LogChunk, Status> {

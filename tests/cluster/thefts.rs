@@ -1,6 +1,7 @@
 //! A thief uses the keys of a manager or a worker, during and after their replacement.
 
 use crate::certificates::{authority, ca_status, connect, identity};
+use crate::inprocess::{Cluster, Node, join_request};
 use common::NodeId;
 use common::cluster::Cluster as Keys;
 use common::cluster::token::JoinToken;
@@ -14,7 +15,6 @@ use runtime::tls::{Credentials, Expect};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tests::inprocess::{Cluster, Node, join_request};
 use tokio::net::TcpListener;
 use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::inprocess::{Client, Cluster};
 use agent::node::ShutdownReason;
 use runtime::supervisor::{OnFailure, Scope};
-use tests::inprocess::{Client, Cluster};
 use tokio::sync::mpsc;
 use tonic::Code;
 

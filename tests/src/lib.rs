@@ -1,7 +1,5 @@
-//! Helpers for the system tests: clusters of simulated hosts or in one process, test images, and
-//! disk faults.
+//! Helpers for the system tests: clusters of simulated hosts, test images, and disk faults.
 
-pub mod bench;
 pub mod browser;
 pub mod calls;
 pub mod cluster;
@@ -9,10 +7,8 @@ pub mod counters;
 pub mod database;
 pub mod disk;
 pub mod domains;
-pub mod fixtures;
 pub mod hosts;
 pub mod images;
-pub mod inprocess;
 pub mod ledger;
 pub mod registry;
 pub mod terminal;

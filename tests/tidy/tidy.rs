@@ -138,6 +138,9 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ),
 ];
 
+/// The folders with tests on simulated hosts.
+const HOST_TESTS: [&str; 2] = ["tests/tests/hosts/", "tests/cluster/hosts/"];
+
 /// Unclear words, and what to write instead.
 const RETIRED: &[(&str, &str)] = &[
     ("again and again", "repeatedly"),
@@ -458,7 +461,7 @@ fn tests_on_simulated_hosts_are_ignored_by_default() {
     let mut violations = Vec::new();
     for file in files()
         .iter()
-        .filter(|file| file.path.starts_with("tests/tests/hosts/"))
+        .filter(|file| HOST_TESTS.iter().any(|it| file.path.starts_with(it)))
     {
         if file.text.matches("#[test]").count() != file.text.matches("#[ignore = ").count() {
             violations.push(format!("{}: add #[ignore = \"…\"] to each test", file.path));
@@ -472,7 +475,7 @@ fn there_are_no_retired_words() {
     let mut violations = Vec::new();
     for file in files()
         .iter()
-        .filter(|file| file.path != "tests/tests/tidy.rs")
+        .filter(|file| file.path != "tests/tidy/tidy.rs")
     {
         for (number, line) in file.lines() {
             let line = line.to_lowercase();
@@ -735,7 +738,8 @@ fn is_text(path: &Path, name: &str) -> bool {
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the crate has a parent folder")
+        .ancestors()
+        .nth(2)
+        .expect("the crate is in tests/tidy")
         .to_path_buf()
 }

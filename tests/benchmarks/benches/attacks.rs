@@ -8,16 +8,16 @@
 //!   prints them (default: all, and four mixtures). If it is empty, only the upload is measured.
 //! - `SKEP_BENCH_SEED`: the seed of the first attack (default: 1).
 
+use benchmarks::proxies::{self, Proxy, Site};
+use benchmarks::{Results, Unit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::Duration;
-use tests::bench::proxies::{self, Proxy, Site};
-use tests::bench::{Results, Unit};
 use tests::cluster::WAIT_LIMIT;
 use tests::domains::curl;
 use tests::torture::number;
 
-const ATTACKS_SCRIPT: &[u8] = include_bytes!("../../agent/proxy/tests/proxy/attacks.py");
+const ATTACKS_SCRIPT: &[u8] = include_bytes!("../../../agent/proxy/tests/proxy/attacks.py");
 const DELAY_SCRIPT: &[u8] = include_bytes!("delay.py");
 /// These addresses are not local. They exist only on the client's host.
 const PUBLIC_NETWORK: &str = "198.51.100";

@@ -3,9 +3,9 @@
 //! `deploy/dev/bench compare` runs it. With `SKEP_BENCH_SCENARIOS`, such as `power leader`, it measures
 //! only those, only for skep, and publishes nothing.
 
+use benchmarks::compare::{Plan, run};
+use benchmarks::{Orchestrator, rounds};
 use std::time::Duration;
-use tests::bench::compare::{Plan, run};
-use tests::bench::{Orchestrator, rounds};
 
 fn main() -> std::io::Result<()> {
     let scenarios = std::env::var("SKEP_BENCH_SCENARIOS").unwrap_or_default();

@@ -2,8 +2,8 @@
 //!
 //! `deploy/dev/bench cost` runs it. `SKEP_BENCH_SECONDS` sets the length of each of its two phases.
 
+use benchmarks::{cost, rounds};
 use std::time::Duration;
-use tests::bench::{cost, rounds};
 use tests::torture::number;
 
 const TASKS: usize = 20;

@@ -9,7 +9,7 @@ fn main() -> anyhow::Result<()> {
     let seconds = number("SKEP_BENCH_SECONDS", 3_600);
     eprintln!("this takes {seconds} s");
     let cores = std::thread::available_parallelism()?.get();
-    let outcome = tests::bench::flaky_link::run(Duration::from_secs(seconds), cores);
+    let outcome = benchmarks::flaky_link::run(Duration::from_secs(seconds), cores);
     eprintln!("{outcome:#?}");
     anyhow::ensure!(outcome.tasks_moved == 0, "tasks have moved");
     Ok(())

@@ -4,10 +4,10 @@
 //! `deploy/dev/bench front_door` runs it. It needs these programs in the PATH: nginx, caddy,
 //! traefik, keepalived, h2load and pebble.
 
+use benchmarks::proxies::{self, Proxy, Site};
+use benchmarks::{Results, Unit, rounds};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-use tests::bench::proxies::{self, Proxy, Site};
-use tests::bench::{Results, Unit, rounds};
 use tests::cluster::{WAIT_LIMIT, skep};
 use tests::domains::{Pebble, curl};
 use tests::hosts::{Host, Lab};

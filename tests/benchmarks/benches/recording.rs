@@ -48,7 +48,7 @@ fn main() -> std::io::Result<()> {
     recording.run(lab, "node ls");
     recording.run(lab, "service ls");
 
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/images/pulled-plug.svg");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/images/pulled-plug.svg");
     std::fs::write(file, recording.to_svg())
 }
 

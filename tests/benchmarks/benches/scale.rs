@@ -6,8 +6,8 @@
 //! `SKEP_BENCH_SLOW=1` gives each manager a tenth of the time, and `SKEP_BENCH_WIDE=1` adds a
 //! global service.
 
-use tests::bench::scale::{self, Setup, Workload};
-use tests::bench::{Results, rounds};
+use benchmarks::scale::{self, Setup, Workload};
+use benchmarks::{Results, rounds};
 use tests::torture::number;
 
 fn main() -> anyhow::Result<()> {

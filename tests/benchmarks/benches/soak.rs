@@ -5,12 +5,12 @@
 //! `deploy/dev/bench soak` runs it. It needs Postgres and restic. `SKEP_BENCH_MINUTES` sets its
 //! length. In a short run, a history that has not reached its limit may look like a leak.
 
+use benchmarks::cost::Counters;
+use benchmarks::growth::Series;
+use benchmarks::shop::{Journal, SELECT_ROWS};
 use common::node::load::HistoryPeriod;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-use tests::bench::cost::Counters;
-use tests::bench::growth::Series;
-use tests::bench::shop::{Journal, SELECT_ROWS};
 use tests::cluster::{WAIT_LIMIT, boot, containers, form_started, skep};
 use tests::database::Database;
 use tests::domains::visit;

@@ -2,12 +2,12 @@
 
 use super::orchestrator::{Cluster, WAIT_LIMIT, boot, containers, engine_version, run_container};
 use super::{Orchestrator, Results, Unit};
-use crate::hosts::binary;
 use runtime::clock::wall;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use tests::hosts::binary;
 
 const HOSTS: usize = 4;
 const MANAGERS: usize = 3;

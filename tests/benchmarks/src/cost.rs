@@ -3,11 +3,11 @@
 
 use super::orchestrator::{Cluster, boot, engine_version};
 use super::{Orchestrator, Results, Unit};
-use crate::hosts::{Host, Lab};
 use nix::time::ClockId;
 use nix::unistd::Pid;
 use std::thread::sleep;
 use std::time::Duration;
+use tests::hosts::{Host, Lab};
 
 const HOSTS: usize = 3;
 const ROLES: [(&str, usize); 2] = [("manager", 1), ("worker", 2)];

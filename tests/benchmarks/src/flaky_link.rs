@@ -3,9 +3,9 @@
 
 use super::Orchestrator;
 use super::orchestrator::{Cluster, boot};
-use crate::hosts::binary;
 use common::IdGen;
 use std::time::{Duration, Instant};
+use tests::hosts::binary;
 
 const HOSTS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(400);

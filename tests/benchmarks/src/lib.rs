@@ -1,11 +1,10 @@
-//! The benchmarks of `deploy/dev/bench`. The system tests run a short form of each.
+//! The code that the benchmarks of `deploy/dev/bench` share with each other and their short forms.
 
 pub mod compare;
 pub mod cost;
 pub mod flaky_link;
 pub mod growth;
 mod orchestrator;
-pub mod places;
 mod plot;
 pub mod proxies;
 mod results;
@@ -17,5 +16,5 @@ pub use results::{Results, Unit};
 
 /// How often a benchmark repeats its measurements.
 pub fn rounds() -> u64 {
-    crate::torture::number("SKEP_BENCH_ROUNDS", 3)
+    tests::torture::number("SKEP_BENCH_ROUNDS", 3)
 }

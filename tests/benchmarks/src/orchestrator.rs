@@ -1,14 +1,14 @@
 //! A cluster of skep or Docker Swarm on simulated hosts. Both have the same commands. Times come
 //! from the events of each Docker Engine, not from what an orchestrator reports.
 
-use crate::cluster;
-use crate::hosts::{Daemon, Engine, Host, Lab, Output};
-use crate::images::testbox;
 use common::WallTime;
 use serde_json::{Value, json};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
+use tests::cluster;
+use tests::hosts::{Daemon, Engine, Host, Lab, Output};
+use tests::images::testbox;
 
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(180);
 

@@ -1,9 +1,9 @@
 //! One site behind skep's proxy, nginx, Caddy or Traefik, for the benchmarks that compare them.
 
-use crate::cluster::{WAIT_LIMIT, boot, containers, form_with, skep};
-use crate::domains::curl;
-use crate::hosts::{Daemon, Host, Lab};
-use crate::images::Image;
+use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, skep};
+use tests::domains::curl;
+use tests::hosts::{Daemon, Host, Lab};
+use tests::images::Image;
 
 const TICKS_PER_SECOND: f64 = 100.0;
 

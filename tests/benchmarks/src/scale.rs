@@ -6,7 +6,6 @@ mod real_worker;
 mod throttle;
 
 use super::{Results, Unit};
-use crate::torture::LoopbackCluster;
 use agent::{Agent, Observed, lock};
 use anyhow::{Context as _, ensure};
 use common::Name;
@@ -23,6 +22,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use tests::torture::LoopbackCluster;
 use throttle::Throttle;
 use tonic::transport::Channel;
 
@@ -618,7 +618,7 @@ impl Bench<'_> {
 
         let leader = &self.cluster.daemons()[self.leader().unwrap_or(0)];
         let mut shell = tokio::process::Command::new("sh");
-        shell.args(["-c", script]).arg(crate::hosts::binary("skep"));
+        shell.args(["-c", script]).arg(tests::hosts::binary("skep"));
         shell.env("SKEP_HOST", leader.socket()).status().await?;
         Ok(())
     }

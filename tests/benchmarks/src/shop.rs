@@ -1,8 +1,8 @@
 //! Postgres with an application that keeps inserting rows. Benchmarks use it to count lost rows.
 
-use crate::hosts::Lab;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use tests::hosts::Lab;
 
 /// A shell command for the database's container that prints the ID of each row.
 pub const SELECT_ROWS: &str =

@@ -1,9 +1,7 @@
 //! The program whose power is cut. Writes Raft log entries, snapshots and other values to the real
 //! database, like a manager.
 
-use super::journal;
-use super::notes::{COUNTERS, ExpectedDisk, Found, LogPosition, Note};
-use anyhow::{Context, bail};
+use anyhow::Context;
 use common::IdGen;
 use manager::raft::RaftId;
 use manager::raft::log_store::{LogError, LogStore};
@@ -14,6 +12,8 @@ use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{EntryPayload, RaftLogReader as _};
 use runtime::autolock::KeyFiles;
 use std::path::{Path, PathBuf};
+use tests::disk::notes::{COUNTERS, ExpectedDisk, Found, LogPosition, Note};
+use tests::disk::{Finding, journal};
 use tokio::sync::watch;
 
 /// The number of log operations. Snapshots and counters follow their pace.
@@ -21,42 +21,12 @@ const OPERATIONS: u64 = 300;
 /// The number of log operations between snapshots.
 const SNAPSHOT_OPERATIONS: u64 = 15;
 
-/// The result of opening and checking a disk.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Finding {
-    Intact,
-    /// An acknowledged write is missing, or there is data that was never written.
-    LostWrites(String),
-    /// The database reports damage.
-    NotOpened(String),
-}
-
-impl Finding {
-    /// The exit code for this result. The text is printed to standard error.
-    pub fn code(&self) -> u8 {
-        match self {
-            Finding::Intact => 0,
-            Finding::LostWrites(_) => 10,
-            Finding::NotOpened(_) => 11,
-        }
-    }
-
-    pub(super) fn from_code(code: Option<i32>, text: String) -> anyhow::Result<Finding> {
-        match code {
-            Some(0) => Ok(Finding::Intact),
-            Some(10) => Ok(Finding::LostWrites(text)),
-            Some(11) => Ok(Finding::NotOpened(text)),
-            _ => bail!("diskload exited with {code:?}: {text}"),
-        }
-    }
-}
-
 /// Opens and checks the database, then writes to it.
-pub fn run(folder: &Path, past: &Path, seed: u64) -> anyhow::Result<Finding> {
+pub(crate) fn run(folder: &Path, past: &Path, seed: u64) -> anyhow::Result<Finding> {
     open(folder, past, Some(seed))
 }
 
-pub fn check(folder: &Path, past: &Path) -> anyhow::Result<Finding> {
+pub(crate) fn check(folder: &Path, past: &Path) -> anyhow::Result<Finding> {
     open(folder, past, None)
 }
 

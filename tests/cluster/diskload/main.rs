@@ -4,6 +4,8 @@
 //! acknowledged writes in the file PAST. Then it writes to it, and records this in the shim's
 //! journal. `diskload check FOLDER PAST` only opens and checks the database.
 
+mod load;
+
 use std::path::Path;
 use std::process::ExitCode;
 use tests::disk::Finding;
@@ -13,10 +15,10 @@ fn main() -> ExitCode {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let result = match words[..] {
         ["run", folder, past, seed] => match seed.parse() {
-            Ok(seed) => tests::disk::run(Path::new(folder), Path::new(past), seed),
+            Ok(seed) => load::run(Path::new(folder), Path::new(past), seed),
             Err(error) => Err(anyhow::Error::new(error)),
         },
-        ["check", folder, past] => tests::disk::check(Path::new(folder), Path::new(past)),
+        ["check", folder, past] => load::check(Path::new(folder), Path::new(past)),
         _ => Err(anyhow::anyhow!(
             "usage: diskload run FOLDER PAST SEED | check FOLDER PAST"
         )),

@@ -1,13 +1,13 @@
-//! A cluster continues from the backup and the standby of each release ([`tests::fixtures`]).
+//! A cluster continues from the backup and the standby of each release ([`crate::fixtures`]).
 
 mod recording;
 
+use crate::fixtures::{GREETING, all_releases, read, saved_state, this_release};
 use common::ClusterId;
 use rmpv::Value;
 use runtime::{backup_file, codec};
 use std::path::Path;
 use tests::cluster::{WAIT_LIMIT, boot, skep};
-use tests::fixtures::{GREETING, all_releases, read, saved_state, this_release};
 use tests::hosts::{Daemon, Lab};
 
 #[test]

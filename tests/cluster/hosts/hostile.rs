@@ -66,7 +66,7 @@ fn floods_neither_stop_nor_fill_a_manager() {
 
 #[tokio::main(flavor = "current_thread")]
 async fn attack(manager: &str, socket: &std::path::Path, duration: Duration) {
-    let token = tests::inprocess::Client::of(socket)
+    let token = crate::inprocess::Client::of(socket)
         .token(v1::Role::Worker)
         .await;
     let token: JoinToken = token

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use crate::inprocess::Client;
 use manager::raft::snapshot_store::SnapshotStore;
 use manager::store::{KeyRange, Record, Store, Tree};
 use runtime::autolock::KeyFiles;
@@ -12,7 +13,6 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, leader, rows, text, wait_running};
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
-use tests::inprocess::Client;
 
 /// How much process memory is read at a time.
 const CHUNK_BYTES: usize = 1 << 20;

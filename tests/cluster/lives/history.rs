@@ -1,10 +1,10 @@
 //! Users who write and read one label through all managers, and the check of what they have seen.
 
+use crate::inprocess::Client;
 use common::IdGen;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tests::inprocess::Client;
 use todc_utils::specifications::register::{RegisterOperation, RegisterSpecification};
 use todc_utils::{Action, WGLChecker};
 use tokio::sync::{RwLock, RwLockWriteGuard};

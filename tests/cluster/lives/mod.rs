@@ -11,6 +11,7 @@ mod history;
 mod owner;
 mod steps;
 
+use crate::inprocess::Cluster;
 use common::IdGen;
 use futures_util::FutureExt as _;
 use manager::raft::SnapshotThreshold;
@@ -18,7 +19,6 @@ use owner::{Owner, has_set_store_aside, member_file};
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use steps::{MANY_WRITES, Step};
-use tests::inprocess::Cluster;
 use tests::torture::number;
 
 const LIVES: u64 = 2;

@@ -2,6 +2,7 @@
 
 use super::history::History;
 use super::steps::{BOARDS, Step};
+use crate::inprocess::{Client, Cluster, Node, join_request};
 use agent::node::ShutdownReason;
 use agent::node::member::MemberFile;
 use manager::raft::SnapshotThreshold;
@@ -11,7 +12,6 @@ use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 use tempfile::TempDir;
-use tests::inprocess::{Client, Cluster, Node, join_request};
 
 /// The board on which clones run.
 const SPARE: usize = BOARDS;

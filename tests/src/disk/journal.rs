@@ -63,7 +63,7 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<Record>> {
 }
 
 /// Appends a note to the shim's journal. Like the shim, in one call, so that records stay whole.
-pub(super) fn append(path: &Path, note: &Note) -> anyhow::Result<()> {
+pub fn append(path: &Path, note: &Note) -> anyhow::Result<()> {
     let text = serde_json::to_vec(note)?;
     let mut record = Vec::with_capacity(HEAD_BYTES + text.len());
     record.extend(NOTE.to_ne_bytes());

@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Other values in the same database. Their writes share batches with the log's.
-pub(super) const COUNTERS: usize = 2;
+pub const COUNTERS: usize = 2;
 
 /// A position in the Raft log. Determines the content of the entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct LogPosition {
-    pub(super) term: u64,
-    pub(super) index: u64,
+pub struct LogPosition {
+    pub term: u64,
+    pub index: u64,
 }
 
 /// Written before each operation, and after its acknowledgement.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Note {
+pub enum Note {
     Found(Found),
     VoteTried(u64),
     VoteDone(u64),
@@ -33,20 +33,20 @@ pub(super) enum Note {
 
 /// The state that a process found on the disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(super) struct Found {
-    pub(super) vote: Option<u64>,
-    pub(super) purged: Option<LogPosition>,
-    pub(super) entries: Vec<LogPosition>,
-    pub(super) committed: Option<LogPosition>,
-    pub(super) snapshot: Option<LogPosition>,
-    pub(super) counters: [u64; COUNTERS],
+pub struct Found {
+    pub vote: Option<u64>,
+    pub purged: Option<LogPosition>,
+    pub entries: Vec<LogPosition>,
+    pub committed: Option<LogPosition>,
+    pub snapshot: Option<LogPosition>,
+    pub counters: [u64; COUNTERS],
 }
 
 /// The last acknowledged value, and the last attempted one.
 type Bounds<T> = (T, T);
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct ExpectedDisk {
+pub struct ExpectedDisk {
     vote: Bounds<Option<u64>>,
     purged: Bounds<Option<LogPosition>>,
     snapshot: Bounds<Option<LogPosition>>,
@@ -58,7 +58,7 @@ pub(super) struct ExpectedDisk {
 }
 
 impl ExpectedDisk {
-    pub(super) fn apply(&mut self, note: &Note) {
+    pub fn apply(&mut self, note: &Note) {
         match note {
             Note::Found(found) => self.take(found),
             Note::VoteTried(term) => self.vote.1 = Some(*term),
@@ -98,7 +98,7 @@ impl ExpectedDisk {
         self.entries = found.entries.iter().map(|it| (it.index, it.term)).collect();
     }
 
-    pub(super) fn check(&self, found: &Found) -> anyhow::Result<()> {
+    pub fn check(&self, found: &Found) -> anyhow::Result<()> {
         let is_bound = |it, (acknowledged, attempted)| it == acknowledged || it == attempted;
         ensure!(
             is_bound(found.vote, self.vote),

@@ -4,8 +4,8 @@
 //! the power at many points of the recording, and checks each resulting disk with a new process.
 //! The next session continues on one of these disks.
 
+use super::finding::Finding;
 use super::journal::{self, Record};
-use super::load::Finding;
 use super::notes::Note;
 use super::shim::Shim;
 use super::simulated_disk::SimulatedDisk;

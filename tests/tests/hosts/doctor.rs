@@ -244,9 +244,9 @@ fn missing_module(lab: &Lab) {
          mount -t overlay -o lowerdir=/lib,upperdir=/run/upper,workdir=/run/work lib /lib"
     ))
     .ok();
-    let others = agent_core::doctor::MODULES
-        .iter()
-        .filter(|it| **it != "vxlan");
+    let others = "bridge veth nf_tables nft_ct nft_fib_ipv4 nft_hash nft_masq nft_nat nft_numgen \
+        nft_redir nft_reject_ipv4 wireguard"
+        .split(' ');
     let lines: String = others.map(|it| format!("kernel/{it}.ko.zst:\n")).collect();
     host.write_file(&list, lines.as_bytes());
     let package = format!("linux-modules-extra-{RELEASE}");

@@ -1,4 +1,6 @@
 //! Tests of clusters on simulated hosts, each with its own network, disk and Docker Engine.
+//!
+//! These tests only run skep's binaries. The few that link its code are in `tests/cluster/hosts/`.
 
 mod access;
 mod addresses;
@@ -6,14 +8,12 @@ mod at_most_one;
 mod autolock;
 mod autoscaling;
 mod backups;
-mod benchmarks;
 mod build;
 mod certificates;
 mod clocks;
 mod compose_takeovers;
 mod daily_loop;
 mod dashboard;
-mod deployments;
 mod disk;
 mod docker_client;
 mod docker_socket;
@@ -25,12 +25,10 @@ mod external_containers;
 mod failover;
 mod failures;
 mod floating_addresses;
-mod formats;
 mod git;
 mod guides;
 mod home_network;
 mod homes;
-mod hostile;
 mod identity;
 mod image_commands;
 mod image_faults;
@@ -48,7 +46,6 @@ mod outages;
 mod outdated;
 mod passwords;
 mod placement;
-mod power_cuts;
 mod quickstart;
 mod readiness;
 mod recovery;
@@ -61,7 +58,6 @@ mod replications;
 mod restore_points;
 mod sandbox;
 mod schedules;
-mod secrets;
 mod services;
 mod shutdown;
 mod sidecars;

@@ -1,7 +1,7 @@
 //! Nodes behind NAT, a VPN or a slow link.
 
-use std::time::Duration;
-use tests::bench::places::{self, Plan};
+mod places;
+
 use tests::calls::{call_host, wait_answering};
 use tests::cluster::{WAIT_LIMIT, boot, containers, form, leader, ready, skep, token};
 use tests::hosts::Daemon;
@@ -200,20 +200,6 @@ fn join_recognizes_nat_and_an_address_that_is_taken() {
         duplicate.contains("is the address of node rasp1"),
         "{duplicate}"
     );
-}
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn two_homes_and_a_rented_server_are_one_cluster() {
-    let outcome = places::run(&Plan {
-        name: "places",
-        idle: Duration::from_secs(20),
-        requests: Duration::from_secs(10),
-        configs: 1,
-    });
-
-    // With the heartbeats of a local network, it would be 14.
-    assert!(outcome.idle_gigabytes_per_month < 4.0, "{outcome:?}");
 }
 
 #[test]

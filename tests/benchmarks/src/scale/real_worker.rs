@@ -1,14 +1,14 @@
 //! One real worker among the simulated ones. It has a Docker Engine, programs the kernel for all
 //! nodes and published ports, and runs a web server that must answer after each phase.
 
-use crate::hosts::binary;
-use crate::images::testbox;
-use crate::torture::{Daemon, LoopbackCluster};
 use anyhow::ensure;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+use tests::hosts::binary;
+use tests::images::testbox;
+use tests::torture::{Daemon, LoopbackCluster};
 
 pub(super) const NAME: &str = "real";
 /// The simulated nodes do not have this image, and this node does not have theirs.

@@ -1,5 +1,6 @@
 //! Records the fixtures of a release: runs a cluster, and keeps its files without their keys.
 
+use crate::fixtures::{GREETING, ZEROS, open_store, tar};
 use anyhow::{Context as _, Result, bail};
 use common::IdGen;
 use common::config::{ConfigContent, ConfigKind};
@@ -29,7 +30,6 @@ use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use tests::cluster::{WAIT_LIMIT, boot, form};
-use tests::fixtures::{GREETING, ZEROS, open_store, tar};
 use tests::hosts::{Lab, Signal};
 
 /// Keys and passwords are stored as lists of numbers, and none in this cluster is shorter.

@@ -3,13 +3,15 @@
 
 mod vpn;
 
-use crate::calls::{Calls, call_host, exec_in_service};
-use crate::cluster::{WAIT_LIMIT, boot, containers, ready, skep, token};
-use crate::hosts::{Daemon, Host, Lab};
 use std::time::Duration;
+use tests::calls::{Calls, call_host, exec_in_service};
+use tests::cluster::{WAIT_LIMIT, boot, containers, ready, skep, token};
+use tests::hosts::{Daemon, Host, Lab};
 use vpn::{HOMES, SERVER};
 
 const PORT: u16 = 8080;
+const IDLE_TIME: Duration = Duration::from_secs(20);
+const REQUESTS: usize = 50;
 const REQUESTS_PER_SECOND: usize = 5;
 const CONFIG_BYTES: usize = 1_000_000;
 const SECONDS_PER_MONTH: f64 = 30.0 * 86_400.0;
@@ -40,27 +42,11 @@ services:
 volumes: {rows: {}}
 "#;
 
-#[derive(Debug)]
-pub struct Plan {
-    /// The name of the lab.
-    pub name: &'static str,
-    pub idle: Duration,
-    pub requests: Duration,
-    /// So many configs of a megabyte go to the second home, at 2 Mbit/s.
-    pub configs: usize,
-}
-
-#[derive(Debug)]
-pub struct Outcome {
-    /// What an idle board in the second home sends and receives, with all headers.
-    pub idle_gigabytes_per_month: f64,
-    pub answered_requests: usize,
-    pub seconds_for_configs: f64,
-}
-
-/// Panics if a request fails, a task moves, or a healthy node counts as down.
-pub fn run(plan: &Plan) -> Outcome {
-    let lab = &boot(plan.name, 4);
+/// No request may fail, no task may move, and no healthy node may count as down.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn two_homes_and_a_rented_server_are_one_cluster() {
+    let lab = &boot("places", 4);
     vpn::build(lab);
     form(lab);
 
@@ -70,19 +56,19 @@ pub fn run(plan: &Plan) -> Outcome {
     wait_until_distances_are_known(lab);
 
     let before = lab.hosts().map(start_times).collect::<Vec<_>>();
-    let outcome = Outcome {
-        idle_gigabytes_per_month: idle_traffic(lab, plan.idle),
-        answered_requests: send_requests(lab, plan.requests),
-        seconds_for_configs: fill_links(lab, plan.configs),
-    };
+
+    // With the heartbeats of a local network, it would be 14.
+    let gigabytes = idle_gigabytes_per_month(lab);
+    assert!(gigabytes < 4.0, "{gigabytes} GB a month");
+
+    send_requests(lab);
+    fill_links(lab);
 
     assert_eq!(lab.hosts().map(start_times).collect::<Vec<_>>(), before);
     let events = skep(lab, "events --format '{{.Action}}'").lines();
     assert!(!events.iter().any(|it| it == "down"), "{events:?}");
 
-    eprintln!("{outcome:#?}");
     reboot_home_without_internet(lab);
-    outcome
 }
 
 fn form(lab: &Lab) {
@@ -129,57 +115,45 @@ fn start_times(host: &Host) -> String {
     .ok()
 }
 
-fn idle_traffic(lab: &Lab, length: Duration) -> f64 {
+/// What an idle board in the second home sends and receives, with all headers.
+fn idle_gigabytes_per_month(lab: &Lab) -> f64 {
     let board = lab.host(HOMES[1][0]);
     let bytes = || board.sent_bytes() + board.received_bytes();
 
     let before = bytes();
-    std::thread::sleep(length);
+    std::thread::sleep(IDLE_TIME);
 
-    let per_second = (bytes() - before) as f64 / length.as_secs_f64();
+    let per_second = (bytes() - before) as f64 / IDLE_TIME.as_secs_f64();
     per_second * SECONDS_PER_MONTH / 1e9
 }
 
 /// Visitors call the server, and a task in the second home calls the database in the first.
-fn send_requests(lab: &Lab, length: Duration) -> usize {
-    // No command on a host may take long.
-    const SECONDS_PER_ROUND: usize = 10;
-    const COUNT: usize = SECONDS_PER_ROUND * REQUESTS_PER_SECOND;
-
+fn send_requests(lab: &Lab) {
     let call_database = || {
-        let [count, rate] = [COUNT, REQUESTS_PER_SECOND].map(|it| it.to_string());
+        let [count, rate] = [REQUESTS, REQUESTS_PER_SECOND].map(|it| it.to_string());
         let command = ["call", "db:80", &count, &rate];
         Calls::read(&exec_in_service(lab, "app_client", &command))
     };
 
-    let mut answered = 0;
-    for _ in 0..length.as_secs().div_ceil(SECONDS_PER_ROUND as u64) {
-        let calls = std::thread::scope(|scope| {
-            let of_task = scope.spawn(call_database);
-            let of_visitors = call_host(lab, SERVER, PORT, COUNT, REQUESTS_PER_SECOND);
-            [of_visitors, of_task.join().expect("it does not panic")]
-        });
+    let calls = std::thread::scope(|scope| {
+        let of_task = scope.spawn(call_database);
+        let of_visitors = call_host(lab, SERVER, PORT, REQUESTS, REQUESTS_PER_SECOND);
+        [of_visitors, of_task.join().expect("it does not panic")]
+    });
 
-        let calls = Calls::sum(calls.into_iter());
-        assert_eq!(calls.failed, 0, "{}", calls.output);
-        answered += calls.answered();
-    }
-    answered
+    let calls = Calls::sum(calls.into_iter());
+    assert_eq!(calls.failed, 0, "{}", calls.output);
 }
 
-/// Sends configs to the second home, while that fills its uplink. They must arrive in one session.
-fn fill_links(lab: &Lab, configs: usize) -> f64 {
+/// Sends a config to the second home, while that fills its uplink. It must arrive in one session.
+fn fill_links(lab: &Lab) {
     let server = lab.host(SERVER);
     let board = lab.host(HOMES[1][0]);
 
-    let mut create = "service create -d --name large --constraint node.hostname==rasp4".to_owned();
-    for number in 0..configs {
-        let random = format!("head -c {CONFIG_BYTES} /dev/urandom");
-        server
-            .shell(&format!("{random} | skep config create c{number} -"))
-            .ok();
-        create += &format!(" --config c{number}");
-    }
+    let random = format!("head -c {CONFIG_BYTES} /dev/urandom");
+    server
+        .shell(&format!("{random} | skep config create large -"))
+        .ok();
 
     // Like the modem of a home, each queue holds half a second.
     let queue = "root tbf rate 2mbit burst 16kb latency 500ms";
@@ -187,7 +161,7 @@ fn fill_links(lab: &Lab, configs: usize) -> f64 {
         host.shell(&format!("tc qdisc add dev eth0 {queue}")).ok();
     }
 
-    let testbox = crate::hosts::binary("testbox").display().to_string();
+    let testbox = tests::hosts::binary("testbox").display().to_string();
     server.start_script("sink", &format!("{testbox} sink 9000"));
     lab.wait_for("the sink listens", WAIT_LIMIT, || {
         server.run(&[&testbox, "reach", "127.0.0.1:9000"]).is_ok()
@@ -200,21 +174,19 @@ fn fill_links(lab: &Lab, configs: usize) -> f64 {
         log.matches("connected to the leader").count()
     };
     let sessions_before = sessions();
-    let start = std::time::Instant::now();
 
-    skep(lab, &format!("{create} box:1 sleep")).ok();
-    let limit = WAIT_LIMIT + Duration::from_secs(40 * configs as u64);
-    lab.wait_for("the configs have arrived", limit, || {
+    let create = "service create -d --name large --constraint node.hostname==rasp4";
+    skep(lab, &format!("{create} --config large box:1 sleep")).ok();
+    let limit = WAIT_LIMIT + Duration::from_secs(40);
+    lab.wait_for("the config has arrived", limit, || {
         !containers(board, "large").is_empty()
     });
-    let seconds = start.elapsed().as_secs_f64();
     assert_eq!(sessions(), sessions_before);
 
     board.kill_program("upload");
     for host in [server, board] {
         host.shell("tc qdisc del dev eth0 root").ok();
     }
-    seconds
 }
 
 fn reboot_home_without_internet(lab: &Lab) {

@@ -6,7 +6,7 @@
 //! | `rasp2`, `rasp3` | the first home |
 //! | `rasp4` | the second home |
 
-use crate::hosts::{Host, Lab};
+use tests::hosts::{Host, Lab};
 
 pub(super) const SERVER: usize = 1;
 pub(super) const HOMES: [&[usize]; 2] = [&[2, 3], &[4]];
