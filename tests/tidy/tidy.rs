@@ -470,6 +470,31 @@ fn tests_on_simulated_hosts_are_ignored_by_default() {
     check(violations.into_iter());
 }
 
+/// Otherwise a renamed test would silently leave its area out of `deploy/test`.
+#[test]
+fn the_representative_tests_exist() {
+    let list =
+        fs::read_to_string(root().join("tests/representative.txt")).expect("the file exists");
+    let names = list
+        .lines()
+        .filter(|it| !it.is_empty() && !it.starts_with('#'));
+
+    let mut violations = Vec::new();
+    for name in names {
+        let (module, function) = name.rsplit_once("::").expect("a test is in a module");
+        let path = match module.strip_prefix("hosts::") {
+            Some(module) => format!("tests/cluster/hosts/{module}.rs"),
+            None => format!("tests/tests/hosts/{module}.rs"),
+        };
+
+        let code = fs::read_to_string(root().join(path)).unwrap_or_default();
+        if !code.contains(&format!("fn {function}()")) {
+            violations.push(format!("tests/representative.txt: there is no test {name}"));
+        }
+    }
+    check(violations.into_iter());
+}
+
 #[test]
 fn there_are_no_retired_words() {
     let mut violations = Vec::new();
