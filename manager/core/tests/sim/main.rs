@@ -4,7 +4,7 @@
 //!
 //! Safety: no rule may be violated while there are faults. Liveness: after the faults the cluster
 //! must reach the desired state and then stop writing. A seed replays a run exactly:
-//! `SKEP_SIM_SEED=17 cargo test --profile fast -p manager-core --test sim -- --nocapture`.
+//! `SKEP_SIM_SEED=17 cargo test -p manager-core --test sim -- --nocapture`.
 //! `deploy/dev/planted-bugs` shows that the simulation finds bugs.
 
 mod agent;
