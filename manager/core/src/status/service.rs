@@ -1,7 +1,6 @@
 //! Whether a service has converged, and if not, why.
 
 use super::ClusterView;
-use super::stall_reason::stall_reason;
 use super::task::{observed, task as task_view};
 use crate::planner::draft::Draft;
 use crate::planner::orchestrator::slot::{self, SlotView};
@@ -18,7 +17,7 @@ use std::time::Duration;
 
 /// How long a task must run before it counts as converged: a broken one exits at once.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
-/// With more slots than this, only the first one that has not converged is shown.
+/// With more slots than this, only the one that the service waits for is shown.
 const SLOTS_MAX: usize = 20;
 
 /// What the service has to reach.
@@ -51,8 +50,8 @@ struct Slots<'a> {
     current: Vec<(&'a Task, SlotState)>,
     /// Tasks that are prepared to replace another one.
     replacements: BTreeMap<Slot, &'a Task>,
-    /// The number of tasks that should stop and may still run.
-    stopping: usize,
+    /// Tasks that should stop and may still run.
+    stopping: Vec<&'a Task>,
     /// Slots of a global service that have ended, and whose node is down now. `desired_tasks` does
     /// not count them.
     ended_on_down_nodes: usize,
@@ -75,7 +74,7 @@ pub fn service(view: ClusterView<'_>, service: &Service, goal: Goal) -> ServiceS
         completed: count(completed_slots(view.state, service)),
         // Between its runs, a scheduled job has completed tasks, but wants none.
         converged: count(converged.min(desired)),
-        stopping: count(slots.stopping),
+        stopping: count(slots.stopping.len()),
         progress: progress(view, service, goal, &slots, desired),
     }
 }
@@ -85,11 +84,8 @@ pub fn slots(view: ClusterView<'_>, service: &Service) -> Vec<TaskView> {
     let slots = Slots::of(view, service);
     let shown = slots.shown();
     if shown.len() > SLOTS_MAX {
-        return slots
-            .first_unconverged()
-            .into_iter()
-            .map(|it| task_view(view, it))
-            .collect();
+        let awaited = slots.awaited(view);
+        return awaited.into_iter().map(|it| task_view(view, it)).collect();
     }
 
     shown
@@ -139,14 +135,16 @@ impl<'a> Slots<'a> {
 
         let mut newest = BTreeMap::new();
         let mut replacements = BTreeMap::new();
-        let mut stopping = 0;
+        let mut stopping = Vec::new();
         for task in view.state.tasks_of(service.id) {
             let tasks_by_slot = match task.desired {
                 DesiredState::Running => &mut newest,
                 DesiredState::Ready if !task.status.state.is_terminal() => &mut replacements,
                 DesiredState::Ready => continue,
                 DesiredState::Shutdown | DesiredState::Remove => {
-                    stopping += usize::from(draft.may_run(task));
+                    if draft.may_run(task) {
+                        stopping.push(&**task);
+                    }
                     continue;
                 }
             };
@@ -213,10 +211,18 @@ impl<'a> Slots<'a> {
         shown
     }
 
-    fn first_unconverged(&self) -> Option<&'a Task> {
+    /// Returns the first task that has not converged, unless it only waits for its turn.
+    fn awaited(&self, view: ClusterView<'_>) -> Option<&'a Task> {
+        let waits_for_its_turn = |task: &Task| {
+            task.desired == DesiredState::Ready
+                && observed(view, task).0.state == TaskState::Ready
+                && view.is_on_up_node(task)
+                && !view.waiting.contains_key(&task.id)
+        };
+
         self.shown()
             .into_iter()
-            .find(|(_, is_converged)| !is_converged)
+            .find(|(task, is_converged)| !is_converged && !waits_for_its_turn(task))
             .map(|(task, _)| task)
     }
 }
@@ -285,7 +291,8 @@ fn progress(
         .map(|it| it.state)
         .filter(|it| it.is_under_way());
     let ended = slots.count(SlotState::Converged) + slots.count(SlotState::Failed);
-    let is_settled = slots.stopping == 0 && slots.current.len() == desired && ended == desired;
+    let is_settled =
+        slots.stopping.is_empty() && slots.current.len() == desired && ended == desired;
     if is_settled && update.is_none() {
         let failed = slots
             .current
@@ -294,8 +301,7 @@ fn progress(
         return failed.map_or(Progress::Converged, |(task, _)| failed_task(view, task));
     }
 
-    let reason = stall_reason(view, service)
-        .unwrap_or_else(|| current_activity(view, slots, update, desired));
+    let reason = current_activity(view, slots, update, desired);
     Progress::Progressing { reason }
 }
 
@@ -323,19 +329,22 @@ fn current_activity(
     update: Option<UpdateState>,
     desired: usize,
 ) -> String {
-    if let Some(task) = slots.first_unconverged() {
+    if let Some(task) = slots.awaited(view) {
         let task = task_view(view, task);
         let colon = if task.remark.is_empty() { "" } else { ": " };
         return format!("{}{colon}{}", task.summary(), task.remark);
     }
 
-    match (update, slots.stopping) {
-        (_, 1) => "1 task is stopping".to_owned(),
-        (_, 2..) => format!("{} tasks are stopping", slots.stopping),
-        (Some(update), _) if update.is_rollback() => "rollback in progress".to_owned(),
-        (Some(_), _) => "update in progress".to_owned(),
-        (None, _) if slots.current.len() == desired => "the tasks have just started".to_owned(),
-        (None, _) => "the number of tasks is changing".to_owned(),
+    if let Some(task) = slots.stopping.first() {
+        let task = task_view(view, task);
+        return format!("{} is stopping on {}", task.name(), task.node_name);
+    }
+
+    match update {
+        Some(update) if update.is_rollback() => "rollback in progress".to_owned(),
+        Some(_) => "update in progress".to_owned(),
+        None if slots.current.len() == desired => "the tasks have just started".to_owned(),
+        None => "the number of tasks is changing".to_owned(),
     }
 }
 

@@ -37,7 +37,6 @@ mod replications;
 mod restart_delay;
 mod sidecars;
 mod spare_copies;
-mod stall_reason;
 mod status;
 mod thefts;
 mod unexpected_changes;

@@ -48,7 +48,7 @@ fn a_service_converges_when_its_tasks_have_run_for_a_second() {
             2 of 2, converged
               web.1: running on a ()
               web.2: running on b ()
-            1 of 1, 1 stopping, progressing: 1 task is stopping
+            1 of 1, 1 stopping, progressing: web.1 is stopping on a
               web.2: running on b ()
             1 of 1, converged
               web.2: running on b ()
@@ -244,8 +244,56 @@ fn an_old_failure_does_not_hide_the_task_of_an_update() {
          plan
          status web",
         expect![[r#"
-            0 of 1, 1 stopping, progressing: web.1: ready on a
+            0 of 1, 1 stopping, progressing: web.1 is stopping on a
               web.1: ready on a ()
+        "#]],
+    );
+}
+
+#[test]
+fn an_update_says_what_it_waits_for() {
+    check(
+        "node a
+         node b
+         service web replicas=2 parallelism=0
+         settle
+         advance 1s
+         update web image=web:2
+         plan
+         status web
+         web.1 ready
+         plan
+         status web
+         web.2 ready
+         plan
+         status web",
+        expect![[r#"
+            2 of 2, progressing: web.1: assigned on a
+              web.1: assigned on a ()
+              web.2: assigned on b ()
+            1 of 2, 1 stopping, progressing: web.2: assigned on b
+              web.2: assigned on b ()
+              web.1: ready on a ()
+            0 of 2, 2 stopping, progressing: web.1 is stopping on a
+              web.1: ready on a ()
+              web.2: ready on b ()
+        "#]],
+    );
+}
+
+#[test]
+fn an_update_without_room_says_what_is_missing() {
+    check(
+        "node a memory=1g
+         service web replicas=1 reserve=300m
+         settle
+         advance 1s
+         update web image=web:2 reserve=2g
+         plan
+         status web",
+        expect![[r#"
+            1 of 1, progressing: web.1: pending: no suitable node: 1 lacking memory (need 2GiB, best has 1GiB)
+              web.1: pending (no suitable node: 1 lacking memory (need 2GiB, best has 1GiB))
         "#]],
     );
 }

@@ -28,7 +28,6 @@
 //! settle                   plans and agents alternate until nothing changes any more
 //! advance 5s
 //! plan
-//! why web                  prints the reason for a stalled update
 //! build web:1 PLATFORM…    prints the nodes that build the image
 //! status web               prints the status of the service and of each slot; also: `status web
 //!                          replicas`, and `status web 2` after a command that created version 2
@@ -251,11 +250,6 @@ impl World {
             }
             ["login", registry] => self.log_in(registry),
             ["plan"] => self.plan(),
-            ["why", name] => {
-                let service = self.service(name);
-                let reason = status::stall_reason(self.view(), service);
-                self.show(&[reason.unwrap_or_else(|| "no stall".to_owned())]);
-            }
             ["status", name, goal @ ..] => self.status(name, goal),
             ["build", image, settings @ ..] => {
                 let lines = describe::builders(&self.state, &self.reported, image, settings);
