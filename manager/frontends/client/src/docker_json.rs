@@ -10,17 +10,14 @@ mod network;
 mod node;
 mod privileges;
 mod service;
-mod settings;
 mod value;
 mod volume;
 
 pub use config::config;
-pub use container::{container, hosts};
 pub use image::image;
 pub use network::{NETWORK_SCOPE, network, with_prefix};
 pub use node::node;
 pub use privileges::{SELINUX_FIELDS, privileges};
 pub use service::{Audience, service, task_spec};
-pub use settings::{FieldsFormat, autoscale, schedule};
-pub use value::{Json, Object, ToJson};
+pub use value::{Amount, Json, Object, ToJson};
 pub use volume::{VOLUME_SCOPE, holder_state, volume, volume_driver};

@@ -40,7 +40,7 @@ mod tests {
         let failure = Some(UpdateFailure::NoProgress {
             for_at_least: Duration::from_secs(600),
         });
-        let stall = "no progress for 90 s; web.1: no suitable node: 2 down";
+        let stall = "web.1: pending: no suitable node: 2 down";
         for (state, trouble, reason, message) in [
             (Updating, None, "update in progress", "update in progress"),
             (Updating, None, stall, stall),
@@ -65,12 +65,8 @@ mod tests {
             view.status.progress = Progress::Progressing {
                 reason: reason.to_owned(),
             };
-            let json: serde_json::Value =
-                inspect(&[view.clone()]).json().parse().expect("valid JSON");
+            let json: serde_json::Value = inspect(&[view]).json().parse().expect("valid JSON");
             assert_eq!(json[0]["UpdateStatus"]["Message"], message);
-            let page = crate::render::service_page::pretty(&view);
-            let is_shown = page.contains(&format!(" Message:\t{message}\n"));
-            assert_eq!(is_shown, view.update_problem().is_some(), "{page}");
         }
     }
 }

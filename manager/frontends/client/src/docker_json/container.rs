@@ -1,13 +1,13 @@
 //! `ContainerSpec` in Docker's JSON format.
 
-use super::value::{Object, object, unless_default};
+use super::value::{Amount, Object, object, unless_default};
 use common::config::{ConfigKind, ConfigRef};
 use common::container::*;
 
 /// Converts the settings of a container.
 ///
 /// A new option needs one line here. `service inspect --pretty` then prints it too.
-pub fn container(spec: &ContainerSpec) -> Object {
+pub(super) fn container(spec: &ContainerSpec) -> Object {
     let pull_policy = unless_default(spec.pull_policy);
     let image_share = unless_default(spec.image_share);
     let docker_api = unless_default(spec.docker_api);
@@ -63,7 +63,7 @@ pub fn container(spec: &ContainerSpec) -> Object {
 }
 
 /// Returns the extra hosts as `ADDRESS NAME`, like the lines of `/etc/hosts`.
-pub fn hosts(container: &ContainerSpec) -> Vec<String> {
+fn hosts(container: &ContainerSpec) -> Vec<String> {
     let mut lines = Vec::new();
     for (host, addresses) in &container.extra_hosts {
         for address in addresses {
@@ -167,7 +167,7 @@ fn tmpfs(tmpfs: &TmpfsMount) -> Object {
         .collect();
 
     object(&[
-        ("SizeBytes", &tmpfs.size_bytes),
+        ("SizeBytes", &tmpfs.size_bytes.map(Amount::Bytes)),
         ("Mode", &tmpfs.mode),
         ("Options", &options),
     ])
@@ -206,7 +206,7 @@ fn host_config(container: &ContainerSpec) -> Object {
         ("CgroupParent", &kernel.cgroup_parent),
         ("Runtime", &kernel.runtime),
         ("StorageOpt", &kernel.storage_options),
-        ("ShmSize", &kernel.shm_bytes),
+        ("ShmSize", &kernel.shm_bytes.map(Amount::Bytes)),
         ("OomKillDisable", &kernel.oom_kill_disable),
         ("MemorySwap", &memory_swap),
         ("MemorySwappiness", &kernel.memory_swappiness),
@@ -245,8 +245,8 @@ fn device_request(request: &DeviceRequest) -> Object {
     ])
 }
 
-/// Converts the references to either configs or secrets.
-fn of_kind(config_refs: &[ConfigRef], kind: ConfigKind) -> Vec<Object> {
+/// Converts the references of one kind, such as those to secrets.
+pub(super) fn of_kind(config_refs: &[ConfigRef], kind: ConfigKind) -> Vec<Object> {
     config_refs
         .iter()
         .filter(|it| it.kind == kind)

@@ -1,14 +1,17 @@
 //! A service as `docker service inspect` prints it.
 
-use super::container::container;
+use super::container::{container, of_kind};
 use super::network::with_prefix;
 use super::privileges::privileges;
-use super::settings::{autoscale, schedule};
-use super::value::{Json, Object, object, unless_default};
+use super::value::{Amount, Json, Object, object, unless_default};
 use crate::views::{NetworkView, ServiceView};
+use common::config::ConfigKind;
 use common::container::ContainerNetwork;
+use common::formats::units::display_duration;
 use common::network::{Attachment, INGRESS, Port};
 use common::node::resources::{GenericResources, Resources};
+use common::service::autoscaling::Autoscale;
+use common::service::schedule::Schedule;
 use common::service::update::{Update, UpdatePolicy, UpdateState};
 use common::service::{Mode, RestartPolicy, Service, ServiceSpec, TaskSpec};
 use common::time::calendar::rfc3339;
@@ -110,10 +113,7 @@ fn message(state: UpdateState) -> &'static str {
 }
 
 fn spec(spec: &ServiceSpec, audience: Audience<'_>) -> Object {
-    let autoscale = spec.autoscale.as_ref().map(|it| autoscale(it, object));
-    let schedule = spec.schedule.as_ref().map(|it| schedule(it, object));
-
-    object(&[
+    let mut json = object(&[
         ("Name", &spec.name.as_str()),
         ("Labels", &Some(spec.labels.clone())),
         ("TaskTemplate", &task_spec(&spec.task, audience)),
@@ -121,8 +121,39 @@ fn spec(spec: &ServiceSpec, audience: Audience<'_>) -> Object {
         ("UpdateConfig", &update_policy(&spec.update)),
         ("RollbackConfig", &update_policy(&spec.rollback)),
         ("EndpointSpec", &endpoint_spec(spec)),
-        ("Autoscale", &autoscale),
-        ("Schedule", &schedule),
+        ("Autoscale", &spec.autoscale.as_ref().map(autoscale)),
+        ("Schedule", &spec.schedule.as_ref().map(schedule)),
+    ]);
+
+    // Programs send a spec back when they update it, and these are not theirs to change.
+    if !audience.expects_swarm() {
+        let domains: Vec<String> = spec.domains.iter().map(ToString::to_string).collect();
+        let files = of_kind(&spec.task.container.config_refs, ConfigKind::Files);
+        let for_people = object(&[("Domains", &domains), ("Files", &files)]);
+        json.0.extend(for_people.0);
+    }
+    json
+}
+
+fn autoscale(settings: &Autoscale) -> Object {
+    let down_delay = display_duration(settings.down_delay).to_string();
+
+    object(&[
+        ("Min", &settings.min),
+        ("Max", &settings.max),
+        ("CPUPercent", &settings.cpu_percent),
+        ("Requests", &settings.requests),
+        ("DownDelay", &down_delay),
+    ])
+}
+
+fn schedule(settings: &Schedule) -> Object {
+    object(&[
+        ("Cron", &settings.cron.to_string()),
+        ("TimeZone", &settings.zone.name),
+        ("Overlap", &settings.overlap.as_str()),
+        ("Missed", &settings.missed.as_str()),
+        ("Keep", &settings.keep),
     ])
 }
 
@@ -314,9 +345,12 @@ pub(super) fn resources(
         discrete.push(object(&[("DiscreteResourceSpec", &spec)]));
     }
 
+    let cpus = unless_default(resources.cpu_nanos).map(Amount::NanoCpus);
+    let memory = unless_default(resources.memory_bytes).map(Amount::Bytes);
+
     object(&[
-        ("NanoCPUs", &unless_default(resources.cpu_nanos)),
-        ("MemoryBytes", &unless_default(resources.memory_bytes)),
+        ("NanoCPUs", &cpus),
+        ("MemoryBytes", &memory),
         ("Pids", &pids),
         ("GenericResources", &discrete),
     ])

@@ -1,9 +1,12 @@
 //! JSON values that keep the order of their keys, built from tables with one line per value.
 
+use common::formats::units::{display_bytes, display_duration};
 use common::network::Subnet;
+use common::node::resources::display_cpus;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -16,9 +19,19 @@ pub struct Object(pub Vec<(&'static str, Json)>);
 #[serde(untagged)]
 pub enum Json {
     Value(Value),
+    Amount(Amount),
     List(Vec<Json>),
     Map(BTreeMap<String, Json>),
     Object(Object),
+}
+
+/// A number with a unit. JSON has only the number, while readable pages show both.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(untagged)]
+pub enum Amount {
+    Nanoseconds(u64),
+    Bytes(u64),
+    NanoCpus(u64),
 }
 
 /// Builds an object. Like Docker, it leaves out `None`, `false`, and empty lists and objects.
@@ -41,6 +54,7 @@ impl Json {
         let words: Option<Vec<String>> = match self {
             Json::Value(Value::String(text)) => return Some(text.clone()),
             Json::Value(other) => return Some(other.to_string()),
+            Json::Amount(amount) => return Some(amount.to_string()),
             // An empty list disables the image's value.
             Json::List(list) if list.is_empty() => return Some("(none)".to_owned()),
             Json::List(list) => list.iter().map(Json::text).collect(),
@@ -51,6 +65,16 @@ impl Json {
             Json::Object(_) => None,
         };
         words.map(|it| it.join(" "))
+    }
+}
+
+impl fmt::Display for Amount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Amount::Nanoseconds(nanos) => display_duration(Duration::from_nanos(nanos)).fmt(f),
+            Amount::Bytes(bytes) => display_bytes(bytes).fmt(f),
+            Amount::NanoCpus(nanos) => display_cpus(nanos).fmt(f),
+        }
     }
 }
 
@@ -69,6 +93,7 @@ pub trait ToJson {
         let json = self.json();
         let is_empty = match &json {
             Json::Value(value) => *value == Value::Bool(false),
+            Json::Amount(_) => false,
             Json::List(list) => list.is_empty(),
             Json::Map(map) => map.is_empty(),
             Json::Object(Object(entries)) => entries.is_empty(),
@@ -103,7 +128,14 @@ impl ToJson for Subnet {
 /// All durations in Docker's format are in nanoseconds.
 impl ToJson for Duration {
     fn json(&self) -> Json {
-        u64::try_from(self.as_nanos()).unwrap_or(u64::MAX).json()
+        let nanos = u64::try_from(self.as_nanos()).unwrap_or(u64::MAX);
+        Amount::Nanoseconds(nanos).json()
+    }
+}
+
+impl ToJson for Amount {
+    fn json(&self) -> Json {
+        Json::Amount(*self)
     }
 }
 
