@@ -6,6 +6,7 @@
 use crate::domains::DomainName;
 use crate::name::Name;
 use crate::status::Remedy;
+use crate::status::problem::Problem;
 use crate::time::millis;
 use crate::volume::VolumeName;
 use std::fmt;
@@ -74,34 +75,7 @@ pub enum Outcome {
     /// The time is an upper bound, and counts from the failure.
     BackWithin(Duration),
     /// It is down until the node returns, or a user acts.
-    StaysDown(DownCause),
-}
-
-/// Why something stays down.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DownCause {
-    #[error("there is no leader to move it")]
-    NoLeader,
-    #[error("it must not run twice, and so stops without a leader")]
-    LeaseEnds,
-    #[error("{} is only there", .0.describe())]
-    OnlyThere(VolumeName),
-    #[error("{} fails over only by command", .0.describe())]
-    ManualFailover(VolumeName),
-    #[error("{} cannot fail over, because {obstacle}", volume.describe())]
-    NoFailover {
-        volume: VolumeName,
-        obstacle: String,
-    },
-    #[error("no other suitable node can get its image")]
-    NoImage,
-    #[error("no other node is suitable for it")]
-    NoOtherNode,
-    /// The text is the scheduler's reason why the replacement task waits.
-    #[error("{0}")]
-    Pending(String),
-    #[error("it needs {0}")]
-    Needs(Name),
+    StaysDown(Box<Problem>),
 }
 
 /// A loss that comes with an outcome, or a condition that the managers cannot check.
@@ -212,7 +186,7 @@ impl Outcome {
     }
 
     /// Returns why it stays down, if it does.
-    pub fn cause(&self) -> Option<&DownCause> {
+    pub fn cause(&self) -> Option<&Problem> {
         match self {
             Outcome::Continues | Outcome::BackWithin(_) => None,
             Outcome::StaysDown(cause) => Some(cause),
@@ -230,7 +204,7 @@ impl fmt::Display for Effect {
         match &self.outcome {
             Outcome::Continues => f.write_str(" keeps running on other nodes")?,
             Outcome::BackWithin(time) => write!(f, " is back within {}", rounded_up(*time))?,
-            Outcome::StaysDown(cause) => write!(f, " stays down: {cause}")?,
+            Outcome::StaysDown(cause) => write!(f, " stays down: {}", cause.text())?,
         }
 
         self.caveats.iter().try_for_each(|it| write!(f, ", {it}"))

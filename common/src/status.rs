@@ -19,6 +19,7 @@ use crate::id::{NetworkId, NodeId, ServiceId, TaskId, Version};
 use crate::network::Port;
 use crate::task::{DesiredState, Failure, Slot, TaskState};
 use crate::time::Stamp;
+use problem::Problem;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -163,20 +164,30 @@ pub struct Diagnosis {
     pub volumes: Vec<VolumeLocation>,
 }
 
-/// One cause, with all tasks that have it.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+/// One problem of a service, with all tasks that have it.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// The names of the tasks. There are none if the cause concerns the whole service.
+    pub problem: Problem,
+    /// The names of the tasks. There are none if the problem concerns the whole service.
     pub tasks: Vec<String>,
-    pub cause: String,
     /// Why each node cannot run the tasks, by its name.
     pub nodes: BTreeMap<String, String>,
     /// The latest failed tasks, the newest first.
     pub failures: Vec<TaskView>,
     /// The task with which a series of crashes has begun. It is `None` after a single one.
     pub first_failure: Option<TaskView>,
-    /// What a user can do, with the best remedy first.
-    pub remedies: Vec<Remedy>,
+}
+
+impl From<Problem> for Finding {
+    fn from(problem: Problem) -> Finding {
+        Finding {
+            problem,
+            tasks: Vec::new(),
+            nodes: BTreeMap::new(),
+            failures: Vec::new(),
+            first_failure: None,
+        }
+    }
 }
 
 impl Finding {

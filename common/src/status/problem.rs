@@ -1,5 +1,5 @@
-//! What needs a user's attention. `manager_core::status` judges; the command line, the dashboard
-//! and the alerts only show the [`entries`].
+//! What needs a user's attention. `status`, alerts, `why` and the forecast all report it as a
+//! [`Problem`]. The managers judge, and the front ends only show the [`entries`].
 
 use super::Remedy;
 use crate::Name;
@@ -76,7 +76,7 @@ string_enum! {
     /// How much attention a problem needs, the least first.
     #[derive(PartialOrd, Ord)]
     pub enum Severity {
-        /// An operation is under way, and ends by itself.
+        /// Nothing needs to be done, as with an operation that ends by itself.
         Progress = "progress",
         /// The services work, but something protects or serves them less than it should.
         Warning = "warning",
@@ -157,6 +157,8 @@ string_enum! {
         /// A node's clock differs from the leader's.
         WrongClock = "wrong-clock",
         Versions = "versions",
+        /// Nothing is wrong now, such as with a stopped service. Only `skep why` reports it.
+        Notice = "notice",
     }
 }
 
@@ -276,7 +278,7 @@ impl ProblemKind {
         use ProblemKind as Kind;
 
         match self {
-            Kind::Progressing => Severity::Progress,
+            Kind::Progressing | Kind::Notice => Severity::Progress,
             Kind::Stalled
             | Kind::Overdue
             | Kind::Standby

@@ -17,7 +17,7 @@ enums! {
         NotDeployed PlainTunnel
         NodeCloned NodeDown CrashLoop UpdateFailed JobFailed ReplicasMissing
         Stalled Address Proxy Domain Standby Backup Overdue Progressing Unbalanced NoRoom Overloaded
-        DiskFull TooHot UnderVoltage Certificate NodeWarning Versions
+        DiskFull TooHot UnderVoltage Certificate NodeWarning Versions Notice
     }
 }
 

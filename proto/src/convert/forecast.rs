@@ -2,10 +2,8 @@
 
 use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::Empty;
-use crate::v1::node_forecast::{self, NoFailover, caveat, down_cause, effect};
-use common::forecast::{
-    Affected, Caveat, DownCause, Effect, Forecast, NodeForecast, Outcome, QuorumOutcome,
-};
+use crate::v1::node_forecast::{self, caveat, effect};
+use common::forecast::{Affected, Caveat, Effect, Forecast, NodeForecast, Outcome, QuorumOutcome};
 
 same_messages! {
     "forecast": Forecast;
@@ -21,7 +19,6 @@ enums! {
 }
 
 oneof_messages! {
-    "effect.cause": node_forecast::DownCause = DownCause;
     "effect.caveat": node_forecast::Caveat = Caveat;
 }
 
@@ -34,18 +31,6 @@ oneofs! {
         [Continues(Empty {})] = [Continues];
         [BackWithinMillis(time)] = [BackWithin(time)] time;
         [StaysDown(cause)] = [StaysDown(cause)] cause;
-    }
-    down_cause::Of = DownCause {
-        [NoLeader(Empty {})] = [NoLeader];
-        [LeaseEnds(Empty {})] = [LeaseEnds];
-        [OnlyThere(volume)] = [OnlyThere(volume)] volume;
-        [ManualFailover(volume)] = [ManualFailover(volume)] volume;
-        [NoFailover(NoFailover { volume, obstacle })] = [NoFailover { volume, obstacle }]
-            volume obstacle;
-        [NoImage(Empty {})] = [NoImage];
-        [NoOtherNode(Empty {})] = [NoOtherNode];
-        [Pending(reason)] = [Pending(reason)] reason;
-        [Needs(service)] = [Needs(service)] service;
     }
     caveat::Of = Caveat {
         [LosesChangesMillis(time)] = [LosesChanges(time)] time;

@@ -159,7 +159,8 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         | ProblemKind::NoRoom
         | ProblemKind::NodeWarning
         | ProblemKind::WrongClock
-        | ProblemKind::Versions => return None,
+        | ProblemKind::Versions
+        | ProblemKind::Notice => return None,
     };
 
     Some(Delays {

@@ -16,7 +16,8 @@ use crate::state::change::Change;
 use crate::status::ClusterView;
 use crate::status::network::separated_managers;
 use budget::{Budget, Exhausted};
-use common::forecast::{Affected, DownCause, Effect, Forecast, NodeForecast, QuorumOutcome};
+use common::forecast::{Affected, Effect, Forecast, NodeForecast, QuorumOutcome};
+use common::status::problem::ProblemKind;
 use common::{NodeId, Stamp};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -148,11 +149,15 @@ fn warning(before: &State, failure: &NodeForecast, effect: &Effect) -> Option<St
     };
 
     // The real deployment may choose another node for a new service, such as one without a manager.
-    let node = match (is_new, cause) {
-        (true, DownCause::NoLeader | DownCause::Needs(_)) => return None,
-        (false, _) | (true, DownCause::LeaseEnds) => failure.node.as_str(),
-        (true, _) => "its node",
+    let node = if !is_new || cause.kind == ProblemKind::Quorum {
+        failure.node.as_str()
+    } else if cause.caused_by.is_none() {
+        "its node"
+    } else {
+        return None;
     };
+
+    let cause = cause.text();
     Some(format!(
         "after this change, {subject} stays down if {node} fails: {cause}"
     ))

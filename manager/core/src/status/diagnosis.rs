@@ -1,16 +1,16 @@
 //! Finds the causes that keep a service from its desired state, for `skep why`.
 //!
 //! Findings about the service as a whole come first. Then there is one for each cause that affects
-//! its slots. `remedies` adds the commands that may help.
+//! its slots. They explain the problem that `skep status` reports for the service, and take its
+//! kind. `remedies` adds the commands that may help.
 
 mod remedies;
 
 pub(super) use remedies::{replace_data, use_snapshot};
 
-use super::problems::recent_rollback;
 use super::service::{Goal, paused_update, shown_tasks};
 use super::task::task as task_view;
-use super::{ClusterView, network};
+use super::{ClusterView, network, problems};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::scheduler::filter;
@@ -21,8 +21,9 @@ use common::node::resources::{Resources, display_cpus};
 use common::node::{Node, NodeState};
 use common::service::update::UpdateFailure;
 use common::service::{Mode, Service, UPDATE_HOOK_LABEL};
-use common::status::{Diagnosis, Finding, Progress, TaskView};
-use common::task::{Slot, Task, TaskState};
+use common::status::problem::{Problem, ProblemKind, Subject};
+use common::status::{Diagnosis, Finding, Progress, Remedy, TaskView};
+use common::task::{Failure, Slot, Task, TaskState};
 use common::{NodeId, Timestamp};
 use remedies::Remedies;
 use std::cmp::Reverse;
@@ -35,22 +36,37 @@ const FINDINGS_MAX: usize = 10;
 /// The failures of a slot are no longer shown once a later task has run for so long.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
+/// A service whose state is being explained.
+struct Examination<'a> {
+    view: ClusterView<'a>,
+    service: &'a Service,
+    remedies: Remedies<'a>,
+    /// The kind of the problem that `skep status` reports for it.
+    kind: ProblemKind,
+}
+
 /// Explains the state of a service. If `slot` is given, the other slots are left out.
 pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) -> Diagnosis {
     let status = super::service(view, service, Goal::Spec);
-    let remedies = Remedies {
+    let reported = problems::of_progress(view, service, &status);
+    let examination = Examination {
         view,
         service,
-        status: &status,
+        remedies: Remedies {
+            view,
+            service,
+            status: &status,
+        },
+        kind: reported.map_or(ProblemKind::Notice, |it| it.kind),
     };
+
+    let mut findings = Vec::from_iter(examination.of_service());
+    findings.extend(examination.of_rollback());
+    findings.extend(examination.of_migration());
+    findings.extend(examination.of_clients());
 
     let histories = histories(view, service);
     let recovered_at = recoveries(view, service);
-    let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
-    findings.extend(of_rollback(view, &remedies));
-    findings.extend(of_migration(view, &remedies));
-    findings.extend(of_clients(view, service));
-
     for (task, is_converged) in shown_tasks(view, service) {
         if slot.is_some_and(|it| it != task.slot) || service.stop.is_stopped {
             continue;
@@ -62,7 +78,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         let recovered_at = recovered_at.get(&task.slot).copied();
         failures.retain(|it| Some(it.status.since.at) >= recovered_at);
 
-        if let Some(mut finding) = of_task(view, &remedies, task, is_converged, &failures) {
+        if let Some(mut finding) = examination.of_task(task, is_converged, &failures) {
             if let Some(latest) = failures.first() {
                 finding.first_failure =
                     first_failure(view, service, &histories[&task.slot], latest);
@@ -141,7 +157,8 @@ fn task_name(view: ClusterView<'_>, task: &Task) -> String {
 
 /// Adds the finding about a task. Tasks with the same cause share one finding.
 fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
-    let is_same = |it: &&mut Finding| it.cause == new.cause && it.nodes == new.nodes;
+    let cause = new.problem.text();
+    let is_same = |it: &&mut Finding| it.problem.text() == cause && it.nodes == new.nodes;
     if let Some(same) = findings.iter_mut().find(is_same) {
         same.tasks.push(task);
         same.failures.extend(new.failures);
@@ -162,210 +179,203 @@ fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
     }
 }
 
-/// Returns a cause that no task shows: a paused update, zero replicas, or a global service without
-/// a suitable node.
-fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
-    let Remedies {
-        view,
-        service,
-        status,
-    } = *remedies;
-    let state = view.state;
+impl Examination<'_> {
+    fn problem(&self, summary: impl Into<String>, remedies: Vec<Remedy>) -> Problem {
+        let name = &self.service.spec.name;
+        let subject = Subject::Service(name.clone());
 
-    if service.stop.is_stopped {
-        return Some(Finding {
-            cause: "its stack is stopped".to_owned(),
-            remedies: remedies.start_stack().into_iter().collect(),
-            ..Finding::default()
-        });
+        Problem {
+            remedies,
+            ..Problem::new(self.kind, subject, summary, format!("skep why {name}"))
+        }
     }
 
-    let is_paused = service
-        .update
-        .as_ref()
-        .is_some_and(|it| it.state.is_paused());
-    if let Progress::Failed { reason, .. } = &status.progress
-        && is_paused
-    {
-        // The remedies take the place of the advice in the status.
-        let cause =
-            paused_update(view.state, service).map_or_else(|| reason.clone(), |it| it.cause);
-        return Some(Finding {
-            cause,
-            remedies: remedies.of_paused_update(),
-            ..Finding::default()
-        });
+    /// Returns a cause that no task shows: a paused update, zero replicas, or a global service
+    /// without a suitable node.
+    fn of_service(&self) -> Option<Finding> {
+        let service = self.service;
+        let status = self.remedies.status;
+        let state = self.view.state;
+
+        if service.stop.is_stopped {
+            let remedies = Vec::from_iter(self.remedies.start_stack());
+            return Some(self.problem("its stack is stopped", remedies).into());
+        }
+
+        if let Progress::Failed { reason, .. } = &status.progress
+            && self.kind == ProblemKind::UpdateFailed
+        {
+            // The remedies take the place of the advice in the status.
+            let cause = paused_update(state, service).map_or_else(|| reason.clone(), |it| it.cause);
+            return Some(self.problem(cause, self.remedies.of_paused_update()).into());
+        }
+
+        if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
+            let remedies = vec![self.remedies.start()];
+            return Some(self.problem("the service is scaled to 0", remedies).into());
+        }
+
+        if !service.spec.mode.is_per_node() || status.desired > 0 {
+            return None;
+        }
+
+        let refusal = |node: &Node| {
+            let unmet = filter::check_constraints(node, &service.spec.task).err();
+            let inactive = filter::check_availability(node).err();
+            Some((node.id, unmet.or(inactive)?))
+        };
+        let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
+        Some(self.without_node(&refusals))
     }
 
-    if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
-        let cause = "the service is scaled to 0".to_owned();
-        return Some(Finding {
-            cause,
-            remedies: vec![remedies.start()],
-            ..Finding::default()
-        });
+    /// A service can be as desired, and still answer no client.
+    fn of_clients(&self) -> Option<Finding> {
+        network::problem_of_pause(self.view, self.service)
+            .or_else(|| network::problem_of_ports(self.view, self.service))
+            .map(Finding::from)
     }
 
-    if !service.spec.mode.is_per_node() || status.desired > 0 {
-        return None;
+    /// After an automatic rollback, the service is as desired, but the user wants to know what
+    /// failed.
+    fn of_rollback(&self) -> Option<Finding> {
+        let failure = problems::recent_rollback(self.view, self.service)?;
+        let failed = match failure {
+            UpdateFailure::TasksFailed { task, .. } => self.view.state.task(*task),
+            UpdateFailure::ImageUnavailable { .. } | UpdateFailure::NoProgress { .. } => None,
+        };
+
+        let mut finding = Finding::from(problems::of_rollback(self.service, failure));
+        finding.problem.remedies.push(self.remedies.logs());
+        finding
+            .failures
+            .extend(failed.map(|it| task_view(self.view, it)));
+        Some(finding)
     }
 
-    let refusal = |node: &Node| {
-        let unmet = filter::check_constraints(node, &service.spec.task).err();
-        let inactive = filter::check_availability(node).err();
-        Some((node.id, unmet.or(inactive)?))
-    };
-    let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
-    Some(without_node(remedies, &refusals))
-}
+    fn of_migration(&self) -> Option<Finding> {
+        let state = self.view.state;
+        let spec = &self.service.spec;
+        let deployment = state.deployment(spec.stack.as_ref()?)?;
+        let DeploymentStep::Stopped(reason @ StopReason::MigrationFailed(_)) = &deployment.step
+        else {
+            return None;
+        };
 
-/// A service can be as desired, and still answer no client.
-fn of_clients(view: ClusterView<'_>, service: &Service) -> Option<Finding> {
-    let problem = network::problem_of_pause(view, service)
-        .or_else(|| network::problem_of_ports(view, service))?;
+        let is_for_service = |job: &&Arc<Service>| {
+            job.spec.labels.get(UPDATE_HOOK_LABEL).map(String::as_str) == Some(spec.name.as_str())
+        };
+        let job = state.jobs_of(deployment).into_iter().find(is_for_service)?;
 
-    Some(Finding {
-        cause: problem.text(),
-        remedies: problem.remedies,
-        ..Finding::default()
-    })
-}
+        let summary = "it still has its previous version, because a migration has failed";
+        let problem = self.problem(summary, vec![remedies::explain(&job.spec.name)]);
+        Some(problem.because(reason.to_string()).into())
+    }
 
-/// After an automatic rollback, the service is as desired, but the user wants to know what failed.
-fn of_rollback(view: ClusterView<'_>, remedies: &Remedies<'_>) -> Option<Finding> {
-    let trouble = recent_rollback(view, remedies.service)?;
+    /// Returns the finding about a slot. `failures` are its failed tasks, the newest first.
+    fn of_task(&self, task: &Task, is_converged: bool, failures: &[&Task]) -> Option<Finding> {
+        let Examination { view, remedies, .. } = *self;
+        let shown = task_view(view, task);
+        let failures = if is_converged && shown.state == TaskState::Complete {
+            &[]
+        } else {
+            failures
+        };
+        let latest_failures = |count| {
+            let latest = failures.iter().take(count);
+            latest.map(|it| task_view(view, it)).collect()
+        };
 
-    let failed = match trouble {
-        UpdateFailure::TasksFailed { task, .. } => view.state.task(*task),
-        UpdateFailure::ImageUnavailable { .. } | UpdateFailure::NoProgress { .. } => None,
-    };
-    Some(Finding {
-        cause: format!("its last update was rolled back: {trouble}"),
-        failures: failed.map(|it| task_view(view, it)).into_iter().collect(),
-        remedies: vec![remedies.logs()],
-        ..Finding::default()
-    })
-}
+        let failure = failures
+            .first()
+            .and_then(|it| Some((*it, it.status.failure.as_ref()?)));
+        let node = task.placement.node().and_then(|it| view.state.node(it));
+        let down_node = node.filter(|it| it.status.state.is_down() && task.is_live());
 
-fn of_migration(view: ClusterView<'_>, remedies: &Remedies<'_>) -> Option<Finding> {
-    let spec = &remedies.service.spec;
-    let deployment = view.state.deployment(spec.stack.as_ref()?)?;
-    let DeploymentStep::Stopped(reason @ StopReason::MigrationFailed(_)) = &deployment.step else {
-        return None;
-    };
+        // Each restart waits a moment for reports, which must not hide why the previous task
+        // failed.
+        let waiting = view.waiting.get(&task.id);
+        let waiting = waiting.filter(|it| failure.is_none() || !waits_for_reports(it));
 
-    let jobs = view.state.jobs_of(deployment);
-    let is_for_service = |job: &&Arc<Service>| {
-        job.spec.labels.get(UPDATE_HOOK_LABEL).map(String::as_str) == Some(spec.name.as_str())
-    };
-    let job = jobs.into_iter().find(is_for_service)?;
-
-    Some(Finding {
-        cause: format!(
-            "it still has its previous version, because a migration has failed: {reason}"
-        ),
-        remedies: vec![remedies::explain(&job.spec.name)],
-        ..Finding::default()
-    })
-}
-
-/// Returns the finding about a slot. `failures` are its failed tasks, the newest first.
-fn of_task(
-    view: ClusterView<'_>,
-    remedies: &Remedies<'_>,
-    task: &Task,
-    is_converged: bool,
-    failures: &[&Task],
-) -> Option<Finding> {
-    let shown = task_view(view, task);
-    let failures = if is_converged && shown.state == TaskState::Complete {
-        &[]
-    } else {
-        failures
-    };
-
-    let failure = failures
-        .first()
-        .and_then(|it| Some((*it, it.status.failure.as_ref()?)));
-    let node = task.placement.node().and_then(|it| view.state.node(it));
-    let down_node = node.filter(|it| it.status.state.is_down() && task.is_live());
-
-    // Each restart waits a moment for reports, which must not hide why the previous task failed.
-    let waiting = view.waiting.get(&task.id);
-    let waiting = waiting.filter(|it| failure.is_none() || !waits_for_reports(it));
-
-    let (cause, remedies) = match (waiting, down_node, failure) {
-        (Some(PendingReason::NoSuitableNode { refusals }), ..) => {
-            let failures = failures
-                .iter()
-                .take(1)
-                .map(|it| task_view(view, it))
-                .collect();
-
-            let mut finding = without_node(remedies, refusals);
-            finding.failures = failures;
-            finding.remedies.extend(remedies.of_previous_writers(task));
-            return Some(finding);
-        }
-        (Some(PendingReason::Dependencies { .. }), ..) => {
-            (shown.remark, remedies.of_dependencies())
-        }
-        (Some(PendingReason::PreviousTask { .. }), ..) => {
-            (shown.remark, remedies.of_previous_writers(task))
-        }
-        (None, Some(node), _) => {
-            let volume = homes::pinning_volume(view.state, task, node.id);
-            (shown.remark, remedies.of_down_node(node, volume.as_ref()))
-        }
-        // A crash can happen again, but a task that runs has its image. So nothing is left to do.
-        (None, None, Some((_, failure))) if is_converged && failure.is_missing_image() => (
-            format!("runs, but an earlier attempt has failed: {failure}"),
-            Vec::new(),
-        ),
-        (None, None, Some((failed, failure))) => {
-            let restart = if is_converged {
-                "restarted after a failure"
-            } else {
-                "failed"
-            };
-            (
-                format!("{restart}: {failure}"),
-                remedies.of_failure(failed, failure),
-            )
-        }
-        (None, None, None) if is_converged && shown.remark.is_empty() => return None,
-        (None, None, None) => {
-            let activity = if shown.remark.is_empty() {
-                shown.state.as_str()
-            } else {
-                &shown.remark
-            };
-            let cause = if shown.node_name.is_empty() {
-                activity.to_owned()
-            } else {
-                format!("on {}: {activity}", shown.node_name)
-            };
-
-            // The logs say nothing about a running task's remark, or about a wait for the engine.
-            if is_converged || view.reported.delaying_overload(task).is_some() {
-                (cause, Vec::new())
-            } else {
-                (cause, remedies.of_slow_start(shown.state))
+        let problem = match (waiting, down_node, failure) {
+            (Some(PendingReason::NoSuitableNode { refusals }), ..) => {
+                let mut finding = self.without_node(refusals);
+                finding.failures = latest_failures(1);
+                finding
+                    .problem
+                    .remedies
+                    .extend(remedies.of_previous_writers(task));
+                return Some(finding);
             }
-        }
-    };
+            (Some(PendingReason::Dependencies { .. }), ..) => {
+                self.problem(shown.remark, remedies.of_dependencies())
+            }
+            (Some(PendingReason::PreviousTask { .. }), ..) => {
+                self.problem(shown.remark, remedies.of_previous_writers(task))
+            }
+            (None, Some(node), _) => {
+                let volume = homes::pinning_volume(view.state, task, node.id);
+                self.problem(shown.remark, remedies.of_down_node(node, volume.as_ref()))
+            }
+            (None, None, Some((failed, failure))) => self.of_failure(failed, failure, is_converged),
+            (None, None, None) if is_converged && shown.remark.is_empty() => return None,
+            (None, None, None) => self.of_activity(task, &shown, is_converged),
+        };
 
-    let failures = failures
-        .iter()
-        .take(FAILURES_MAX)
-        .map(|it| task_view(view, it))
-        .collect();
-    Some(Finding {
-        cause,
-        failures,
-        remedies,
-        ..Finding::default()
-    })
+        Some(Finding {
+            failures: latest_failures(FAILURES_MAX),
+            ..Finding::from(problem)
+        })
+    }
+
+    fn of_failure(&self, failed: &Task, failure: &Failure, is_converged: bool) -> Problem {
+        let remedies = self.remedies.of_failure(failed, failure);
+
+        let problem = if !is_converged {
+            self.problem("failed", remedies)
+        } else if failure.is_missing_image() {
+            // A crash can happen again, but a task that runs has its image.
+            self.problem("runs, but an earlier attempt has failed", Vec::new())
+        } else {
+            self.problem("restarted after a failure", remedies)
+        };
+        problem.because(failure.to_string())
+    }
+
+    /// Says what a task is doing that has neither failed nor waits for the planner.
+    fn of_activity(&self, task: &Task, shown: &TaskView, is_converged: bool) -> Problem {
+        let activity = if shown.remark.is_empty() {
+            shown.state.as_str()
+        } else {
+            &shown.remark
+        };
+
+        // The logs say nothing about a running task's remark, or about a wait for the engine.
+        let remedies = if is_converged || self.view.reported.delaying_overload(task).is_some() {
+            Vec::new()
+        } else {
+            self.remedies.of_slow_start(shown.state)
+        };
+
+        if shown.node_name.is_empty() {
+            return self.problem(activity, remedies);
+        }
+        let place = format!("on {}", shown.node_name);
+        self.problem(place, remedies).because(activity.to_owned())
+    }
+
+    fn without_node(&self, refusals: &[(NodeId, Refusal)]) -> Finding {
+        let reason = |(node, refusal): &(NodeId, Refusal)| {
+            let node = self.view.state.node(*node)?;
+            let reason = describe_refusal(self.service, node, refusal);
+            Some((node.name.to_string(), reason))
+        };
+
+        let problem = self.problem("no suitable node", self.remedies.of_refusals(refusals));
+        Finding {
+            nodes: refusals.iter().filter_map(reason).collect(),
+            ..Finding::from(problem)
+        }
+    }
 }
 
 fn waits_for_reports(reason: &PendingReason) -> bool {
@@ -376,23 +386,6 @@ fn waits_for_reports(reason: &PendingReason) -> bool {
     refusals
         .iter()
         .any(|(_, it)| matches!(it, Refusal::VolumesNotReported { .. }))
-}
-
-fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Finding {
-    let reason = |(node, refusal): &(NodeId, Refusal)| {
-        let node = remedies.view.state.node(*node)?;
-        Some((
-            node.name.to_string(),
-            describe_refusal(remedies.service, node, refusal),
-        ))
-    };
-
-    Finding {
-        cause: "no suitable node".to_owned(),
-        nodes: refusals.iter().filter_map(reason).collect(),
-        remedies: remedies.of_refusals(refusals),
-        ..Finding::default()
-    }
 }
 
 /// Describes a refusal with its details: the amounts that are missing, or why the node is down.

@@ -415,57 +415,8 @@ fn of_load(name: &Name, load: NodeLoad) -> Vec<Problem> {
 }
 
 pub(super) fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
-    let name = &service.spec.name;
-    let ServiceStatus {
-        running,
-        desired,
-        progress,
-        ..
-    } = super::service(view, service, Goal::Spec);
-    let is_job = service.spec.mode.is_job();
-    let update = service.update.as_ref();
-
-    let subject = Subject::Service(name.clone());
-    let mut problems = Vec::new();
-    if let Progress::Progressing { reason } | Progress::Failed { reason, .. } = &progress {
-        let kind = match progress {
-            _ if update.is_some_and(|it| it.state.is_paused()) => ProblemKind::UpdateFailed,
-            Progress::Failed { .. } if is_job => ProblemKind::JobFailed,
-            _ if is_in_crash_loop(view, service) => ProblemKind::CrashLoop,
-            _ if running < desired && !is_job && !is_starting(view, service) => {
-                ProblemKind::ReplicasMissing
-            }
-            Progress::Progressing { .. } | Progress::Failed { .. } | Progress::Converged => {
-                ProblemKind::Progressing
-            }
-        };
-
-        // An alert has only this text, so it must say what is wrong.
-        let tasks = format!("runs {running} of {desired} tasks");
-        let text = if kind == ProblemKind::UpdateFailed {
-            format!("the update of service {name} has failed, and it {tasks}")
-        } else if kind == ProblemKind::JobFailed {
-            format!("job {name} has failed")
-        } else if kind == ProblemKind::CrashLoop {
-            format!("service {name} keeps failing, and {tasks}")
-        } else {
-            format!("service {name} {tasks}")
-        };
-        let command = format!("skep why {name}");
-
-        problems.push(if kind == ProblemKind::Progressing {
-            let operation = Operation {
-                subject: subject.clone(),
-                summary: text,
-                activity: Some(reason.clone()),
-                command,
-                progress_at: progress_of_service(view, service),
-            };
-            operation.judge(view)
-        } else {
-            Problem::new(kind, subject.clone(), text, command).because(reason.clone())
-        });
-    }
+    let status = super::service(view, service, Goal::Spec);
+    let mut problems = Vec::from_iter(of_progress(view, service, &status));
 
     if problems.iter().all(|it| !it.needs_attention()) {
         problems.extend(network::problem_of_pause(view, service));
@@ -473,27 +424,80 @@ pub(super) fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Proble
     }
     problems.extend(rebalancing::problem(view, service));
     problems.extend(of_global_constraints(view.state, service));
-
-    if let Some(reason) = recent_rollback(view, service) {
-        let text = format!("the update of service {name} was rolled back");
-        let command = format!("skep service history {name}");
-        problems.push(Problem {
-            reason: Some(reason.to_string()),
-            ..Problem::new(ProblemKind::UpdateFailed, subject.clone(), text, command)
-        });
-    }
-
-    if let Some(wanted) = service.autoscaling.replicas_wanted {
-        let text = format!("service {name} wants {wanted} replicas, but has room for {desired}");
-        problems.push(Problem::new(
-            ProblemKind::NoRoom,
-            subject,
-            text,
-            "skep top --by node",
-        ));
-    }
-
+    problems.extend(recent_rollback(view, service).map(|it| of_rollback(service, it)));
+    problems.extend(of_autoscaling(service, &status));
     problems
+}
+
+/// Returns a problem unless the service has converged.
+pub(super) fn of_progress(
+    view: ClusterView<'_>,
+    service: &Service,
+    status: &ServiceStatus,
+) -> Option<Problem> {
+    let (reason, has_failed) = match &status.progress {
+        Progress::Converged => return None,
+        Progress::Progressing { reason } => (reason.clone(), false),
+        Progress::Failed { reason, .. } => (reason.clone(), true),
+    };
+
+    let name = &service.spec.name;
+    let subject = Subject::Service(name.clone());
+    let command = format!("skep why {name}");
+    let is_job = service.spec.mode.is_job();
+    let update = service.update.as_ref();
+
+    // An alert has only the summary, so it must say what is wrong.
+    let tasks = format!("runs {} of {} tasks", status.running, status.desired);
+    let (kind, summary) = if update.is_some_and(|it| it.state.is_paused()) {
+        let summary = format!("the update of service {name} has failed, and it {tasks}");
+        (ProblemKind::UpdateFailed, summary)
+    } else if has_failed && is_job {
+        (ProblemKind::JobFailed, format!("job {name} has failed"))
+    } else if is_in_crash_loop(view, service) {
+        let summary = format!("service {name} keeps failing, and {tasks}");
+        (ProblemKind::CrashLoop, summary)
+    } else if status.running < status.desired && !is_job && !is_starting(view, service) {
+        (
+            ProblemKind::ReplicasMissing,
+            format!("service {name} {tasks}"),
+        )
+    } else {
+        let operation = Operation {
+            subject,
+            summary: format!("service {name} {tasks}"),
+            activity: Some(reason),
+            command,
+            progress_at: progress_of_service(view, service),
+        };
+        return Some(operation.judge(view));
+    };
+
+    Some(Problem::new(kind, subject, summary, command).because(reason))
+}
+
+pub(super) fn of_rollback(service: &Service, failure: &UpdateFailure) -> Problem {
+    let name = &service.spec.name;
+    let subject = Subject::Service(name.clone());
+    let summary = format!("the update of service {name} was rolled back");
+    let command = format!("skep service history {name}");
+
+    Problem::new(ProblemKind::UpdateFailed, subject, summary, command).because(failure.to_string())
+}
+
+fn of_autoscaling(service: &Service, status: &ServiceStatus) -> Option<Problem> {
+    let wanted = service.autoscaling.replicas_wanted?;
+    let name = &service.spec.name;
+    let subject = Subject::Service(name.clone());
+    let room = status.desired;
+    let summary = format!("service {name} wants {wanted} replicas, but has room for {room}");
+
+    Some(Problem::new(
+        ProblemKind::NoRoom,
+        subject,
+        summary,
+        "skep top --by node",
+    ))
 }
 
 /// A global service without a matching node has converged with no task.

@@ -50,7 +50,7 @@ fn a_login_is_advised_only_for_a_service_that_pulls() {
         ));
 
         let findings = diagnose(world.view(), world.service("web"), None).findings;
-        let remedies = Vec::from_iter(findings.into_iter().flat_map(|it| it.remedies));
+        let remedies = Vec::from_iter(findings.into_iter().flat_map(|it| it.problem.remedies));
         let advises = |command: &str| remedies.iter().any(|it| it.command.starts_with(command));
 
         assert!(advises("skep build"), "{setting}");
@@ -72,8 +72,11 @@ fn nothing_is_advised_once_the_task_runs_on_another_node() {
     );
 
     let findings = diagnose(world.view(), world.service("web"), None).findings;
-    assert!(findings[0].cause.starts_with("runs, but"), "{findings:?}");
-    assert!(findings[0].remedies.is_empty(), "{findings:?}");
+    assert!(
+        findings[0].problem.summary.starts_with("runs, but"),
+        "{findings:?}"
+    );
+    assert!(findings[0].problem.remedies.is_empty(), "{findings:?}");
 }
 
 #[test]

@@ -1,16 +1,20 @@
-//! Explains why a service stays down. That it does is decided already.
+//! Describes the problem that keeps a service down. That it stays down is decided already.
 
-use super::ClusterCopy;
 use super::failure::is_running;
 use super::trial::Trial;
+use super::{ClusterCopy, remedies};
 use crate::planner::draft::Draft;
 use crate::planner::local_inputs::LocalInputs;
 use crate::planner::replications::failover;
 use crate::state::volume_groups::{self, VolumeGroup};
-use common::forecast::DownCause;
 use common::service::Service;
+use common::status::Remedy;
+use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
 use common::volume::VolumeName;
 use common::{Name, NodeId};
+use std::net::Ipv4Addr;
+
+const NO_OTHER_NODE: &str = "no other node is suitable for it";
 
 /// `pinning` are the volumes that have tied the service to the failed node.
 pub(super) fn after_trial<'v>(
@@ -18,10 +22,11 @@ pub(super) fn after_trial<'v>(
     node: NodeId,
     service: &Service,
     mut pinning: impl Iterator<Item = &'v VolumeName>,
-) -> DownCause {
+) -> Problem {
     let state = &trial.cluster.state;
     if let Some(volume) = pinning.find(|it| state.home(it) == Some(node)) {
-        return trial.cluster.view().with_draft(|it| of_volume(it, volume));
+        let problem = trial.cluster.view().with_draft(|it| of_volume(it, volume));
+        return with_remedies(trial.before, service, problem);
     }
 
     let missing_input = trial.cluster.view().with_draft(|draft| {
@@ -29,7 +34,7 @@ pub(super) fn after_trial<'v>(
         inputs.missing_on_all_nodes(draft).cloned()
     });
     if let Some(path) = missing_input {
-        return DownCause::OnlyThere(path);
+        return with_remedies(trial.before, service, only_there(&path));
     }
 
     let is_down = |name: &&Name| {
@@ -40,23 +45,79 @@ pub(super) fn after_trial<'v>(
         })
     };
     if let Some(needed) = needed_services(service).find(is_down) {
-        return DownCause::Needs(needed.clone());
+        return needs(&service.spec.name, needed);
     }
 
-    match state
+    let name = &service.spec.name;
+    let waiting = state
         .tasks_of(service.id)
-        .find_map(|it| trial.waiting.get(&it.id))
-    {
-        Some(reason) if reason.lacks_image() => DownCause::NoImage,
-        Some(reason) => DownCause::Pending(reason.to_string()),
-        None => DownCause::NoOtherNode,
+        .find_map(|it| trial.waiting.get(&it.id));
+    match waiting {
+        Some(reason) if reason.lacks_image() => {
+            let summary = "no other suitable node can get its image";
+            missing_replicas(name, summary, remedies::for_image())
+        }
+        Some(reason) => missing_replicas(name, reason.to_string(), remedies::for_placement(name)),
+        None => missing_replicas(name, NO_OTHER_NODE, remedies::for_placement(name)),
     }
 }
 
 /// Names the data first if it has no copy, because then more managers would not help.
-pub(super) fn without_leader(cluster: &ClusterCopy, volume: &VolumeName) -> DownCause {
-    let group = cluster.view().with_draft(|it| copied_group(it, volume));
-    group.err().unwrap_or(DownCause::NoLeader)
+pub(super) fn with_data_without_leader(
+    cluster: &ClusterCopy,
+    service: &Service,
+    volume: &VolumeName,
+) -> Problem {
+    match cluster.view().with_draft(|it| copied_group(it, volume)) {
+        Ok(_) => no_leader(&service.spec.name),
+        Err(uncopied) => with_remedies(cluster, service, only_there(&uncopied)),
+    }
+}
+
+/// Its remedy is that of the quorum.
+pub(super) fn no_leader(service: &Name) -> Problem {
+    let quorum = ProblemId {
+        kind: ProblemKind::Quorum,
+        subject: Subject::Cluster,
+    };
+    Problem {
+        caused_by: Some(quorum),
+        ..missing_replicas(service, "there is no leader to move it", Vec::new())
+    }
+}
+
+/// The service stops even if its own node survives.
+pub(super) fn lease_ends(service: &Name) -> Problem {
+    let subject = Subject::Service(service.clone());
+    let summary = "it must not run twice, and so stops without a leader";
+    Problem::new(ProblemKind::Quorum, subject, summary, "skep node ls")
+}
+
+/// Its remedy is that of the needed service.
+pub(super) fn needs(service: &Name, needed: &Name) -> Problem {
+    let cause = ProblemId {
+        kind: ProblemKind::ReplicasMissing,
+        subject: Subject::Service(needed.clone()),
+    };
+    Problem {
+        caused_by: Some(cause),
+        ..missing_replicas(service, format!("it needs {needed}"), Vec::new())
+    }
+}
+
+pub(super) fn prevented_failover(
+    cluster: &ClusterCopy,
+    service: &Service,
+    volume: &VolumeName,
+) -> Problem {
+    let obstacle = "its home is down already, and the failover needs this node";
+    with_remedies(cluster, service, no_failover(volume, obstacle))
+}
+
+pub(super) fn no_node_for_address(address: Ipv4Addr) -> Problem {
+    let subject = Subject::Address(address);
+    let summary = NO_OTHER_NODE.to_owned();
+    Problem::with_remedy(ProblemKind::Address, subject, summary, remedies::add_node())
 }
 
 /// Returns the services without which this one does not work.
@@ -72,14 +133,27 @@ pub(super) fn needed_services(service: &Service) -> impl Iterator<Item = &Name> 
         .chain(for_logins.filter(|it| **it != service.spec.name))
 }
 
-fn of_volume(draft: &Draft<'_>, volume: &VolumeName) -> DownCause {
+fn missing_replicas(service: &Name, summary: impl Into<String>, remedies: Vec<Remedy>) -> Problem {
+    let subject = Subject::Service(service.clone());
+    let command = format!("skep why {service}");
+    Problem {
+        remedies,
+        ..Problem::new(ProblemKind::ReplicasMissing, subject, summary, command)
+    }
+}
+
+fn of_volume(draft: &Draft<'_>, volume: &VolumeName) -> Problem {
     let group = match copied_group(draft, volume) {
         Ok(group) => group,
-        Err(cause) => return cause,
+        Err(uncopied) => return only_there(&uncopied),
     };
     let policy = group.standby_policy(draft.state).map(|(it, _)| it);
     let Some(policy) = policy.filter(|it| it.is_automatic()) else {
-        return DownCause::ManualFailover(volume.clone());
+        return about_volume(
+            ProblemKind::FailoverPossible,
+            volume,
+            "fails over only by command",
+        );
     };
 
     // The agents of a trial leave a failover unfinished only after a real failure.
@@ -87,20 +161,45 @@ fn of_volume(draft: &Draft<'_>, volume: &VolumeName) -> DownCause {
         Err(obstacle) if group.changing_home(draft.state).is_none() => obstacle.to_string(),
         Ok(_) | Err(_) => "its last sync has failed".to_owned(),
     };
-    DownCause::NoFailover {
-        volume: volume.clone(),
-        obstacle,
+    no_failover(volume, &obstacle)
+}
+
+fn only_there(volume: &VolumeName) -> Problem {
+    about_volume(ProblemKind::DataMissing, volume, "is only there")
+}
+
+fn no_failover(volume: &VolumeName, obstacle: &str) -> Problem {
+    let fault = format!("cannot fail over, because {obstacle}");
+    about_volume(ProblemKind::Standby, volume, &fault)
+}
+
+fn about_volume(kind: ProblemKind, volume: &VolumeName, fault: &str) -> Problem {
+    let summary = format!("{} {fault}", volume.describe());
+    Problem::new(
+        kind,
+        Subject::Volume(volume.clone()),
+        summary,
+        "skep volume ls",
+    )
+}
+
+/// Adds the remedies to the problem of a volume. They apply to the cluster before the failure.
+fn with_remedies(before: &ClusterCopy, service: &Service, mut problem: Problem) -> Problem {
+    if let Subject::Volume(volume) = &problem.subject {
+        let find = |draft: &Draft<'_>| remedies::for_data(draft, &service.spec.name, volume);
+        problem.remedies = before.view().with_draft(find);
     }
+    problem
 }
 
 /// Returns the volume's group, if another node has a current copy of all that its tasks need.
-fn copied_group(draft: &Draft<'_>, volume: &VolumeName) -> Result<VolumeGroup, DownCause> {
-    let only_there = DownCause::OnlyThere(volume.clone());
+/// Otherwise, it returns the data that has no copy.
+fn copied_group(draft: &Draft<'_>, volume: &VolumeName) -> Result<VolumeGroup, VolumeName> {
     let Some(group) = volume_groups::group_of(draft.state, volume) else {
-        return Err(only_there);
+        return Err(volume.clone());
     };
     if let Some(anchor) = group.anchors.first() {
-        return Err(DownCause::OnlyThere(anchor.clone()));
+        return Err(anchor.clone());
     }
 
     let candidates = failover::candidates(draft, &group);
@@ -108,6 +207,6 @@ fn copied_group(draft: &Draft<'_>, volume: &VolumeName) -> Result<VolumeGroup, D
     if has_standby || group.changing_home(draft.state).is_some() {
         Ok(group)
     } else {
-        Err(only_there)
+        Err(volume.clone())
     }
 }

@@ -9,9 +9,10 @@ use super::{ClusterCopy, causes, remedies};
 use crate::planner::eviction;
 use crate::state::change::Change;
 use crate::state::{State, homes, volume_groups};
-use common::forecast::{Affected, Caveat, DownCause, Effect, NodeForecast, Outcome, QuorumOutcome};
+use common::forecast::{Affected, Caveat, Effect, NodeForecast, Outcome, QuorumOutcome};
 use common::node::{DownReason, Node, NodeState};
 use common::service::Service;
+use common::status::problem::Problem;
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::volume::VolumeName;
 use common::{Name, NodeId, ServiceId};
@@ -61,7 +62,7 @@ pub(super) fn forecast(
         budget.spend(2 * (state.volumes().count() + state.services().count()))?;
     }
 
-    let mut by_service = prevented_failovers(state, node.id, quorum, budget)?;
+    let mut by_service = prevented_failovers(cluster, node.id, quorum, budget)?;
     for it in &interrupted {
         let effect = match &trial {
             _ if it.continues => service_effect(it.service, Outcome::Continues),
@@ -76,13 +77,12 @@ pub(super) fn forecast(
     let mut effects: Vec<Effect> = by_service.into_values().collect();
     effects.extend(address_effects(state, node));
     effects.sort_by_cached_key(|it| {
-        let is_indirect = matches!(it.outcome.cause(), Some(DownCause::Needs(_)));
+        let origin = it.outcome.cause().and_then(|it| it.caused_by.as_ref());
+        let is_indirect = origin.is_some_and(|it| it.subject.service().is_some());
         (Reverse(it.harm()), is_indirect, it.subject.clone())
     });
 
-    let remedies = cluster
-        .view()
-        .with_draft(|draft| remedies::for_failure(draft, node, quorum, &effects));
+    let remedies = remedies::for_failure(state, node, quorum, &effects);
     Ok(NodeForecast {
         node: node.name.clone(),
         quorum,
@@ -93,11 +93,12 @@ pub(super) fn forecast(
 
 /// Returns the services that are down already, and whose standby cannot take over without the node.
 fn prevented_failovers(
-    state: &State,
+    cluster: &ClusterCopy,
     node: NodeId,
     quorum: QuorumOutcome,
     budget: &mut Budget,
 ) -> Result<BTreeMap<ServiceId, Effect>, Exhausted> {
+    let state = &cluster.state;
     let mut effects = BTreeMap::new();
     if state
         .replications()
@@ -118,14 +119,8 @@ fn prevented_failovers(
         }
 
         for service in group.services.iter().filter_map(|it| state.service(*it)) {
-            let cause = DownCause::NoFailover {
-                volume: group.name().clone(),
-                obstacle: "its home is down already, and the failover needs this node".to_owned(),
-            };
-            effects.insert(
-                service.id,
-                service_effect(service, Outcome::StaysDown(cause)),
-            );
+            let cause = causes::prevented_failover(cluster, service, group.name());
+            effects.insert(service.id, service_effect(service, stays_down(cause)));
         }
     }
     Ok(effects)
@@ -239,7 +234,7 @@ fn effect_on_tasks(trial: &Trial<'_>, node: &Node, interrupted: &Interrupted<'_>
     let service = interrupted.service;
     let Some(replacement) = interrupted.replacement(trial) else {
         let cause = causes::after_trial(trial, node.id, service, interrupted.pinned.values());
-        return service_effect(service, Outcome::StaysDown(cause));
+        return service_effect(service, stays_down(cause));
     };
 
     let detection = DETECTION.saturating_add(node.spec.down_after.unwrap_or_default());
@@ -266,13 +261,15 @@ fn effect_without_leader(
     interrupted: &Interrupted<'_>,
 ) -> Effect {
     let is_elsewhere = |task: &&Task| task.placement.node() != Some(node);
+    let service = interrupted.service;
+    let name = &service.spec.name;
 
     let cause = match interrupted.pinned.values().next() {
-        Some(volume) => causes::without_leader(cluster, volume),
-        None if interrupted.lost.iter().any(is_elsewhere) => DownCause::LeaseEnds,
-        None => DownCause::NoLeader,
+        Some(volume) => causes::with_data_without_leader(cluster, service, volume),
+        None if interrupted.lost.iter().any(is_elsewhere) => causes::lease_ends(name),
+        None => causes::no_leader(name),
     };
-    service_effect(interrupted.service, Outcome::StaysDown(cause))
+    service_effect(service, stays_down(cause))
 }
 
 impl Interrupted<'_> {
@@ -376,6 +373,7 @@ fn add_dependents(
                 let unaffected = || service_effect(service, Outcome::Continues);
                 inherit(
                     effects.entry(service.id).or_insert_with(unaffected),
+                    &service.spec.name,
                     name,
                     of_needed,
                 );
@@ -386,9 +384,9 @@ fn add_dependents(
     Ok(())
 }
 
-fn inherit(effect: &mut Effect, needed: &Name, mut of_needed: Effect) {
+fn inherit(effect: &mut Effect, service: &Name, needed: &Name, mut of_needed: Effect) {
     if of_needed.outcome.cause().is_some() {
-        effect.outcome = Outcome::StaysDown(DownCause::Needs(needed.clone()));
+        effect.outcome = stays_down(causes::needs(service, needed));
         effect
             .caveats
             .retain(|it| matches!(it, Caveat::LosesChanges(_)));
@@ -411,7 +409,7 @@ fn address_effects(state: &State, node: &Node) -> Vec<Effect> {
     {
         let remains = |other| other != node.id && state.is_up(other);
         let outcome = if state.mapped_address(floating).electable(remains).is_empty() {
-            Outcome::StaysDown(DownCause::NoOtherNode)
+            stays_down(causes::no_node_for_address(floating.address))
         } else {
             Outcome::BackWithin(DETECTION)
         };
@@ -424,6 +422,10 @@ fn address_effects(state: &State, node: &Node) -> Vec<Effect> {
         });
     }
     effects
+}
+
+fn stays_down(cause: Problem) -> Outcome {
+    Outcome::StaysDown(Box::new(cause))
 }
 
 fn service_effect(service: &Service, outcome: Outcome) -> Effect {

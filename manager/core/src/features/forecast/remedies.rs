@@ -5,27 +5,28 @@ use crate::planner::replications::leases::MANAGERS_MIN;
 use crate::planner::replications::target;
 use crate::state::State;
 use crate::state::volume_groups::{self, PolicyOrigin};
-use common::forecast::{Affected, DownCause, Effect, QuorumOutcome};
+use common::Name;
+use common::forecast::{Effect, QuorumOutcome};
 use common::formats::text::quoted;
 use common::node::{Node, NodeKind, Role};
 use common::status::Remedy;
 use common::volume::VolumeName;
 
 pub(super) fn for_failure(
-    draft: &Draft<'_>,
+    state: &State,
     node: &Node,
     quorum: QuorumOutcome,
     effects: &[Effect],
 ) -> Vec<Remedy> {
-    let state = draft.state;
     let mut remedies = Vec::new();
     if quorum != QuorumOutcome::Kept {
         remedies.extend(more_managers(state));
     }
 
-    for remedy in effects.iter().flat_map(|it| for_effect(draft, it)) {
+    let problems = effects.iter().filter_map(|it| it.outcome.cause());
+    for remedy in problems.flat_map(|it| &it.remedies) {
         if remedies.iter().all(|it| it.command != remedy.command) {
-            remedies.push(remedy);
+            remedies.push(remedy.clone());
         }
     }
 
@@ -37,42 +38,33 @@ pub(super) fn for_failure(
     remedies
 }
 
-fn for_effect(draft: &Draft<'_>, effect: &Effect) -> Vec<Remedy> {
-    let Some(cause) = effect.outcome.cause() else {
-        return Vec::new();
-    };
-    let state = draft.state;
-    let subject = &effect.subject;
+/// Returns the remedies for a service whose data stays on the failed node.
+pub(super) fn for_data(draft: &Draft<'_>, service: &Name, volume: &VolumeName) -> Vec<Remedy> {
+    if lacks_node_for_standby(draft, volume) {
+        return for_placement(service);
+    }
 
-    match cause {
-        DownCause::OnlyThere(volume) | DownCause::NoFailover { volume, .. }
-            if lacks_node_for_standby(draft, volume) =>
-        {
-            for_placement(subject)
-        }
-        DownCause::OnlyThere(volume)
-        | DownCause::ManualFailover(volume)
-        | DownCause::NoFailover { volume, .. } => match automatic_failover(state, volume) {
-            Some(remedy) => [remedy].into_iter().chain(more_managers(state)).collect(),
-            None => Vec::new(),
-        },
-        DownCause::NoImage => {
-            vec![remedy("see which nodes have which images", "image ls")]
-        }
-        DownCause::NoOtherNode | DownCause::Pending(_) => for_placement(subject),
-        // The remedies are those for the quorum, and for the other service.
-        DownCause::NoLeader | DownCause::LeaseEnds | DownCause::Needs(_) => Vec::new(),
+    match automatic_failover(draft.state, volume) {
+        Some(remedy) => [remedy]
+            .into_iter()
+            .chain(more_managers(draft.state))
+            .collect(),
+        None => Vec::new(),
     }
 }
 
-fn for_placement(subject: &Affected) -> Vec<Remedy> {
-    let mut remedies = Vec::new();
-    if let Affected::Service(name) = subject {
-        let purpose = format!("see what {name} requires of a node, such as by a constraint");
-        remedies.push(remedy(purpose, &format!("service inspect --pretty {name}")));
-    }
-    remedies.push(remedy("add a suitable node", "add USER@HOST"));
-    remedies
+pub(super) fn for_image() -> Vec<Remedy> {
+    vec![remedy("see which nodes have which images", "image ls")]
+}
+
+pub(super) fn for_placement(service: &Name) -> Vec<Remedy> {
+    let purpose = format!("see what {service} requires of a node, such as by a constraint");
+    let inspect = remedy(purpose, &format!("service inspect --pretty {service}"));
+    vec![inspect, add_node()]
+}
+
+pub(super) fn add_node() -> Remedy {
+    remedy("add a suitable node", "add USER@HOST")
 }
 
 /// Whether a policy for standbys would not help, because no other node may run the services.

@@ -184,7 +184,10 @@ impl World {
         let service = self.state.service_named(service).expect("a service");
         let diagnosis = manager_core::status::diagnose(self.view(), service, None);
 
-        let remedies = diagnosis.findings.into_iter().flat_map(|it| it.remedies);
+        let remedies = diagnosis
+            .findings
+            .into_iter()
+            .flat_map(|it| it.problem.remedies);
         self.show(&remedies.map(|it| it.command).collect::<Vec<_>>());
     }
 

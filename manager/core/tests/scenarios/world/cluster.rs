@@ -183,7 +183,11 @@ impl World {
 
     pub(crate) fn why(&self, name: &str) -> Vec<String> {
         let diagnosis = status::diagnose(self.view(), self.service(name), None);
-        diagnosis.findings.into_iter().map(|it| it.cause).collect()
+        diagnosis
+            .findings
+            .into_iter()
+            .map(|it| it.problem.text())
+            .collect()
     }
 }
 

@@ -83,7 +83,7 @@ impl Life {
             .state
             .active_services()
             .flat_map(|it| status::diagnose(view, it, None).findings);
-        let mut remedies: Vec<Remedy> = findings.flat_map(|it| it.remedies).collect();
+        let mut remedies: Vec<Remedy> = findings.flat_map(|it| it.problem.remedies).collect();
         remedies.extend(problems.iter().flat_map(|it| it.remedies.clone()));
 
         let mut commands = volume_actions(view);

@@ -867,7 +867,7 @@ fn remedies(view: status::ClusterView<'_>, service: &Service) -> Vec<String> {
         let findings = status::diagnose(view, service, None).findings;
         findings
             .into_iter()
-            .flat_map(|it| it.remedies)
+            .flat_map(|it| it.problem.remedies)
             .map(|it| it.command)
             .collect()
     };

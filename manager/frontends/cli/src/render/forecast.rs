@@ -1,5 +1,6 @@
 //! The forecast: the table of `skep status`, and the output of `skep why NODE`.
 
+use super::status::problem_as_json;
 use super::why::{remedy_as_json, remedy_as_text};
 use super::wrapped;
 use crate::args::format::Format;
@@ -95,7 +96,7 @@ fn effect_as_json(effect: &Effect) -> Value {
     let mut json = match &effect.outcome {
         Outcome::Continues => json!({ "Outcome": "continues" }),
         Outcome::BackWithin(time) => json!({ "Outcome": "back", "WithinSeconds": seconds(time) }),
-        Outcome::StaysDown(_) => json!({ "Outcome": "down" }),
+        Outcome::StaysDown(it) => json!({ "Outcome": "down", "Problem": problem_as_json(it) }),
     };
     match &effect.subject {
         Affected::Service(name) => json["Service"] = name.as_str().into(),

@@ -180,28 +180,30 @@ fn count_line(name: &str, count: HealthCount, state: &str) -> String {
     format!("{name:10}{} of {} {state}\n", count.healthy, count.total)
 }
 
+pub(super) fn problem_as_json(problem: &Problem) -> Value {
+    let id =
+        |it: &ProblemId| json!({ "Kind": it.kind.as_str(), "Subject": it.subject.to_string() });
+
+    json!({
+        "Kind": problem.kind.as_str(),
+        "Subject": problem.subject.to_string(),
+        "Severity": problem.severity.as_str(),
+        "Text": problem.text(),
+        "CausedBy": problem.caused_by.as_ref().map(id),
+        "Command": problem.command,
+        "Remedies": problem.remedies.iter().map(remedy_as_json).collect::<Vec<_>>(),
+    })
+}
+
 fn as_json(
     status: &ClusterStatus,
     offline: Option<&OfflineStatus>,
     forecast: Option<&Forecast>,
 ) -> String {
-    let id =
-        |it: &ProblemId| json!({ "Kind": it.kind.as_str(), "Subject": it.subject.to_string() });
-    let problem = |problem: &Problem| {
-        json!({
-            "Kind": problem.kind.as_str(),
-            "Subject": problem.subject.to_string(),
-            "Severity": problem.severity.as_str(),
-            "Text": problem.text(),
-            "CausedBy": problem.caused_by.as_ref().map(id),
-            "Command": problem.command,
-            "Remedies": problem.remedies.iter().map(remedy_as_json).collect::<Vec<_>>(),
-        })
-    };
     let count = |count: HealthCount| json!({ "Healthy": count.healthy, "Total": count.total });
 
     let mut json = json!({
-        "Problems": status.problems.iter().map(problem).collect::<Vec<_>>(),
+        "Problems": status.problems.iter().map(problem_as_json).collect::<Vec<_>>(),
         "Managers": count(status.managers),
         "Nodes": count(status.nodes),
         "Services": count(status.services),

@@ -1,5 +1,6 @@
 //! Output of `skep why`.
 
+use super::status::problem_as_json;
 use super::{json_lines, one_line, wrapped};
 use client::LastLines;
 use common::Stamp;
@@ -42,6 +43,7 @@ fn page(diagnosis: &Diagnosis, logs: &LastLines, now: Stamp, columns: Option<usi
     for found in &diagnosis.findings {
         let mut found = found.clone();
         found
+            .problem
             .remedies
             .retain(|it| advised.insert(it.command.clone()));
 
@@ -71,13 +73,13 @@ fn summary(diagnosis: &Diagnosis) -> String {
 
 fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usize>) -> String {
     let Finding {
+        problem,
         tasks,
-        cause,
         nodes,
         failures,
         first_failure,
-        remedies,
     } = finding;
+    let cause = problem.text();
     let tasks = match tasks.len() {
         0 => String::new(),
         1..=TASK_NAMES_MAX => tasks.join(", ") + ": ",
@@ -90,7 +92,7 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         text += &wrapped(&format!("  {node:width$}   "), reason, columns);
     }
 
-    let mut previous = cause;
+    let mut previous = &cause;
     for task in failures
         .iter()
         .filter(|it| Some(*it) != first_failure.as_ref())
@@ -118,7 +120,8 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         text += &format!("    Its whole log: skep logs {}\n", task.id);
     }
 
-    text + &remedies.iter().map(remedy_as_text).collect::<String>()
+    text.extend(problem.remedies.iter().map(remedy_as_text));
+    text
 }
 
 /// Returns when and where a task has failed.
@@ -175,15 +178,14 @@ fn diagnosis_as_json(diagnosis: &Diagnosis, logs: &LastLines) -> Value {
 }
 
 fn finding_as_json(finding: &Finding, logs: &LastLines) -> Value {
-    let failures = finding.failures.iter().map(|it| failure_as_json(it, logs));
-    json!({
-        "Tasks": finding.tasks,
-        "Cause": finding.cause,
-        "Nodes": finding.nodes,
-        "Failures": failures.collect::<Vec<_>>(),
-        "FirstFailure": finding.first_failure.as_ref().map(|it| failure_as_json(it, logs)),
-        "Remedies": finding.remedies.iter().map(remedy_as_json).collect::<Vec<_>>(),
-    })
+    let failure = |it| failure_as_json(it, logs);
+
+    let mut json = problem_as_json(&finding.problem);
+    json["Tasks"] = json!(finding.tasks);
+    json["Nodes"] = json!(finding.nodes);
+    json["Failures"] = finding.failures.iter().map(failure).collect();
+    json["FirstFailure"] = finding.first_failure.as_ref().map(failure).into();
+    json
 }
 
 fn failure_as_json(task: &TaskView, logs: &LastLines) -> Value {

@@ -112,7 +112,7 @@ pub(super) fn render(session: &Session, card: &Entry<'_>, answers: &mut Answers)
     let of_findings = findings
         .iter()
         .chain(&of_effects)
-        .flat_map(|it| it.remedies.clone());
+        .flat_map(|it| it.problem.remedies.clone());
     let mut remedies: Vec<Remedy> = card.remedies().cloned().chain(of_findings).collect();
     let mut commands = BTreeSet::new();
     remedies.retain(|it| commands.insert(it.command.clone()));
@@ -170,7 +170,7 @@ fn finding(finding: &Finding, answers: &Answers) -> Markup {
 
     html! {
         div.finding {
-            p { @if !tasks.is_empty() { b { (tasks) } ": " } (prose(&finding.cause)) }
+            p { @if !tasks.is_empty() { b { (tasks) } ": " } (prose(&finding.problem.text())) }
             @if !finding.nodes.is_empty() {
                 dl {
                     @for (node, reason) in finding.nodes.iter().take(ROWS_MAX) {
