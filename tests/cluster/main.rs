@@ -6,6 +6,7 @@ pub mod inprocess;
 
 mod alerts;
 mod certificates;
+mod commands;
 mod configs;
 mod failures;
 mod formats;

@@ -17,6 +17,7 @@ use manager::cluster::ClusterHandle;
 use manager::grpc::local_role::LocalRole;
 use runtime::autolock::KeyFiles;
 use runtime::identity::IdentityFolder;
+use tests::hosts::Output;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::client::Client;
@@ -91,6 +92,21 @@ impl Node {
         Client::of(&self.socket())
     }
 
+    /// Runs a command of the real command line against this node. Its words have no spaces.
+    pub fn skep(&self, command: &str) -> Output {
+        let host = format!("SKEP_HOST={}", self.socket().display());
+        let settings = format!("XDG_CONFIG_HOME={}", self.run_dir.join("user").display());
+
+        let mut words = vec![
+            "env",
+            &host,
+            &settings,
+            env!("CARGO_BIN_EXE_skep-for-tests"),
+        ];
+        words.extend(command.split_whitespace());
+        tests::hosts::run(&words)
+    }
+
     /// The node ID in its current certificate. `None` if the node is not a member.
     pub fn id(&self) -> Option<NodeId> {
         self.identities().load().ok().flatten().map(|it| it.node)
@@ -109,7 +125,7 @@ impl Node {
         &self.run_dir
     }
 
-    fn socket(&self) -> PathBuf {
+    pub fn socket(&self) -> PathBuf {
         self.run_dir.join("skep.sock")
     }
 

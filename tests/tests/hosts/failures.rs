@@ -193,43 +193,6 @@ fn containers_keep_running_when_a_daemon_is_killed_or_restarted() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn nodes_can_be_promoted_demoted_and_removed() {
-    let lab = boot("roles", 3);
-    form_with(&lab, 1, Daemon::Full);
-    let first = lab.host(1);
-    let output = first.skep(&["node", "demote", "rasp2"]).ok();
-    assert!(
-        output.contains("Node rasp2 is already a worker."),
-        "{output}"
-    );
-    first.skep(&["node", "promote", "rasp2", "rasp3"]).ok();
-    let output = first.skep(&["node", "promote", "rasp2"]).ok();
-    assert!(
-        output.contains("Node rasp2 is already a manager."),
-        "{output}"
-    );
-    lab.wait_for("there are three managers", WAIT_LIMIT, || {
-        reachable_managers(first) == 3
-    });
-    lab.wait_for("the new manager answers", WAIT_LIMIT, || {
-        lab.host(3).skep(&["node", "ls"]).is_ok()
-    });
-    first.skep(&["node", "demote", "rasp3"]).ok();
-    lab.wait_for("there are two managers", WAIT_LIMIT, || {
-        reachable_managers(lab.host(2)) == 2
-    });
-    lab.wait_for("a worker refuses the command", WAIT_LIMIT, || {
-        let refused = lab.host(3).skep(&["service", "ls"]);
-        !refused.is_ok() && refused.refused().contains("worker")
-    });
-    lab.host(3).skep(&["leave"]).ok();
-    lab.wait_for("the node has left", WAIT_LIMIT, || ready(lab.host(2)) == 2);
-    first.skep(&["node", "rm", "rasp3"]).ok();
-    assert_eq!(rows(first, &["node", "ls"]).len(), 2);
-}
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_worker_leaves_a_leader_that_is_cut_off_from_the_other_managers() {
     let lab = boot("two-leaders", 4);
     form(&lab, 3);

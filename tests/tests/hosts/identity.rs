@@ -1,9 +1,9 @@
-//! Node names, join tokens, removed nodes, and joining with wrong arguments.
+//! Removed and cloned nodes, and joining with wrong arguments.
 
 use std::time::Duration;
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form, form_with, reachable_managers, ready, reason, rows, status,
-    text, token, wait_running,
+    WAIT_LIMIT, boot, containers, form, form_with, reachable_managers, ready, rows, status, text,
+    token, wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 
@@ -26,74 +26,6 @@ fn names(host: &Host) -> Vec<String> {
         .collect();
     names.sort();
     names
-}
-
-/// Three hosts with the same host name, such as from a copied SD card.
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn nodes_with_the_same_host_name_get_different_names() {
-    let lab = boot("names", 3);
-    for host in lab.hosts() {
-        host.run(&["hostname", "raspberrypi"]).ok();
-    }
-    form(&lab, 1);
-    let manager = lab.host(1);
-    let third = lab.host(3);
-    assert_eq!(
-        names(manager),
-        ["raspberrypi", "raspberrypi-2", "raspberrypi-3"]
-    );
-    manager
-        .skep(&[
-            "service",
-            "create",
-            "-q",
-            "--name",
-            "web",
-            "--replicas",
-            "3",
-            "box:1",
-        ])
-        .ok();
-    wait_running(&lab, manager, "web", 3);
-    let on_third = rows(manager, &["node", "ps", "raspberrypi-3"]);
-    assert_eq!(
-        on_third.len(),
-        1,
-        "`node ps` with the new name: {on_third:?}"
-    );
-
-    third.skep(&["leave"]).ok();
-    lab.wait_for("the node has left", WAIT_LIMIT, || {
-        status(manager, "raspberrypi-3") == "Down"
-    });
-    assert_eq!(reason(manager, "raspberrypi-3"), "it left the cluster");
-    let worker = token(manager, "worker");
-    let join = |name: &str| {
-        third.skep(&[
-            "join",
-            "--token",
-            &worker,
-            "--name",
-            name,
-            &manager_of(manager),
-        ])
-    };
-    let taken = join("raspberrypi-2").refused();
-    assert!(
-        taken.contains("a node named raspberrypi-2 exists already"),
-        "{taken}"
-    );
-    assert!(
-        taken.contains("--name") && taken.contains("skep node rm"),
-        "no remedy: {taken}"
-    );
-    let odd = join("a b").refused();
-    assert!(odd.contains("a b"), "the invalid name is missing: {odd}");
-    manager.skep(&["node", "rm", "raspberrypi-3"]).ok();
-    join("kitchen").ok();
-    lab.wait_for("the node is ready", WAIT_LIMIT, || ready(manager) == 3);
-    assert_eq!(names(manager), ["kitchen", "raspberrypi", "raspberrypi-2"]);
 }
 
 /// Removes a node that is down. For a manager, first checks the error and demotes it.
@@ -235,100 +167,6 @@ fn a_node_that_lost_its_data_can_join_again() {
     wait_running(&lab, manager, "web", 4);
 }
 
-/// A manager that leaves with `--force` is no longer a voter, so the next one can leave too.
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn managers_can_leave_and_rejoin_one_after_another() {
-    let lab = boot("leaving", 3);
-    form(&lab, 3);
-    let manager = lab.host(1);
-    for index in [2, 3, 2] {
-        let host = lab.host(index);
-        host.skep(&["leave", "--force"]).ok();
-        lab.wait_for("there are two managers", WAIT_LIMIT, || {
-            reachable_managers(manager) == 2
-        });
-        host.skep(&[
-            "join",
-            "--token",
-            &token(manager, "manager"),
-            &manager_of(manager),
-        ])
-        .ok();
-        lab.wait_for("there are three managers", WAIT_LIMIT, || {
-            reachable_managers(manager) == 3
-        });
-    }
-    lab.power_off(3);
-    manager
-        .skep(&[
-            "service",
-            "create",
-            "-q",
-            "--name",
-            "web",
-            "--replicas",
-            "2",
-            "box:1",
-        ])
-        .ok();
-    wait_running(&lab, manager, "web", 2);
-}
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn only_the_current_join_token_is_accepted() {
-    let lab = Lab::new("tokens", 4);
-    form_with_members(&lab, &[1]);
-    let manager = lab.host(1);
-    let other = lab.host(2);
-    let joiner = lab.host(3);
-    let small = lab.host(4);
-    other.start_daemon(Daemon::Full);
-    other
-        .skep(&["init", "--advertise-addr", other.address()])
-        .ok();
-    joiner.start_daemon(Daemon::Full);
-
-    let of_other = token(other, "worker");
-    let error = join_error(joiner, &of_other, &manager_of(manager));
-    assert!(error.contains("belongs to another cluster"), "{error}");
-    assert!(
-        error.contains("skep join-token worker"),
-        "no remedy: {error}"
-    );
-    let old = token(manager, "worker");
-    manager
-        .skep(&["join-token", "--rotate", "-q", "worker"])
-        .ok();
-    let error = join_error(joiner, &old, &manager_of(manager));
-    assert!(
-        error.contains("not valid any more") && error.contains("skep join-token"),
-        "{error}"
-    );
-    let cut = &old[..old.len() - 1];
-    let error = join_error(joiner, cut, &manager_of(manager));
-    assert!(error.contains("incomplete"), "{error}");
-
-    let for_managers = token(manager, "manager");
-    small.start_daemon(Daemon::Worker);
-    let agent = binary("skep-agent").display().to_string();
-    let join = |token: &str| small.run(&[&agent, "join", "--token", token, &manager_of(manager)]);
-    let error = join(&for_managers).refused();
-    assert!(error.contains("skep-agent is a worker"), "{error}");
-    assert_eq!(names(manager), ["rasp1"], "a refused node has joined");
-
-    let current = token(manager, "worker");
-    assert_ne!(old, current);
-    joiner
-        .skep(&["join", "--token", &current, &manager_of(manager)])
-        .ok();
-    join(&current).ok();
-    lab.wait_for("both nodes are ready", WAIT_LIMIT, || ready(manager) == 3);
-    let again = join_error(joiner, &current, &manager_of(manager));
-    assert!(again.contains("member of a cluster already"), "{again}");
-}
-
 /// Creates a cluster with only some of the lab's hosts.
 fn form_with_members(lab: &Lab, members: &[usize]) {
     for index in members {
@@ -343,7 +181,7 @@ fn form_with_members(lab: &Lab, members: &[usize]) {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn joining_with_a_wrong_address_reports_the_cause() {
+fn joining_with_a_wrong_address_or_program_reports_the_cause() {
     let lab = Lab::new("addresses", 4);
     form_with_members(&lab, &[1]);
     let manager = lab.host(1);
@@ -357,6 +195,21 @@ fn joining_with_a_wrong_address_reports_the_cause() {
         error.contains("nothing listens on") && error.contains("port"),
         "{error}"
     );
+
+    off.start_daemon(Daemon::Worker);
+    let agent = binary("skep-agent").display().to_string();
+    let for_managers = token(manager, "manager");
+    let join = [
+        &agent,
+        "join",
+        "--token",
+        &for_managers,
+        &manager_of(manager),
+    ];
+    let error = off.run(&join).refused();
+    assert!(error.contains("skep-agent is a worker"), "{error}");
+    assert_eq!(names(manager), ["rasp1"], "a refused node has joined");
+
     lab.power_off(4);
     let error = join_error(joiner, &worker, &manager_of(off));
     assert!(error.contains(&manager_of(off)), "{error}");

@@ -20,7 +20,6 @@ mod docker_socket;
 mod doctor;
 mod domains;
 mod engine;
-mod examples;
 mod external_containers;
 mod failover;
 mod failures;

@@ -1,9 +1,8 @@
-//! Services: images, restarts, pending tasks, logs and invalid commands.
+//! Services: images, restarts and logs.
 
 use tests::cluster::{
     WAIT_LIMIT, boot, containers, form, rows, running, tasks, text, wait_running,
 };
-use tests::hosts::Lab;
 use tests::images::testbox;
 
 /// Only the first node has the image, and the second one must not copy it. It rejects one task with
@@ -130,46 +129,6 @@ fn removed_containers_are_replaced() {
         },
     );
     assert!(rows(manager, &["service", "ls"]).is_empty());
-}
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn service_ps_shows_why_a_task_is_pending_or_rejected() {
-    let lab = boot("reasons", 2);
-    form(&lab, 1);
-    let manager = lab.host(1);
-    let create = ["service", "create", "-d", "-q", "--name"];
-    manager
-        .skep(&[&create[..], &["big", "--reserve-memory", "900g", "box:1"]].concat())
-        .ok();
-    let pin = ["pin", "--constraint", "node.labels.zone==west", "box:1"];
-    manager.skep(&[&create[..], &pin[..]].concat()).ok();
-    let bind = [
-        "bind",
-        "--mount",
-        "type=bind,source=/nowhere,target=/x",
-        "box:1",
-    ];
-    manager.skep(&[&create[..], &bind[..]].concat()).ok();
-    let has_error = |service: &str, words: &str| {
-        tasks(manager, service)
-            .iter()
-            .any(|it| text(it, "Error").contains(words))
-    };
-    lab.wait_for("the task shows missing memory", WAIT_LIMIT, || {
-        has_error("big", "2 lacking memory")
-    });
-    lab.wait_for("the task shows the constraint", WAIT_LIMIT, || {
-        has_error("pin", "2 not matching node.labels.zone==west")
-    });
-    lab.wait_for("the task shows the missing bind source", WAIT_LIMIT, || {
-        has_error("bind", "/nowhere")
-    });
-    manager
-        .skep(&["node", "update", "--label-add", "zone=west", "rasp2"])
-        .ok();
-    wait_running(&lab, manager, "pin", 1);
-    assert_eq!(text(&running(manager, "pin")[0], "Node"), "rasp2");
 }
 
 #[test]
@@ -338,67 +297,5 @@ fn service_logs_follows_tasks_to_other_nodes() {
     assert!(
         notices.contains("connecting to another manager"),
         "{notices}"
-    );
-}
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn invalid_commands_report_the_cause() {
-    let lab = Lab::new("refuse", 2);
-    lab.host(1).start_daemon(tests::hosts::Daemon::Full);
-    let host = lab.host(1);
-    let expect_error = |command: &[&str], code: i32, words: &str| {
-        let output = host.skep(command);
-        assert_eq!(output.code, code, "{command:?}: {output:?}");
-        let error = output.refused();
-        assert!(
-            error.contains(words),
-            "{command:?} prints {error:?}, not {words:?}"
-        );
-    };
-    expect_error(&["service", "ls"], 1, "not a member");
-    expect_error(
-        &["join", "--token", "nonsense", "10.1.1.1"],
-        2,
-        "not a join token",
-    );
-    expect_error(
-        &["init", "--advertise-addr", "10.1.2.3"],
-        2,
-        "not an address of this machine",
-    );
-    expect_error(
-        &["init", "--advertise-addr", "::1"],
-        2,
-        "tunnels between nodes need IPv4",
-    );
-    host.skep(&["init", "--advertise-addr", host.address()])
-        .ok();
-    expect_error(&["init"], 1, "member of a cluster already");
-    let create = |words: &[&'static str]| [&["service", "create", "-d"], words].concat();
-    expect_error(
-        &create(&["--constraint", "zone==west", "box:1"]),
-        2,
-        "constraint key",
-    );
-    expect_error(&create(&["--limit-memory", "lots", "box:1"]), 2, "lots");
-    expect_error(&create(&["--replicas", "-3", "box:1"]), 2, "-3");
-    expect_error(&create(&["--name", "a b", "box:1"]), 2, "a b");
-    expect_error(
-        &create(&["--hostname", "{{.Node.Name}}", "box:1"]),
-        2,
-        "host name: {{.Node.Name}} is",
-    );
-    host.skep(&create(&["--name", "web", "--replicas", "0", "box:1"]))
-        .ok();
-    expect_error(&create(&["--name", "web", "box:1"]), 1, "exists already");
-    expect_error(&["service", "rm", "nosuch"], 1, "no such service");
-    expect_error(&["service", "scale", "web=x"], 2, "x");
-    expect_error(&["node", "demote", "self"], 1, "only manager");
-    expect_error(&["leave"], 1, "--force");
-    assert_eq!(
-        rows(host, &["service", "ls"]).len(),
-        1,
-        "an invalid command has created a service"
     );
 }

@@ -1,8 +1,8 @@
-//! Shutdowns of machines, restarts of daemons, and the loss of several managers.
+//! Shutdowns of machines, and restarts of daemons.
 
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form, leader, reachable_managers, ready, reason, running, status,
-    text, wait_running,
+    WAIT_LIMIT, boot, containers, form, leader, reachable_managers, ready, reason, status,
+    wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
@@ -170,70 +170,4 @@ fn tasks_keep_running_while_all_managers_are_restarted() {
     wait_running(&lab, lab.host(1), "web", 6);
     let history = lab.host(1).skep(&["service", "ps", "-q", "web"]).lines();
     assert_eq!(history.len(), 6, "tasks were replaced: {history:?}");
-}
-
-/// Five managers tolerate two failures. The third failure loses the quorum until that manager is
-/// back.
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn five_managers_tolerate_two_failures() {
-    let lab = boot("five", 5);
-    form(&lab, 5);
-    deploy(&lab);
-    let first = leader(lab.host(1)).expect("there is a leader");
-    let others: Vec<usize> = (1..=5).filter(|it| *it != first).collect();
-    let observer = lab.host(others[0]);
-    lab.power_off(first);
-    lab.power_off(others[1]);
-    lab.wait_for("three managers elect a leader", WAIT_LIMIT, || {
-        leader(observer).is_some_and(|it| it != first) && ready(observer) == 3
-    });
-    let scale = |count: &str| observer.skep(&["service", "scale", "-d", &format!("web={count}")]);
-    scale("7").ok();
-    lab.wait_for("the new task runs", WAIT_LIMIT, || {
-        running(observer, "web")
-            .iter()
-            .any(|it| text(it, "Name") == "web.7")
-    });
-
-    lab.power_off(others[2]);
-    lab.wait_for("writes are refused without a quorum", WAIT_LIMIT, || {
-        let refused = scale("9");
-        !refused.is_ok() && refused.refused().contains("no quorum")
-    });
-    let error = scale("9").refused();
-    assert!(error.contains("Start the missing"), "no remedy: {error}");
-    let listed = observer.skep(&["node", "ls"]);
-    assert!(
-        listed.is_ok() && listed.stdout.lines().count() == 6,
-        "{listed:?}"
-    );
-    assert!(
-        listed.stderr.contains("this data may be out of date"),
-        "{listed:?}"
-    );
-    let survivors = [others[0], others[3]];
-    assert!(
-        count_on(&lab, &survivors) > 0,
-        "tasks must keep running without a quorum"
-    );
-
-    lab.power_on(others[2]);
-    lab.wait_for("three managers accept writes", WAIT_LIMIT, || {
-        scale("6").is_ok()
-    });
-    for index in [first, others[1]] {
-        lab.power_on(index);
-    }
-    lab.wait_for("all managers are ready", WAIT_LIMIT, || {
-        ready(observer) == 5 && reachable_managers(observer) == 5
-    });
-    wait_running(&lab, observer, "web", 6);
-    lab.wait_for("no task runs twice", WAIT_LIMIT, || {
-        all_containers(&lab).len() == 6
-    });
-}
-
-fn count_on(lab: &Lab, hosts: &[usize]) -> usize {
-    hosts.iter().map(|it| on(lab, *it)).sum()
 }

@@ -89,25 +89,3 @@ fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
         "1"
     );
 }
-
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_stack_is_deployed_only_in_its_context() {
-    let lab = boot("stack-context", 1);
-    form(&lab, 1);
-    let host = lab.host(1);
-    host.write_file(
-        "/srv/blog/compose.yml",
-        b"{x-context: home, services: {web: {image: 'box:1'}}}",
-    );
-    let deploy = || host.shell("skep stack deploy -c /srv/blog/compose.yml");
-
-    assert!(deploy().refused().contains("skep context create home"));
-    host.shell("skep context create home ssh://other").ok();
-    assert!(deploy().refused().contains("skep --context home"));
-
-    host.shell("skep context rm home; skep context create home /run/skep/skep.sock")
-        .ok();
-    deploy().ok();
-    assert_eq!(running(host, "blog_web").len(), 1);
-}
