@@ -4,7 +4,6 @@ mod build;
 mod finder;
 mod receiver;
 mod registry;
-mod relay;
 mod removal;
 mod sender;
 mod space;
@@ -13,7 +12,7 @@ use crate::engine::docker::Docker;
 use crate::engine::own_images::OwnImages;
 use crate::engine::{OperationResult, PullProgress};
 use crate::membership::Membership;
-use crate::transfer::{self, Peers};
+use crate::transfer::Peers;
 use agent_core::container::{ImageRequest, OperationFailure};
 use archive::Digest;
 use common::container::ImageShare;
@@ -21,9 +20,7 @@ use common::image::platform::Platform;
 use common::image::{BadImage, ImageRef, NodeImage};
 use proto::{convert::Malformed, v1};
 use receiver::CopyError;
-use relay::Transfers;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -44,7 +41,6 @@ pub(crate) struct Images {
     docker: Docker,
     peers: Peers,
     membership: watch::Receiver<Membership>,
-    transfers: Transfers,
     own_images: OwnImages,
     tagging: Arc<Mutex<()>>,
     prefetching: Arc<Mutex<()>>,
@@ -77,7 +73,6 @@ impl Images {
             docker,
             peers,
             membership,
-            transfers: Transfers::default(),
             own_images,
             tagging: Arc::default(),
             prefetching: Arc::default(),
@@ -147,16 +142,6 @@ impl Images {
             && let Ok(Some((_, after))) = self.docker.find_image(image).await
         {
             self.own_images.add_tag(before, &after);
-        }
-    }
-
-    fn own_peer(&self) -> v1::ImagePeer {
-        let address = SocketAddr::new(self.membership.borrow().address.ip(), transfer::PORT);
-        let node = self.peers.credentials().current().node.0;
-        v1::ImagePeer {
-            node,
-            address: address.to_string(),
-            ..v1::ImagePeer::default()
         }
     }
 

@@ -1,6 +1,5 @@
 //! Copies an image from other nodes into this node's engine.
 
-use super::relay::{Transfer, TransferKey};
 use super::space::NoSpace;
 use super::{Images, PIECES_MAX, parse_layers, sender, space};
 use crate::engine::PullProgress;
@@ -10,7 +9,6 @@ use common::NodeId;
 use common::image::ImageRef;
 use futures_util::future::join_all;
 use proto::v1;
-use proto::v1::export_part;
 use proto::v1::image_source_client::ImageSourceClient;
 use runtime::net::ConnectError;
 use std::time::Duration;
@@ -23,8 +21,6 @@ use tonic::{Code, Status, Streaming};
 /// Docker Engine writes the whole image to its disk before it exports the first byte. Pings detect
 /// a dead source much earlier.
 const SILENCE_LIMIT: Duration = Duration::from_secs(600);
-/// A node that passes on the image is given up earlier, because its engine may hang.
-const RELAY_SILENCE_LIMIT: Duration = Duration::from_secs(120);
 /// This node's engine may wait for a slow disk, but not for this long without accepting anything.
 const ENGINE_LIMIT: Duration = Duration::from_secs(600);
 /// The engine unpacks the layers after it has received the whole archive.
@@ -37,7 +33,6 @@ const SOURCES_MAX: usize = 8;
 /// An interrupted transfer is continued this many times without progress.
 const RETRIES_MAX: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const REFERRALS_MAX: usize = 64;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) enum CopyError {
@@ -63,10 +58,11 @@ struct Source {
 
 /// The archive that is arriving.
 struct Arrival<'a> {
-    key: TransferKey,
+    /// The image's ID on the sources.
+    id: &'a str,
+    skipped_layers: u32,
     verifier: Verifier,
     bytes: u64,
-    transfer: &'a Transfer,
     to_engine: mpsc::Sender<Bytes>,
     progress: Progress<'a>,
 }
@@ -102,7 +98,7 @@ impl Images {
             }
         }
 
-        // Nodes that start at the same time choose the same source, and later ones an idle one.
+        // The best source is close and idle.
         sources.sort_by_cached_key(|it| (is_distant(&it.peer), it.image.exports));
 
         let stored = self.docker.stored_layers().await.unwrap_or_default();
@@ -182,20 +178,12 @@ impl Images {
             .await
             .map_err(ReceiveError::NoSpace)?;
 
-        let skipped_layers = u32::try_from(known_layers).unwrap_or_default();
-        let key = TransferKey {
-            image: stored.id.clone(),
-            skipped_layers,
-        };
-        // Other nodes can join from now on.
-        let transfer = self.transfers.begin(key.clone());
-
         let (to_engine, archive) = mpsc::channel(PIECES_MAX);
         let arrival = Arrival {
-            key,
+            id: &stored.id,
+            skipped_layers: u32::try_from(known_layers).unwrap_or_default(),
             verifier: Verifier::default(),
             bytes: 0,
-            transfer: &transfer,
             to_engine,
             progress: Progress {
                 image,
@@ -274,64 +262,34 @@ impl Images {
         Err(ReceiveError::Connection(last_error))
     }
 
-    /// Follows referrals to nodes that pass on the image. If one of them fails, the source itself
-    /// continues.
     async fn receive_from(
         &self,
         source: &v1::ImagePeer,
         arrival: &mut Arrival<'_>,
     ) -> Result<(), ReceiveError> {
-        let mut peer = source.clone();
-        let mut direct = false;
-        for _ in 0..REFERRALS_MAX {
-            let exported = self.export(&peer, arrival, direct).await;
-            let mut parts = match exported {
-                Ok(parts) => parts,
-                Err(_) if peer != *source => {
-                    peer = source.clone();
-                    direct = true;
-                    continue;
-                }
-                Err(error) => return Err(ReceiveError::Connection(error.to_string())),
+        let exported = self.export(source, arrival).await;
+        let mut parts = exported.map_err(|error| ReceiveError::Connection(error.to_string()))?;
+
+        loop {
+            let part = tokio::time::timeout(SILENCE_LIMIT, parts.message()).await;
+            let part = part.map_err(|_| ReceiveError::Connection("it sends nothing".into()))?;
+            let Some(part) = part.map_err(|status| ReceiveError::of(&status))? else {
+                return Ok(());
             };
 
-            let limit = if peer == *source {
-                SILENCE_LIMIT
-            } else {
-                RELAY_SILENCE_LIMIT
-            };
-            let referral = loop {
-                let part = tokio::time::timeout(limit, parts.message()).await;
-                let part = part.map_err(|_| ReceiveError::Connection("it sends nothing".into()))?;
-                let Some(part) = part.map_err(|status| ReceiveError::of(&status))? else {
-                    return Ok(());
-                };
-
-                match part.of {
-                    Some(export_part::Of::Content(piece)) => arrival.take(piece.into()).await?,
-                    Some(export_part::Of::Referral(referral)) => break referral,
-                    None => {}
-                }
-            };
-            peer = referral;
+            arrival.take(part.content.into()).await?;
         }
-        Err(ReceiveError::Connection(
-            "too many nodes copy the image at once".to_owned(),
-        ))
     }
 
     async fn export(
         &self,
         peer: &v1::ImagePeer,
         arrival: &Arrival<'_>,
-        direct: bool,
     ) -> Result<Streaming<v1::ExportPart>, PeerError> {
         let request = v1::ExportRequest {
-            id: arrival.key.image.clone(),
-            skipped_layers: arrival.key.skipped_layers,
+            id: arrival.id.to_owned(),
+            skipped_layers: arrival.skipped_layers,
             offset: arrival.bytes,
-            receiver: Some(self.own_peer()),
-            direct,
         };
 
         let mut client = self.connect(peer).await?;
@@ -368,16 +326,14 @@ fn refused() -> ReceiveError {
 }
 
 impl Arrival<'_> {
-    /// Verifies a piece, and passes it to the engine and to the nodes that have joined.
+    /// Verifies a piece, and passes it to the engine.
     async fn take(&mut self, piece: Bytes) -> Result<(), ReceiveError> {
         self.verifier
             .check(&piece)
             .map_err(|error| ReceiveError::Damaged(error.to_string()))?;
         self.bytes += piece.len() as u64;
 
-        let to_engine = tokio::time::timeout(ENGINE_LIMIT, self.to_engine.send(piece.clone()));
-        let (sent, _) = tokio::join!(to_engine, self.transfer.send(&piece));
-        match sent {
+        match tokio::time::timeout(ENGINE_LIMIT, self.to_engine.send(piece)).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return Err(refused()),
             Err(_) => return Err(engine_hangs()),

@@ -1,6 +1,5 @@
 //! The gRPC service that sends this node's images to other nodes.
 
-use super::relay::{Joined, Piece, Transfer, TransferKey, Transfers};
 use super::{Images, PIECES_MAX, parse_layers, space};
 use crate::engine::docker::Docker;
 use crate::transfer::{Peers, REQUEST_BYTES_MAX};
@@ -10,7 +9,6 @@ use common::image::ImageRef;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, stream};
 use proto::v1;
-use proto::v1::export_part;
 use proto::v1::image_source_server::{ImageSource, ImageSourceServer};
 use runtime::supervisor::{OnFailure, Scope};
 use std::pin::pin;
@@ -22,14 +20,13 @@ use tonic::{Request, Response, Status, service::Routes};
 
 /// Each export costs the engine a copy of the image on the disk.
 const EXPORTS_MAX: usize = 2;
-/// Nodes that start tasks at the same moment share one export.
-const JOIN_TIME: Duration = Duration::from_millis(200);
+/// A receiver that accepts nothing for this long is disconnected, so that another export can start.
+const SEND_LIMIT: Duration = Duration::from_secs(60);
 /// The export of an image without its layers is smaller.
 const EMPTY_EXPORT_MAX: usize = 64 << 10;
 
 struct Source {
     docker: Docker,
-    transfers: Transfers,
     peers: Peers,
     exports: Arc<Semaphore>,
     scope: Scope,
@@ -40,7 +37,6 @@ impl Images {
     pub(crate) fn routes(&self, scope: &Scope) -> Routes {
         let source = Source {
             docker: self.docker.clone(),
-            transfers: self.transfers.clone(),
             peers: self.peers.clone(),
             exports: Arc::new(Semaphore::new(EXPORTS_MAX)),
             scope: scope.clone(),
@@ -51,6 +47,8 @@ impl Images {
     }
 }
 
+/// A piece of the archive, or why no more follow.
+type Piece = Result<Bytes, Status>;
 type Parts = BoxStream<'static, Result<v1::ExportPart, Status>>;
 
 #[tonic::async_trait]
@@ -61,13 +59,9 @@ impl ImageSource for Source {
     ) -> Result<Response<v1::StoredImage>, Status> {
         check_caller(&request, &self.peers)?;
 
-        let found = self.docker.stored_image(&request.get_ref().reference).await;
-        let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
+        let image = self.stored_image(&request.get_ref().reference).await?;
         let exports = (EXPORTS_MAX - self.exports.available_permits()) as u32;
-        match found {
-            Some(image) => Ok(Response::new(v1::StoredImage { exports, ..image })),
-            None => Err(Status::not_found("the node no longer has the image")),
-        }
+        Ok(Response::new(v1::StoredImage { exports, ..image }))
     }
 
     type ExportStream = Parts;
@@ -75,86 +69,47 @@ impl ImageSource for Source {
     async fn export(&self, request: Request<v1::ExportRequest>) -> Result<Response<Parts>, Status> {
         check_caller(&request, &self.peers)?;
 
-        let v1::ExportRequest {
-            id,
-            skipped_layers,
-            offset,
-            receiver,
-            direct,
-        } = request.into_inner();
-        let key = TransferKey {
-            image: id,
-            skipped_layers,
-        };
+        let request = request.into_inner();
+        let image = self.stored_image(&request.id).await?;
 
-        let joined = match self.transfers.find(&key) {
-            Some(transfer) if offset == 0 => transfer.join(receiver.clone(), direct),
-            Some(_) | None => Joined::TooLate,
+        let (pieces, sent) = mpsc::channel(PIECES_MAX);
+        let mut sender = Sender {
+            pieces,
+            discarded: request.offset,
         };
-        let pieces = match joined {
-            Joined::Pieces(pieces) => pieces,
-            Joined::Referral(peer) => {
-                let part = v1::ExportPart {
-                    of: Some(export_part::Of::Referral(peer)),
-                };
-                return Ok(Response::new(stream::iter([Ok(part)]).boxed()));
+        let docker = self.docker.clone();
+        let exports = Arc::clone(&self.exports);
+
+        let exporting = async move {
+            let _permit = exports.acquire_owned().await;
+            // The receiver may have given up while it waited for its turn.
+            if sender.pieces.is_closed() {
+                return;
             }
-            Joined::TooLate => self.begin(key, offset, receiver).await?,
+
+            let skipped_layers = request.skipped_layers as usize;
+            if let Err(reason) = export(&docker, &image, skipped_layers, &mut sender).await {
+                let error = reason.message();
+                tracing::warn!(%error, image = %image.id, "cannot send an image to another node");
+                sender.deliver(Err(reason)).await;
+            }
         };
+        self.scope
+            .spawn_until_cancelled("image export", OnFailure::Log, exporting);
 
         let part = |content: Bytes| v1::ExportPart {
-            of: Some(export_part::Of::Content(content.into())),
+            content: content.into(),
         };
-        let parts = ReceiverStream::new(pieces).map(move |it| it.map(part));
+        let parts = ReceiverStream::new(sent).map(move |it| it.map(part));
         Ok(Response::new(parts.boxed()))
     }
 }
 
 impl Source {
-    /// Starts an export by the engine, for this receiver and those that join soon.
-    async fn begin(
-        &self,
-        key: TransferKey,
-        offset: u64,
-        receiver: Option<v1::ImagePeer>,
-    ) -> Result<mpsc::Receiver<Piece>, Status> {
-        let id = key.image.clone();
-        let skipped = key.skipped_layers as usize;
-
-        // The transfer begins before the first `await`, so that nodes that ask at the same moment
-        // share the export.
-        let transfer = match offset {
-            0 => self.transfers.begin(key),
-            // Other nodes need the beginning too.
-            _ => Arc::default(),
-        };
-        let Joined::Pieces(pieces) = transfer.join(receiver, true) else {
-            return Err(Status::internal("a new transfer has already sent data"));
-        };
-
-        let image = self.docker.stored_image(&id).await;
-        let image = image.map_err(|error| Status::unavailable(error.to_string()))?;
-        let image = image.ok_or_else(|| Status::not_found("the node no longer has the image"))?;
-
-        let docker = self.docker.clone();
-        let exports = Arc::clone(&self.exports);
-        let exporting = async move {
-            let _permit = exports.acquire_owned().await;
-            tokio::time::sleep(JOIN_TIME).await;
-
-            // An export costs time and space on the disk.
-            if !transfer.has_receivers() {
-                return;
-            }
-            if let Err(reason) = export(&docker, &image, skipped, &transfer, offset).await {
-                let error = reason.message();
-                tracing::warn!(%error, image = %image.id, "cannot send an image to other nodes");
-                transfer.fail(reason).await;
-            }
-        };
-        self.scope
-            .spawn_until_cancelled("image export", OnFailure::Log, exporting);
-        Ok(pieces)
+    async fn stored_image(&self, reference: &str) -> Result<v1::StoredImage, Status> {
+        let found = self.docker.stored_image(reference).await;
+        let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
+        found.ok_or_else(|| Status::not_found("the node no longer has the image"))
     }
 }
 
@@ -167,13 +122,12 @@ fn check_caller<T>(request: &Request<T>, peers: &Peers) -> Result<(), Status> {
     Ok(())
 }
 
-/// Sends the image to the receivers of the transfer, from `offset` on. Ends early if none is left.
+/// Sends the image without its first layers. Ends early if the receiver is gone.
 async fn export(
     docker: &Docker,
     image: &v1::StoredImage,
     skipped_layers: usize,
-    transfer: &Transfer,
-    offset: u64,
+    sender: &mut Sender,
 ) -> Result<(), Status> {
     let useless = |error: ArchiveError| Status::failed_precondition(error.to_string());
     let mut layers = parse_layers(image);
@@ -193,10 +147,6 @@ async fn export(
     }
 
     let mut export = Export::new(layers, skipped_layers);
-    let mut sender = Sender {
-        transfer,
-        discarded: offset,
-    };
     let mut pieces = pin!(exported(docker, image));
     while let Some(piece) = pieces.next().await {
         export.push(piece?, &mut converted).map_err(useless)?;
@@ -248,26 +198,30 @@ fn exported(docker: &Docker, image: &v1::StoredImage) -> impl Stream<Item = Piec
     stream::select(ReceiverStream::new(pieces).map(Ok), failure)
 }
 
-struct Sender<'a> {
-    transfer: &'a Transfer,
+/// The sending end of one export.
+struct Sender {
+    pieces: mpsc::Sender<Piece>,
     /// The number of bytes that are still to be skipped, because the receiver already has them.
     discarded: u64,
 }
 
-impl Sender<'_> {
-    /// Returns false if no receiver is left.
+impl Sender {
+    /// Returns false if the receiver is gone.
     async fn send(&mut self, pieces: Vec<Bytes>) -> bool {
-        let mut has_receivers = true;
         for mut piece in pieces {
             let discarded = usize::try_from(self.discarded).unwrap_or(usize::MAX);
             let known = piece.len().min(discarded);
             self.discarded -= known as u64;
             piece.advance(known);
 
-            if !piece.is_empty() {
-                has_receivers = self.transfer.send(&piece).await > 0;
+            if !piece.is_empty() && !self.deliver(Ok(piece)).await {
+                return false;
             }
         }
-        has_receivers
+        true
+    }
+
+    async fn deliver(&self, piece: Piece) -> bool {
+        self.pieces.send_timeout(piece, SEND_LIMIT).await.is_ok()
     }
 }

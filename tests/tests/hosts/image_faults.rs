@@ -167,18 +167,15 @@ fn a_copy_succeeds_after_a_restart_of_the_receiver_s_engine() {
     wait_clean(&lab);
 }
 
+/// A source runs two exports at a time.
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn the_source_sends_an_image_only_once_for_four_nodes() {
-    let lab = cluster("image-chain", 5);
-    let size = load(&lab, &[1]);
+fn a_third_receiver_waits_for_its_turn() {
+    let lab = cluster("image-queue", 4);
+    load(&lab, &[1]);
     create(&lab, &["node.hostname!=rasp1"]);
-    wait_copied(&lab, lab.host(1), 4);
-    let sent = lab.host(1).sent_bytes();
-    assert!(
-        sent < size * 13 / 10,
-        "the source has sent {sent} bytes for {size}"
-    );
+    wait_copied(&lab, lab.host(1), 3);
+    wait_clean(&lab);
 }
 
 #[test]
