@@ -10,8 +10,6 @@ use std::str::FromStr;
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 /// 13 digits of 5 bits each hold 64 bits.
 const DIGITS: usize = 13;
-/// The bits of the last three digits of an ID.
-const SUFFIX_MASK: u64 = (1 << 15) - 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not an ID: 13 characters of 0-9 and a-z are expected")]
@@ -100,28 +98,6 @@ id! {
     NetworkId network
     /// Identifies the copy of a group of volumes from one home on one other node.
     ReplicationId replication
-}
-
-impl TaskId {
-    /// Makes the ID end like that of its service, which gives the indexes of large clusters cache
-    /// locality.
-    #[must_use]
-    pub fn with_suffix_of(self, service: ServiceId) -> TaskId {
-        let start = self.0 & !SUFFIX_MASK;
-        let suffix = service.0 & SUFFIX_MASK;
-        TaskId(start | suffix)
-    }
-
-    /// Returns the end of the ID. It is only a hint at the service, because the IDs of several
-    /// services can end alike.
-    pub fn suffix(self) -> u64 {
-        self.0 & SUFFIX_MASK
-    }
-
-    /// Returns a sort key that keeps the tasks of a service together.
-    pub fn grouped_by_service(self) -> (u64, TaskId) {
-        (self.suffix(), self)
-    }
 }
 
 /// The index of the Raft log entry that last changed an object.

@@ -480,8 +480,7 @@ impl Leader {
             self.planner.on_event(&self.state, event);
             self.sessions.on_event(&self.state, event);
             match event {
-                Event::TaskChanged { service, task, .. } => match self.state.task_of(service, task)
-                {
+                Event::TaskChanged { task, .. } => match self.state.task(task) {
                     Some(task) => self.reported.forget_stored(task),
                     None => self.reported.forget_task(task),
                 },
@@ -771,7 +770,7 @@ impl Leader {
             self.planner.on_event(&state, event);
         }
 
-        for (task, node, observed) in pending_reports.observed_by_service() {
+        for (task, node, observed) in pending_reports.observations() {
             match draft.observe(task, node, observed) {
                 ObservationResult::Accepted(service) => self.planner.mark_dirty(service),
                 ObservationResult::Stale | ObservationResult::Unknown => {}

@@ -139,7 +139,7 @@ impl Planner {
                 self.mark_changed(state, service);
 
                 if let Some(node) = node
-                    && let Some(task) = state.task_of(service, task)
+                    && let Some(task) = state.task(task)
                     && mounts_volumes(state, task)
                 {
                     self.volumes_due.insert(node);

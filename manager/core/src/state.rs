@@ -235,11 +235,6 @@ impl State {
         self.tables.tasks.get(id)
     }
 
-    /// Finds a task whose service is known, which is faster than [`State::task`] if there are many.
-    pub(crate) fn task_of(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
-        self.tables.tasks.get_of_service(service, id)
-    }
-
     pub fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.tables.tasks.all()
     }

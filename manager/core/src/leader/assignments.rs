@@ -26,7 +26,6 @@ pub fn complete(state: &State, node: NodeId) -> AssignmentSet {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DirtyTask {
     id: TaskId,
-    service: ServiceId,
     /// The desired state at the time of the change. `None` means that the task was removed. Most
     /// changes are reports of the agent, which need no answer: this field shows that without
     /// another look at the state.
@@ -38,10 +37,8 @@ pub(super) struct DirtyTask {
 impl DirtyTask {
     /// `task` is `None` if the task was removed.
     pub(super) fn new(id: TaskId, task: Option<&Arc<Task>>) -> DirtyTask {
-        let service = task.map(|it| it.service).unwrap_or_default();
         DirtyTask {
             id,
-            service,
             desired: task.map(|it| desired(it)),
             must_be_sent: false,
         }
@@ -105,15 +102,15 @@ pub(super) fn difference(
     let mut put = Vec::new();
     let mut remove = Vec::new();
     for task in tasks.iter().filter(|it| it.must_be_sent) {
-        if state.task_of(task.service, task.id).is_some() {
+        if state.task(task.id).is_some() {
             sent.remove(&task.id);
         }
     }
 
     tasks.retain(|it| sent.get(&it.id) != it.desired.as_ref());
     tasks.sort_unstable_by_key(|it| it.id);
-    for DirtyTask { id, service, .. } in &tasks {
-        match state.task_of(*service, *id) {
+    for DirtyTask { id, .. } in &tasks {
+        match state.task(*id) {
             None => remove.extend(sent.remove(id).map(|_| *id)),
             Some(task) if sent.insert(*id, desired(task)) == Some(desired(task)) => {}
             Some(task) => put.extend(assignment(state, task)),

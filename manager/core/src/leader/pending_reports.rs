@@ -74,16 +74,8 @@ impl PendingReports {
         }
     }
 
-    /// Returns the observations grouped by service, so that the state is read with fewer cache
-    /// misses.
-    pub(super) fn observed_by_service(&self) -> Vec<(TaskId, NodeId, &Observation)> {
-        let mut all: Vec<_> = self
-            .observed
-            .iter()
-            .map(|(id, (on, it))| (*id, *on, it))
-            .collect();
-        all.sort_unstable_by_key(|(id, ..)| id.grouped_by_service());
-        all
+    pub(super) fn observations(&self) -> impl Iterator<Item = (TaskId, NodeId, &Observation)> {
+        self.observed.iter().map(|(id, (on, it))| (*id, *on, it))
     }
 
     /// Adds the reports of a failed proposal again. Reports that arrived since are newer and win.

@@ -465,11 +465,11 @@ impl Sessions {
 
         if let Event::TaskChanged {
             node: Some(node),
-            service,
             task,
+            ..
         } = event
         {
-            let task = DirtyTask::new(task, state.task_of(service, task));
+            let task = DirtyTask::new(task, state.task(task));
             self.changed.entry(node).or_default().push(task);
         } else if let Event::ServiceChanged(service) = event {
             for (node, task) in assignments::with_image_volumes(state, service) {

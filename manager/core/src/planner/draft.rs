@@ -197,7 +197,7 @@ impl<'a> Draft<'a> {
         template: Version,
         desired: DesiredState,
     ) -> TaskId {
-        let id = self.ids.task().with_suffix_of(service.id);
+        let id = self.ids.task();
         let task = Task {
             id,
             service: service.id,
@@ -419,10 +419,7 @@ impl<'a> Draft<'a> {
             }
         }
 
-        // The order is by service, so that its tasks are also close to each other in memory.
-        let mut tasks: Vec<_> = self.tasks.into_iter().collect();
-        tasks.sort_unstable_by_key(|(id, _)| id.grouped_by_service());
-        for (id, ChangedTask { stored, planned }) in tasks {
+        for (id, ChangedTask { stored, planned }) in self.tasks {
             match (stored, planned) {
                 (None, Some(task)) => changes.push(Change::CreateTask(task)),
                 (Some(_), None) => changes.push(Change::RemoveTask { task: id }),

@@ -11,26 +11,20 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct TaskTable {
     by_service: SharedMap<ServiceId, SharedMap<TaskId, Arc<Task>>>,
-    /// For each [`TaskId::suffix`], the number of such tasks in each service. Usually there is only
-    /// one service, so this is much smaller than an index of all IDs.
-    by_suffix: SharedMap<u64, BTreeMap<ServiceId, u32>>,
+    services: SharedMap<TaskId, ServiceId>,
     by_node: SharedMap<NodeId, SharedMap<TaskId, ServiceId>>,
-    len: usize,
 }
 
 impl TaskTable {
     pub(crate) fn len(&self) -> usize {
-        self.len
+        self.services.len()
     }
 
     pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.by_suffix
-            .get(&id.suffix())?
-            .keys()
-            .find_map(|it| self.get_of_service(*it, id))
+        self.get_of_service(*self.services.get(&id)?, id)
     }
 
-    pub(crate) fn get_of_service(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
+    fn get_of_service(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
         self.by_service.get(&service)?.get(&id)
     }
 
@@ -75,9 +69,7 @@ impl TaskTable {
 
         let previous = self.by_service.get_or_default(service).insert(id, task);
         if previous.is_none() {
-            let counts = self.by_suffix.get_or_default(id.suffix());
-            *counts.entry(service).or_default() += 1;
-            self.len += 1;
+            self.services.insert(id, service);
         }
 
         let had_node = previous
@@ -92,17 +84,11 @@ impl TaskTable {
     }
 
     pub(crate) fn remove(&mut self, id: TaskId) -> Option<Arc<Task>> {
-        let service = self.get(id)?.service;
+        let service = self.services.remove(&id)?;
         let task = self.by_service.get_mut(&service)?.remove(&id)?;
-        self.len -= 1;
 
         self.by_service
             .remove_if(&service, |tasks| tasks.len() == 0);
-        self.by_suffix.remove_if(&id.suffix(), |counts| {
-            counts.entry(service).and_modify(|it| *it -= 1);
-            counts.retain(|_, it| *it > 0);
-            counts.is_empty()
-        });
         if let Some(node) = task.placement.node() {
             self.by_node.remove_if(&node, |tasks| {
                 tasks.remove(&id);
