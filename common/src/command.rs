@@ -268,14 +268,32 @@ pub enum Command {
 }
 
 /// What the managers do with a command that puts data at risk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Risks {
     /// They change nothing, and list the risks so that the user can confirm them.
     Refuse,
     /// Like `Refuse`, but data that a service shares with another program is only a warning. This
     /// is for Docker's API, which can't ask.
     CannotAsk,
-    Accept,
+    /// The user has confirmed these lines. Any other risk is refused, because the cluster may have
+    /// changed while the question was open.
+    Accept(Vec<String>),
+    /// For a step of a larger operation that the user has asked for.
+    AcceptAll,
+}
+
+impl Risks {
+    pub fn is_confirmation(&self) -> bool {
+        matches!(self, Risks::Accept(_) | Risks::AcceptAll)
+    }
+
+    pub fn accepts(&self, risk: &str) -> bool {
+        match self {
+            Risks::Refuse | Risks::CannotAsk => false,
+            Risks::Accept(lines) => risk.lines().all(|line| lines.iter().any(|it| it == line)),
+            Risks::AcceptAll => true,
+        }
+    }
 }
 
 /// The answer to a command that the cluster has accepted.

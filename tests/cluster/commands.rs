@@ -1,6 +1,8 @@
 //! The real command line, in cases that need neither Docker Engine nor the kernel's networks.
 
 use crate::inprocess::{Cluster, Node};
+use common::command::{Command, NodeUpdate, Risks};
+use common::node::Availability;
 use serde_json::Value;
 use std::path::Path;
 use tests::cluster::text;
@@ -122,6 +124,45 @@ async fn a_drained_leader_stops_its_tasks_but_stays_the_leader() {
         .skep("node update --availability active self")
         .ok();
     cluster.wait_running(leader, "pin", 1).await;
+}
+
+#[tokio::test]
+async fn a_confirmation_covers_only_the_risks_that_were_shown() {
+    let cluster = Cluster::formed(1, 1).await;
+    let client = cluster.client(0);
+    let pin = |service: &str| {
+        let create =
+            format!("service create --name {service} --constraint node.hostname==n2 box:1");
+        cluster.nodes()[0].skep(&create).ok();
+    };
+
+    let drain = Command::UpdateNode {
+        node: "n2".to_owned(),
+        update: NodeUpdate {
+            availability: Some(Availability::Drain),
+            ..NodeUpdate::default()
+        },
+    };
+    let ask = async |risks| {
+        let refusal = client
+            .execute_with(&drain, risks)
+            .await
+            .expect_err("it has risks");
+        assert_eq!(refusal.code(), proto::NEEDS_CONFIRMATION);
+        Vec::from_iter(refusal.message().lines().map(str::to_owned))
+    };
+
+    pin("cache");
+    let first = ask(Risks::Refuse).await;
+    pin("db");
+    let second = ask(Risks::Accept(first)).await;
+    assert!(
+        second.iter().any(|it| it.starts_with("db.1 would not run")),
+        "{second:?}"
+    );
+
+    let confirmed = client.execute_with(&drain, Risks::Accept(second)).await;
+    confirmed.expect("the user has seen each risk");
 }
 
 #[tokio::test]

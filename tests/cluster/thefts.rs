@@ -153,7 +153,7 @@ async fn report(cluster: &Cluster, node: &str) {
     Box::pin(
         control(cluster)
             .await
-            .execute(v1::ExecuteRequest::new(&command, Risks::Accept)),
+            .execute(v1::ExecuteRequest::new(&command, Risks::AcceptAll)),
     )
     .await
     .expect("the node is down");

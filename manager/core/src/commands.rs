@@ -37,15 +37,15 @@ pub struct Context<'a> {
     pub view: ClusterView<'a>,
     pub responding: &'a Responding,
     pub facts: &'a Facts,
-    pub caller: Caller,
+    pub caller: Caller<'a>,
 }
 
-/// Where a command comes from, and whether its user has confirmed it.
+/// Where a command comes from, and what its user has confirmed.
 #[derive(Debug, Clone, Copy)]
-pub struct Caller {
+pub struct Caller<'a> {
     /// The node on which the user has run the command.
     pub node: Option<NodeId>,
-    pub risks: Risks,
+    pub risks: &'a Risks,
 }
 
 /// The nodes that the leader is in contact with right now. The state learns of a failure later.
@@ -63,7 +63,10 @@ pub struct Decision {
     /// They must be committed together or not at all.
     pub changes: Vec<Change>,
     /// What the user must confirm before that.
+    /// The confirmation quotes each risk, so its text must not change unless the risk does.
     pub risks: Vec<String>,
+    /// These follow the risks, and have the figures that change all the time, such as an age.
+    pub details: Vec<String>,
     /// The answer to the user, after the commit.
     pub receipt: Receipt,
     /// The user is warned if these changes make the failure of a node worse. That takes a while to
@@ -86,8 +89,9 @@ pub fn decide(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decid
     let decision = dispatch(context, command, ids)?;
     context.state_after(&decision.changes)?;
 
-    if !decision.risks.is_empty() && context.caller.risks != Risks::Accept {
-        let risks = decision.risks;
+    let is_accepted = |risk: &String| context.caller.risks.accepts(risk);
+    if !decision.risks.iter().all(is_accepted) {
+        let risks = [decision.risks, decision.details].concat();
         return Err(Undecided::Unconfirmed { risks });
     }
     Ok(decision)
@@ -361,6 +365,7 @@ impl From<Proposal> for Decision {
         Decision {
             changes: proposal.changes,
             risks: proposal.risks,
+            details: proposal.details,
             ..Decision::default()
         }
     }

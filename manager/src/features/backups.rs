@@ -47,7 +47,7 @@ pub(crate) async fn set_up(
 
     let has_target = update.repository.is_some();
     if let Some(given) = update.repository {
-        if risks != Risks::Accept || cluster.state().backups().has_had_theft() {
+        if !risks.is_confirmation() || cluster.state().backups().has_had_theft() {
             check_has_no_other_cluster(cluster, given).await?;
         }
 

@@ -31,7 +31,7 @@ struct OwnedView {
 pub(crate) async fn execute(
     cluster: &ClusterHandle,
     command: &Command,
-    caller: Caller,
+    caller: Caller<'_>,
 ) -> OperationResult<Receipt> {
     // Without a quorum, the state can't show what has failed, so even a refusal could be wrong.
     cluster.check_quorum()?;
@@ -60,7 +60,7 @@ pub(crate) async fn execute(
 /// Like [`execute`], for a decision that changes nothing.
 pub(crate) async fn evaluate<T>(
     cluster: &ClusterHandle,
-    caller: Caller,
+    caller: Caller<'_>,
     decide: impl Fn(Context<'_>) -> Decided<T>,
 ) -> OperationResult<T> {
     let (result, _) = decide_with_facts(cluster, caller, &mut Facts::default(), decide).await?;
@@ -70,7 +70,7 @@ pub(crate) async fn evaluate<T>(
 /// Calls `decide` until it has no more questions. Also returns the view that it has decided on.
 async fn decide_with_facts<T>(
     cluster: &ClusterHandle,
-    caller: Caller,
+    caller: Caller<'_>,
     facts: &mut Facts,
     decide: impl Fn(Context<'_>) -> Decided<T>,
 ) -> OperationResult<(T, Box<OwnedView>)> {

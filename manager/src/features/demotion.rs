@@ -71,10 +71,13 @@ async fn request_demotion(cluster: &ClusterHandle) -> Result<(), DemotionError> 
     };
 
     // The user has forced this manager to leave.
-    let risks = Risks::Accept;
+    let risks = Risks::AcceptAll;
 
     if cluster.raft_node().leads() {
-        let caller = Caller { node: None, risks };
+        let caller = Caller {
+            node: None,
+            risks: &risks,
+        };
         Box::pin(commands::execute(cluster, &command, caller)).await?;
         return Ok(());
     }

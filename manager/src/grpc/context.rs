@@ -86,7 +86,7 @@ impl Context {
         self.header(CONTACTED_NODE)
     }
 
-    pub(super) fn caller(&self, risks: Risks) -> Caller {
+    pub(super) fn caller<'a>(&self, risks: &'a Risks) -> Caller<'a> {
         let node = self.contacted_node();
         Caller { node, risks }
     }

@@ -1,7 +1,7 @@
 //! Commands and their replies.
 
-use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
-use crate::v1::{self, Empty, command, reply};
+use super::field::{messages, oneof_messages, oneofs, same_messages};
+use crate::v1::{self, Empty, command, reply, risks};
 use common::command::{
     Command, NewVolume, NodeUpdate, Receipt, Replicas, Reply, Risks, StackRequest, VolumeRemoval,
     VolumeRestore,
@@ -13,6 +13,7 @@ include!(concat!(env!("OUT_DIR"), "/commands.rs"));
 oneof_messages! {
     "command": v1::Command = Command;
     "reply": v1::Reply = Reply;
+    "risks": v1::Risks = Risks;
 }
 
 same_messages! {
@@ -28,11 +29,13 @@ messages! {
     "volume": v1::CreateVolumeRequest = NewVolume { name node driver options labels }
 }
 
-enums! {
-    "risks": v1::Risks = Risks { Refuse CannotAsk Accept }
-}
-
 oneofs! {
+    risks::Of = Risks {
+        [Refuse(Empty {})] = [Refuse];
+        [CannotAsk(Empty {})] = [CannotAsk];
+        [Accept(risks::Confirmed { lines })] = [Accept(lines)] lines;
+        [AcceptAll(Empty {})] = [AcceptAll];
+    }
     reply::Of = Reply {
         [Done(Empty {})] = [Done];
         [Service(revision)] = [Service(revision)] revision;
@@ -56,7 +59,7 @@ impl v1::ExecuteRequest {
     pub fn new(command: &Command, risks: Risks) -> v1::ExecuteRequest {
         v1::ExecuteRequest {
             command: Some(command.into()),
-            risks: v1::Risks::from(risks).into(),
+            risks: Some((&risks).into()),
         }
     }
 }

@@ -100,7 +100,11 @@ impl Client {
 
     /// Sends a command, and confirms no risk.
     pub async fn execute(&self, command: Command) -> Answer<Reply> {
-        let request = v1::ExecuteRequest::new(&command, Risks::Refuse);
+        self.execute_with(&command, Risks::Refuse).await
+    }
+
+    pub async fn execute_with(&self, command: &Command, risks: Risks) -> Answer<Reply> {
+        let request = v1::ExecuteRequest::new(command, risks);
         let answer = Box::pin(self.control().await?.execute(request)).await?;
         Ok(Receipt::try_from(answer.into_inner())?.reply)
     }

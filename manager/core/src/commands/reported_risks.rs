@@ -26,6 +26,7 @@ pub(super) struct SpecChanges<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     pub(super) risks: Vec<String>,
+    pub(super) details: Vec<String>,
     pub(super) warnings: Vec<String>,
     /// The changes that record the user's answer, so that the nodes start the tasks.
     pub(super) acceptances: Vec<Change>,
@@ -59,12 +60,13 @@ impl<'a> SpecChanges<'a> {
         findings.risks.extend(describe(&of_state));
         if let Some(takeover) = self.takeover {
             findings.risks.extend_from_slice(&takeover.description);
+            findings.details.extend_from_slice(&takeover.details);
         }
         let of_paths = moved_paths(context, request)?;
         findings.risks.extend(describe(&of_paths));
 
         for writer in writers {
-            if context.caller.risks == Risks::CannotAsk && writer.relation == Relation::Sharing {
+            if *context.caller.risks == Risks::CannotAsk && writer.relation == Relation::Sharing {
                 findings.warnings.push(writer.to_string());
             } else {
                 findings.risks.push(writer.to_string());

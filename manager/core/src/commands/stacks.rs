@@ -12,7 +12,7 @@ use crate::state::change::Change;
 use crate::state::restore_points::PointCopy;
 use crate::state::{State, lookup};
 use crate::status::{ClusterView, changed_volume_locations, deployment};
-use common::command::{Reply, Risks, StackRequest};
+use common::command::{Reply, StackRequest};
 use common::image::{ImageRef, ResolveImage};
 use common::stack::StackSpec;
 use common::stack::git::GitDeployment;
@@ -47,7 +47,7 @@ pub(super) fn plan(
     let Preview { plan, findings, .. } = stack.preview(context, ids)?;
 
     let described = PlanView {
-        risks: findings.risks,
+        risks: [findings.risks, findings.details].concat(),
         ..describe_plan(context.view, &plan)
     };
     let mut decision = Decision::default().with_reply(Reply::Planned(described));
@@ -61,7 +61,7 @@ pub(super) fn deploy(context: Context<'_>, request: &StackRequest, ids: &mut IdG
     let stack = Resolved::new(context, request, &[])?;
     let name = &stack.spec.name;
 
-    let is_confirmed = context.caller.risks == Risks::Accept;
+    let is_confirmed = context.caller.risks.is_confirmation();
     let mut first_step = stack.plan(context.view.state, |state| {
         stacks::deploy(state, stack.spec.clone(), is_confirmed, ids)
     })?;
@@ -74,6 +74,7 @@ pub(super) fn deploy(context: Context<'_>, request: &StackRequest, ids: &mut IdG
 
     let mut decision = start(context, name, first_step, &preview.plan)?;
     decision.risks = preview.findings.risks;
+    decision.details = preview.findings.details;
     decision.warn(stack.warnings);
     decision.warn(preview.plan.warnings);
     decision.warn(preview.findings.warnings);

@@ -199,6 +199,7 @@ pub fn restore(draft: &Draft<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Ans
     Ok(Proposal {
         changes: vec![Change::Replication(change)],
         risks,
+        ..Proposal::default()
     })
 }
 

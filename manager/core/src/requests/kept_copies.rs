@@ -101,7 +101,11 @@ pub fn put_to_use(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
         )],
         None => copy.volumes.iter().map(set_home).collect(),
     };
-    Ok(Proposal { changes, risks })
+    Ok(Proposal {
+        changes,
+        risks,
+        ..Proposal::default()
+    })
 }
 
 /// A path at which a kept copy is going to be used.
@@ -165,7 +169,11 @@ pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
             path.source()
         ));
     }
-    Ok(Proposal { changes, risks })
+    Ok(Proposal {
+        changes,
+        risks,
+        ..Proposal::default()
+    })
 }
 
 /// Returns the time after which the copy has no writes, if that is known.

@@ -32,6 +32,8 @@ use std::time::Duration;
 pub struct Proposal {
     pub changes: Vec<Change>,
     pub risks: Vec<String>,
+    /// See [`Decision::details`](crate::commands::Decision::details).
+    pub details: Vec<String>,
 }
 
 /// Starts to move the volume, with all that share a task with it.
@@ -177,6 +179,7 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
     Ok(Proposal {
         changes: vec![Change::Replication(change)],
         risks: failover_risks(draft, &group, &chosen),
+        details: vec![describe_loss(draft, &group, &chosen)],
     })
 }
 
@@ -453,6 +456,7 @@ fn propose_move(
     Proposal {
         changes: vec![Change::Replication(change)],
         risks,
+        ..Proposal::default()
     }
 }
 
@@ -484,6 +488,26 @@ fn left_behind(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
     risks
 }
 
+/// A standby only gets newer, so the stated time still holds when the user answers.
+fn describe_loss(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    chosen: &failover::Candidate<'_>,
+) -> String {
+    let name = group.name();
+    let home = draft.state.holder_name(name, group.home);
+
+    let after = rfc3339(chosen.point.wall);
+    let loss = display_duration(failover_loss(draft, group, chosen));
+    let when = match failover::down_since(draft, group) {
+        // The leader may have noticed that much later, such as after `skep recover`.
+        Some(_) => format!("at most {loss} before {home} stopped responding"),
+        None => format!("{loss} ago"),
+    };
+
+    format!("{name} loses the changes after {after}, {when}")
+}
+
 fn failover_risks(
     draft: &Draft<'_>,
     group: &VolumeGroup,
@@ -496,18 +520,14 @@ fn failover_risks(
     let home = state.holder_name(group.name(), group.home);
     let node = node_name(state, *target);
 
-    let after = rfc3339(chosen.point.wall);
-    let loss = display_duration(failover_loss(draft, group, chosen));
-    let when = match failover::down_since(draft, group) {
-        // The leader may have noticed that much later, such as after `skep recover`.
-        Some(_) => format!("at most {loss} before {home} stopped responding"),
-        None => format!("{loss} ago"),
-    };
-
     let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();
+    let names = names.join(", ");
+    let copy = match &chosen.replication.kept {
+        Some(kept) => format!("the kept copy {}", kept.id),
+        None => "the standby".to_owned(),
+    };
     let mut risks = vec![format!(
-        "the standby on {node} becomes the home of {}, without the changes after {after}, {when}",
-        names.join(", ")
+        "{copy} on {node} replaces {home} as the home of {names}"
     )];
 
     let mut snapshots = volumes.iter().filter_map(|volume| {

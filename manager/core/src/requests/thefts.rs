@@ -41,7 +41,11 @@ pub fn report(
     let after = state.dry_run(changes.clone())?;
     check_quorum(&after)?;
     risks.extend(consequences(state, &after));
-    Ok(Proposal { changes, risks })
+    Ok(Proposal {
+        changes,
+        risks,
+        ..Proposal::default()
+    })
 }
 
 /// Refuses to hand out or to accept a credential that depends on a stolen key.

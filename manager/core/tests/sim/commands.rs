@@ -29,8 +29,8 @@ impl World {
         ids: &mut IdGen,
     ) -> Option<Result<commands::Decision, RequestError>> {
         let mut decided = self.decide(command, Risks::Refuse, ids)?;
-        if let Err(Undecided::Unconfirmed { .. }) = decided {
-            decided = self.decide(command, Risks::Accept, ids)?;
+        if let Err(Undecided::Unconfirmed { risks }) = decided {
+            decided = self.decide(command, Risks::Accept(risks), ids)?;
         }
 
         Some(decided.map_err(|undecided| match undecided {
@@ -55,7 +55,10 @@ impl World {
                 view,
                 responding: &responding,
                 facts: &facts,
-                caller: Caller { node: None, risks },
+                caller: Caller {
+                    node: None,
+                    risks: &risks,
+                },
             };
             match commands::decide(context, command, ids) {
                 Err(Undecided::Ask(question)) => self.answer(question, &mut facts),

@@ -15,7 +15,7 @@ impl Client {
     ) -> Result<(), Error> {
         let request = v1::SetUpBackupsRequest {
             update: Some(update.into()),
-            risks: v1::Risks::from(risks).into(),
+            risks: Some((&risks).into()),
         };
         let response = self.control().await?.set_up_backups(request).await?;
 

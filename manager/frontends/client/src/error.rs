@@ -36,7 +36,8 @@ pub enum Error {
     },
 
     // The answers of the daemon.
-    /// The change puts data at risk, and nothing was changed. `Risks::Accept` makes it anyway.
+    /// The change puts data at risk, and nothing was changed. Pass `risks` to `Risks::Accept` to
+    /// make it anyway.
     #[error("{}", risks.join("\n"))]
     Unconfirmed { risks: Vec<String> },
     #[error("{}", describe(.0))]
@@ -88,13 +89,6 @@ pub enum Error {
     },
     #[error("{program}: {reason}")]
     CredentialHelper { program: String, reason: String },
-
-    // Volumes.
-    #[error(
-        "the failover of {volume} has not started, because its home or its standby has changed \
-         since the question: see `skep status`"
-    )]
-    FailoverOutdated { volume: String },
 
     // Access to tasks.
     #[error("the connection to the task was lost")]
@@ -169,7 +163,6 @@ impl Error {
             | Error::OutsideOfRepository(_)
             | Error::MayBeRenamed => ErrorKind::Invalid,
             Error::NoSuchStack(_) => ErrorKind::NotFound,
-            Error::FailoverOutdated { .. } => ErrorKind::Conflict,
             Error::CannotRunSsh(_)
             | Error::NoSudoPassword { .. }
             | Error::Unconfirmed { .. }

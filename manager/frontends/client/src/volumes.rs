@@ -3,8 +3,7 @@
 use crate::connection::Client;
 use crate::error::Error;
 use crate::views::convert_all;
-use common::command::{Command, Risks};
-use common::status::volume::{VolumeAction, VolumeView};
+use common::status::volume::VolumeView;
 use proto::v1;
 
 impl Client {
@@ -31,32 +30,5 @@ impl Client {
         let is_stale = response.metadata().contains_key(proto::metadata::STALE);
         let volumes = convert_all(response.into_inner().volumes)?;
         Ok((!is_stale).then_some(volumes))
-    }
-
-    /// Starts a failover for a user who has seen that the home has failed. The question may have
-    /// been open for long, and its answer does not cover a home that works again.
-    pub async fn fail_over_from_failed_home(
-        &self,
-        volume: &str,
-        node: Option<&str>,
-        risks: Risks,
-    ) -> Result<(), Error> {
-        if risks == Risks::Accept {
-            let volume = volume.to_owned();
-            let current = self.volumes(std::slice::from_ref(&volume)).await?;
-
-            let has_failed =
-                |it: &VolumeView| it.is_home_down() || it.action == Some(VolumeAction::FailOver);
-            if !current.iter().all(has_failed) {
-                return Err(Error::FailoverOutdated { volume });
-            }
-        }
-
-        let command = Command::FailOverVolume {
-            volume: volume.to_owned(),
-            node: node.map(str::to_owned),
-        };
-        self.execute(&command, risks).await?;
-        Ok(())
     }
 }

@@ -15,7 +15,7 @@ use common::secret::Secret;
 use common::volume::standby::StandbyPolicyUpdate;
 use std::sync::Arc;
 
-/// With this field, a form accepts the risks that the visitor has seen.
+/// With this field, a form accepts the risks that the visitor has seen. It has one in each line.
 pub(crate) const ACCEPTS_RISKS: &str = "accepts-risks";
 
 /// Defines the actions, each with its name in a form.
@@ -84,7 +84,8 @@ pub(crate) enum Next {
 
 pub(crate) fn risks(form: &Fields) -> Risks {
     if form.has(ACCEPTS_RISKS) {
-        Risks::Accept
+        let lines = form.text(ACCEPTS_RISKS).lines();
+        Risks::Accept(lines.map(str::to_owned).collect())
     } else {
         Risks::Refuse
     }
@@ -237,12 +238,22 @@ async fn fail_over(client: &Client, volumes: &str, risks: Risks) -> Result<Next,
     let mut failures = Vec::new();
 
     for volume in volumes.lines() {
-        match client.fail_over_from_failed_home(volume, None, risks).await {
-            Ok(()) => started.push(format!("The failover of {volume} has started.")),
+        let command = Command::FailOverVolume {
+            volume: volume.to_owned(),
+            node: None,
+        };
+
+        match client.execute(&command, risks.clone()).await {
+            Ok(_) => started.push(format!("The failover of {volume} has started.")),
+            Err(client::Error::Unconfirmed { risks: new }) if risks.is_confirmation() => {
+                failures.push(format!(
+                    "{volume} has not failed over, because the risks have changed:"
+                ));
+                failures.extend(new);
+            }
             Err(client::Error::Unconfirmed { risks }) => all_risks.extend(risks),
-            // A confirmation must not cover a volume whose risks it has not shown.
-            Err(error) if !matches!(risks, Risks::Accept) => return Err(error.into()),
-            Err(error) => failures.push(format!("{volume}: {error}")),
+            Err(error) if risks.is_confirmation() => failures.push(format!("{volume}: {error}")),
+            Err(error) => return Err(error.into()),
         }
     }
 

@@ -22,7 +22,7 @@ pub(crate) async fn set_up(
     call: &Context,
     request: v1::SetUpBackupsRequest,
 ) -> Reply<v1::SetUpBackupsResponse> {
-    let risks = Risks::try_from(request.risks())?;
+    let risks = Risks::try_from(request.risks.unwrap_or_default())?;
     let update = request.update.unwrap_or_default().try_into()?;
 
     let warnings = Box::pin(backups::set_up(call.cluster(), update, risks)).await?;

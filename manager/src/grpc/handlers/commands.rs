@@ -9,7 +9,7 @@ use proto::v1;
 use tonic::Status;
 
 pub(crate) async fn execute(call: &Context, request: v1::ExecuteRequest) -> Reply<v1::Receipt> {
-    let risks = Risks::try_from(request.risks())?;
+    let risks = Risks::try_from(request.risks.unwrap_or_default())?;
 
     // A command that this version doesn't know arrives as none.
     let command = request.command.unwrap_or_default();
@@ -24,6 +24,6 @@ pub(crate) async fn execute(call: &Context, request: v1::ExecuteRequest) -> Repl
     tracing::info!(author, command = name, "audit");
 
     let command = Command::try_from(command)?;
-    let executed = commands::execute(call.cluster(), &command, call.caller(risks));
+    let executed = commands::execute(call.cluster(), &command, call.caller(&risks));
     Ok(v1::Receipt::from(&Box::pin(executed).await?))
 }

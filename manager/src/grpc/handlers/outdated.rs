@@ -8,7 +8,7 @@ use manager_core::commands::newer_images;
 use proto::v1;
 
 pub(crate) async fn list_newer(call: &Context, _: v1::Empty) -> Reply<v1::ListNewerImagesResponse> {
-    let caller = call.caller(Risks::Refuse);
+    let caller = call.caller(&Risks::Refuse);
     let newer = commands::evaluate(call.cluster(), caller, newer_images).await?;
 
     let images = newer.iter().map(Into::into).collect();

@@ -39,8 +39,10 @@ pub struct TakeoverPlan {
     replaced: Vec<ReplacedContainer>,
     /// The anonymous volumes that the services continue with.
     adopted: Vec<AdoptedVolume>,
-    /// What happens to the containers and their data. The user must confirm it.
+    /// What happens to the containers. The user must confirm it.
     pub description: Vec<String>,
+    /// The images and data that the services continue with.
+    pub details: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -98,6 +100,7 @@ impl TakeoverPlan {
             replaced: Vec::new(),
             adopted: Vec::new(),
             description: vec![heading],
+            details: Vec::new(),
         };
 
         for file in &plan.project.env_files {
@@ -251,8 +254,7 @@ impl TakeoverPlan {
         }
 
         for remark in remarks {
-            self.description
-                .push(format!("{} {remark}", container.name));
+            self.details.push(format!("{} {remark}", container.name));
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 //! ```text
 //! mv data b
 //! failover data
+//! failover-risks data      prints what a user would have to confirm
 //! cancel data
 //! rejoin a
 //! standby data manual      also: auto, two, off, and reset, which removes the policy
@@ -51,6 +52,11 @@ impl World {
                 let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut self.ids);
                 let proposal = replications::fail_over(&draft, volume, None);
                 self.commit(proposal.expect("it has a copy").changes);
+            }
+            ["failover-risks", volume] => {
+                let ask = |draft: &Draft<'_>| replications::fail_over(draft, volume, None);
+                let proposal = self.view().with_draft(ask).expect("it has a copy");
+                self.show(&proposal.risks);
             }
             ["cancel", volume] => {
                 self.commit(replications::cancel(&self.state, volume).expect("it is moving"));

@@ -30,16 +30,31 @@ impl ConfirmFlag {
         request: impl AsyncFn(Risks) -> Result<T, client::Error>,
     ) -> Result<T, CliError> {
         // Also with `--yes`, the first request is unconfirmed, so that the risks are printed.
-        match Box::pin(request(Risks::Refuse)).await {
-            Err(client::Error::Unconfirmed { risks }) => self.confirm(&risks)?,
+        let risks = match Box::pin(request(Risks::Refuse)).await {
+            Err(client::Error::Unconfirmed { risks }) => risks,
             answer => return Ok(answer?),
-        }
+        };
+        self.confirm(&risks)?;
 
-        Ok(Box::pin(request(Risks::Accept)).await?)
+        let answer = Box::pin(request(Risks::Accept(risks))).await;
+        answer.map_err(after_confirmation)
     }
 
     pub(super) fn confirm(self, risks: &[String]) -> Result<(), CliError> {
         out::warnings(risks);
         out::confirm(self.yes)
     }
+}
+
+/// Explains the error of a confirmed command. New risks mean that the question was out of date.
+pub(super) fn after_confirmation(error: client::Error) -> CliError {
+    let client::Error::Unconfirmed { risks } = error else {
+        return error.into();
+    };
+
+    out::warnings(&risks);
+    CliError::failed(
+        "skep did not do this, because the risks changed after it asked. To accept the new ones, \
+         run the command again",
+    )
 }

@@ -4,7 +4,7 @@
 //! steps are skipped if they are done, so the command can be repeated.
 
 use super::backup::with_progress;
-use super::confirmation::ConfirmFlag;
+use super::confirmation::{ConfirmFlag, after_confirmation};
 use super::membership::MembershipFlags;
 use super::recovery;
 use super::volume::moves;
@@ -13,6 +13,7 @@ use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
 use client::{Address, Client, POLL_INTERVAL, Recovery, RecoverySource, Risks};
+use common::command::Command;
 use common::node::Role;
 use common::status::node::{Liveness, OfflineStatus};
 use common::status::problem::ProblemKind;
@@ -271,21 +272,23 @@ async fn fail_over(
     confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
+    let command = |volume: &VolumeView| Command::FailOverVolume {
+        volume: volume.name.clone(),
+        node: None,
+    };
+
     let mut possible = Vec::new();
     let mut losses = Vec::new();
     let mut failures = Vec::new();
 
     for volume in stranded {
-        match client
-            .fail_over_from_failed_home(&volume.name, None, Risks::Refuse)
-            .await
-        {
+        match client.execute(&command(&volume), Risks::Refuse).await {
             Err(client::Error::Unconfirmed { risks }) => {
                 losses.extend(risks);
                 possible.push(volume);
             }
             Err(error) => failures.push(error.to_string()),
-            Ok(()) => {}
+            Ok(_) => {}
         }
     }
     if possible.is_empty() {
@@ -295,9 +298,9 @@ async fn fail_over(
 
     confirm.confirm(&losses)?;
     for volume in &possible {
-        client
-            .fail_over_from_failed_home(&volume.name, None, Risks::Accept)
-            .await?;
+        let confirmed = Risks::Accept(losses.clone());
+        let answer = client.execute(&command(volume), confirmed).await;
+        answer.map_err(after_confirmation)?;
     }
     moves::follow_with_services(client, possible, waiting).await
 }

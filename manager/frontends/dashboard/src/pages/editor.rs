@@ -64,7 +64,7 @@ pub(crate) fn editor(session: &Session, draft: &Draft, review: &Review) -> Marku
             div.actions {
                 button #plan .primary[review.plan.is_none()] { "Show the plan" }
                 @if review.plan.is_some() {
-                    @if !risks.is_empty() { (hidden(ACCEPTS_RISKS, "yes")) }
+                    @if !risks.is_empty() { (hidden(ACCEPTS_RISKS, &risks.join("\n"))) }
                     button #deploy .primary[risks.is_empty()].danger[!risks.is_empty()] name="planned" value=(draft.fingerprint()) {
                         @if risks.is_empty() { "Deploy" } @else { "Deploy anyway" }
                     }

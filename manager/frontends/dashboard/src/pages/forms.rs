@@ -85,9 +85,11 @@ pub(crate) fn confirmation(view: &View, form: &Fields, risks: &[String]) -> Mark
             h1 { "Nothing has changed yet" }
             @for risk in risks { p.problem.bad { (prose(risk)) } }
             form.actions method="post" {
-                @for (name, value) in form.iter() { (hidden(name, value)) }
+                @for (name, value) in form.iter() {
+                    @if name != ACCEPTS_RISKS { (hidden(name, value)) }
+                }
                 a.button href={ "." (view.path()) } { "Cancel" }
-                button.danger name=(ACCEPTS_RISKS) value="yes" { "Do it anyway" }
+                button.danger name=(ACCEPTS_RISKS) value=(risks.join("\n")) { "Do it anyway" }
             }
         }
     }

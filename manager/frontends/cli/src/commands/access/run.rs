@@ -78,7 +78,9 @@ async fn create(client: &Client, given: &Run) -> Result<ServiceId, CliError> {
     };
 
     // No confirmation is needed: the command shows why its task waits, and Ctrl-C removes the job.
-    Ok(client.create_service(&spec, resolve, Risks::Accept).await?)
+    Ok(client
+        .create_service(&spec, resolve, Risks::AcceptAll)
+        .await?)
 }
 
 /// A failure is only a warning, because the command exits with the code of its process.

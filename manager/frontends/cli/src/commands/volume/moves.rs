@@ -98,17 +98,11 @@ pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), Cl
     let volume = &short_names::expand_volume(client, &given.volume).await?;
     let before = client.volumes(std::slice::from_ref(volume)).await?;
 
-    if before.iter().all(VolumeView::is_home_down) {
-        let node = given.to.as_deref();
-        let send = async |risks| client.fail_over_from_failed_home(volume, node, risks).await;
-        given.confirm.send(send).await?;
-    } else {
-        let command = Command::FailOverVolume {
-            volume: volume.clone(),
-            node: given.to,
-        };
-        given.confirm.execute(client, &command).await?;
-    }
+    let command = Command::FailOverVolume {
+        volume: volume.clone(),
+        node: given.to,
+    };
+    given.confirm.execute(client, &command).await?;
     follow_with_services(client, before, &given.waiting).await
 }
 
