@@ -194,9 +194,7 @@ fn dispatch(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decided
                 .into()
         }
         Command::FailOverVolume { volume, node } => {
-            let node = node.as_deref().map(|it| context.node(it));
-            view.with_draft(|it| replications::fail_over(it, volume, node.as_deref()))?
-                .into()
+            volumes::fail_over(context, volume, node.as_deref())?
         }
         Command::AcceptLostWrites { volume } => {
             replications::accept_lost_writes(state, volume)?.into()

@@ -1,9 +1,9 @@
 //! The commands that create, restore and remove volumes.
 
 use super::{Context, Decided, Decision, describe};
-use crate::requests::{RequestError, backups, kept_copies, volumes};
+use crate::requests::{RequestError, backups, kept_copies, replications, volumes};
 use crate::state::{State, lookup};
-use common::command::{NewVolume, VolumeRemoval, VolumeRestore};
+use common::command::{NewVolume, Risks, VolumeRemoval, VolumeRestore};
 use common::container::VolumeMount;
 use common::{IdGen, NodeId};
 
@@ -22,6 +22,22 @@ pub(super) fn create(context: Context<'_>, volume: &NewVolume) -> Decided {
 
     check_answer(state, node, context.facts.created_volume(node, volume)?)?;
     Ok(changes.into())
+}
+
+pub(super) fn fail_over(context: Context<'_>, volume: &str, node: Option<&str>) -> Decided {
+    let view = context.view;
+    let answer = context.caller.risks;
+
+    if let (None, Risks::Accept(_)) = (node, answer)
+        && let Some(confirmed) =
+            view.with_draft(|it| replications::confirmed_failover(it, volume, answer))
+    {
+        return Ok(confirmed.into());
+    }
+
+    let node = node.map(|it| context.node(it));
+    let proposal = view.with_draft(|it| replications::fail_over(it, volume, node.as_deref()))?;
+    Ok(proposal.into())
 }
 
 pub(super) fn restore(context: Context<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Decided {

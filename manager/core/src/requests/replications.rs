@@ -13,6 +13,7 @@ use crate::state::kept_copies::KeptCopy;
 use crate::state::lookup::{self, node_name, service_name, slot_name};
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
+use common::command::Risks;
 use common::formats::text::quoted;
 use common::formats::units::display_duration;
 use common::node::{Availability, Node, NodeSpec};
@@ -181,6 +182,19 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
         risks: failover_risks(draft, &group, &chosen),
         details: vec![describe_loss(draft, &group, &chosen)],
     })
+}
+
+/// Returns the failover whose risks the user has confirmed, if it is still possible.
+///
+/// Several standbys take turns being the newest, so that may no longer be the one in the question.
+pub fn confirmed_failover(draft: &Draft<'_>, given: &str, answer: &Risks) -> Option<Proposal> {
+    let group = find_group(draft.state, given).ok()?;
+
+    failover::candidates(draft, &group)
+        .iter()
+        .map(|it| it.replication.target.to_string())
+        .filter_map(|node| fail_over(draft, given, Some(&node)).ok())
+        .find(|it| it.risks.iter().all(|risk| answer.accepts(risk)))
 }
 
 /// Returns the standby that a failover of the volume uses.
@@ -526,8 +540,15 @@ fn failover_risks(
         Some(kept) => format!("the kept copy {}", kept.id),
         None => "the standby".to_owned(),
     };
+    // The time keeps a confirmation from covering a later outage, which would lose more.
+    let down = draft
+        .node(group.home)
+        .filter(|it| it.status.state.is_down());
+    let outage = down.map_or_else(String::new, |it| {
+        format!(" (down since {})", rfc3339(it.status.since.wall))
+    });
     let mut risks = vec![format!(
-        "{copy} on {node} replaces {home} as the home of {names}"
+        "{copy} on {node} replaces {home}{outage} as the home of {names}"
     )];
 
     let mut snapshots = volumes.iter().filter_map(|volume| {

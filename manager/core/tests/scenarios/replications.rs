@@ -496,27 +496,29 @@ fn the_kept_copy_in_a_bound_folder_outlives_the_card_of_its_node() {
     assert!(output.contains("device=/mnt/usb/db bound"), "{output}");
 }
 
-/// A confirmation quotes the risks, so they decide which failover it covers.
 #[test]
-fn the_risks_of_a_failover_change_with_its_nodes_but_not_with_time() {
-    let two_standbys = format!(
-        "{WITH_STANDBY}\nnode c\nstandby data two\nplan\nc synced\nadvance 5s\nb synced\nplan"
-    );
-    let risks_after = |events: &str| {
+fn a_confirmation_covers_only_the_failover_that_was_shown() {
+    let two_standbys =
+        format!("{WITH_STANDBY}\nnode c\nstandby data two\nplan\nc synced\nadvance 5s\nb synced");
+    let answer = |before: &str, meanwhile: &str| {
+        let question = format!("{two_standbys}\n{before}\nask-failover data");
         output_after(
             "",
-            &format!("{two_standbys}\n{events}\nfailover-risks data"),
+            &format!("{question}\n{meanwhile}\nconfirm-failover data"),
         )
     };
 
-    let asked = risks_after("plan");
-    assert!(asked.starts_with("the standby on b replaces a"), "{asked}");
-    assert_eq!(risks_after("advance 3s\nb synced\nadvance 1s"), asked);
+    for meanwhile in ["advance 3s\nb synced\nadvance 1s", "advance 3s\nc synced"] {
+        let started = answer("plan", meanwhile);
+        assert!(
+            started.starts_with("the standby on b replaces a"),
+            "{started}"
+        );
+    }
+    assert_ne!(answer("down a", "advance 3s"), "refused");
 
-    let without_standby = risks_after("down b");
-    assert!(
-        without_standby.starts_with("the standby on c replaces a"),
-        "{without_standby}"
-    );
-    assert_ne!(risks_after("down a"), asked);
+    assert_eq!(answer("plan", "down b"), "refused");
+    assert_eq!(answer("plan", "down a"), "refused");
+    assert_eq!(answer("down a", "up a"), "refused");
+    assert_eq!(answer("down a", "up a\nadvance 40s\ndown a"), "refused");
 }

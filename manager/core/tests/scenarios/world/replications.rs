@@ -3,7 +3,8 @@
 //! ```text
 //! mv data b
 //! failover data
-//! failover-risks data      prints what a user would have to confirm
+//! ask-failover data        prints what a user has to confirm
+//! confirm-failover data    confirms that, and prints which failover would start
 //! cancel data
 //! rejoin a
 //! standby data manual      also: auto, two, off, and reset, which removes the policy
@@ -26,6 +27,7 @@
 
 use super::World;
 use common::ReplicationId;
+use common::command::Risks;
 use common::volume::VolumeName;
 use common::volume::home_report::{DiskFailure, HomeReport};
 use common::volume::replication::{
@@ -53,10 +55,19 @@ impl World {
                 let proposal = replications::fail_over(&draft, volume, None);
                 self.commit(proposal.expect("it has a copy").changes);
             }
-            ["failover-risks", volume] => {
+            ["ask-failover", volume] => {
                 let ask = |draft: &Draft<'_>| replications::fail_over(draft, volume, None);
                 let proposal = self.view().with_draft(ask).expect("it has a copy");
                 self.show(&proposal.risks);
+            }
+            ["confirm-failover", volume] => {
+                let answer = Risks::Accept(self.out.lines().map(str::to_owned).collect());
+                let confirmed = self
+                    .view()
+                    .with_draft(|it| replications::confirmed_failover(it, volume, &answer));
+
+                let outcome = confirmed.map_or("refused".to_owned(), |it| it.risks[0].clone());
+                self.show(&[outcome]);
             }
             ["cancel", volume] => {
                 self.commit(replications::cancel(&self.state, volume).expect("it is moving"));
