@@ -253,6 +253,14 @@ async fn five_managers_tolerate_two_failures() {
     cluster.node(leader).kill();
     cluster.node(second).kill();
     cluster.wait_leader().await;
+
+    // A task that went to one of them before that would wait a minute, as in a network outage.
+    let are_both_down = async |it: &Cluster| {
+        let listed = it.nodes()[observer].skep("node ls");
+        listed.stdout.matches(" Down ").count() == 2
+    };
+    cluster.wait_for("both nodes are down", are_both_down).await;
+
     scale(&cluster, 7).ok();
     let has_new_task = async |it: &Cluster| {
         let mut containers = it.nodes().iter().flat_map(|it| it.engine().running());
